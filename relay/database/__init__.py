@@ -1,1 +1,1 @@
-"""Access to PostgreSQL: connections, migrations, and the statements that no feature or stage of the engine owns."""
+"""PostgreSQL access: connections, migrations, and SQL statements that belong to no single feature or engine stage."""

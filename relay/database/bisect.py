@@ -1,4 +1,4 @@
-"""Applies a transaction to many rows, and leaves out those that another session has locked."""
+"""Applies a transaction to a batch of rows, and bisects the batch to skip rows that another session has locked."""
 
 from collections.abc import Awaitable, Sequence
 from typing import Protocol, TypeVar
@@ -13,7 +13,7 @@ _Result_co = TypeVar("_Result_co", covariant=True)
 
 
 class BatchTransaction(Protocol[_Item_contra, _Result_co]):
-    """Runs one transaction for some items. With `wait_for_locks`, `Database.transaction` waits longer for a lock."""
+    """Runs one transaction for a batch of items. If `wait_for_locks` is true, it uses the long lock timeout."""
 
     def __call__(self, some: Sequence[_Item_contra], *, wait_for_locks: bool) -> Awaitable[Sequence[_Result_co]]: ...
 
@@ -21,11 +21,11 @@ class BatchTransaction(Protocol[_Item_contra, _Result_co]):
 async def apply_skipping_locked(
     items: Sequence[Item], apply: BatchTransaction[Item, Result], locked: list[Item] | None = None
 ) -> list[Result]:
-    """Applies a transaction to all items but the locked ones, which are appended to `locked`. Returns its results.
+    """Calls `apply` for all items that are not locked, and returns its results. Appends locked items to `locked`.
 
-    The first try has all items and the long lock timeout. After a conflict, the two halves are tried one after the
-    other with the short timeout, and are halved again down to single items. So a locked row costs a few short waits,
-    and the other items go through.
+    The first attempt covers all items and uses the long lock timeout. After a conflict, each half is retried with the
+    short timeout, and is split again if necessary, down to single items. A locked row therefore costs only a few short
+    waits and does not block the other items.
     """
     batches, results, wait_for_locks = [items] if items else [], list[Result](), True
     while batches:

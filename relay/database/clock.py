@@ -1,38 +1,39 @@
-"""The database's clock, carried forward by this process's monotonic clock."""
+"""The database's clock, extrapolated between readings with the local monotonic clock."""
 
 import math
 import time
 
 from relay.database.connection.pool import Database, Transaction
 
-#: The difference between the two clocks, in seconds, above which `relay check`, the log and an alert report it.
+#: `relay check`, the log and an alert report a skew between the local and database clocks that exceeds this value.
 MAX_CLOCK_SKEW_S = 60.0
-# A slower reply does not show exactly when the database read its clock. It is used only if nothing better is known.
+# A clock reading with a longer round trip is imprecise. It is used only as the first reading, or after a clock jump.
 _MAX_ROUND_TRIP_S = 2.0
-# A larger change of this machine's time between two comparisons is a jump. NTP's gradual corrections are smaller.
+# A larger change of the local clock between two synchronizations counts as a jump. NTP's gradual corrections are
+# smaller.
 _JUMP_S = 5.0
 
 
 class DatabaseClock:
-    """The time in signatures: the database's, so that all replicas agree whatever their own clocks say.
+    """Provides database time for signature timestamps, so that all replicas agree regardless of their local clocks.
 
-    Before the first comparison it is this machine's time.
+    Until the first call of `synchronize`, it provides local time.
     """
 
     def __init__(self) -> None:
-        # The database's time and this machine's, when the monotonic clock read zero.
+        # The database time and the local wall-clock time that correspond to a monotonic time of zero.
         self._epoch_at_zero_s = self._machine_at_zero_s = time.time() - time.monotonic()
-        #: How many seconds this machine's clock is ahead of the database's; None before the first comparison.
+        #: How many seconds the local clock is ahead of the database clock. None before the first synchronization.
         self.offset_s: float | None = None
         self._jumped_s = -math.inf
 
     def epoch_s(self) -> float:
-        """Returns the database's time now, in seconds since the epoch."""
+        """Returns the current database time, in seconds since the epoch."""
         return time.monotonic() + self._epoch_at_zero_s
 
     async def synchronize(self, source: Database | Transaction) -> None:
-        """Reads the database's clock."""
-        # This machine's time is read before the query, so that a jump during the query is noticed too.
+        """Reads the database clock and updates the offset."""
+        # Read the local clock before the query, so that a clock jump during the query is also detected.
         machine_s, sent_s = time.time(), time.monotonic()
         [(database_epoch_s,)] = await source.fetch("clock", {})
         received_s = time.monotonic()
@@ -45,19 +46,23 @@ class DatabaseClock:
         self.offset_s = self._machine_at_zero_s - self._epoch_at_zero_s
 
     def has_jumped(self) -> bool:
-        """Whether this machine's time has jumped since the last comparison.
+        """Whether the local wall clock has jumped relative to the monotonic clock since the last synchronization.
 
-        Either it was set, or the machine was suspended and the monotonic clock stood still. Only the database can tell.
+        Either the clock was set, or the machine was suspended, which stops the monotonic clock. Only reading the
+        database clock can distinguish the two cases.
         """
         return abs(time.time() - time.monotonic() - self._machine_at_zero_s) > _JUMP_S
 
     def last_jump_s(self) -> float:
-        """Returns the monotonic time at which a comparison last found a jump. An earlier time may be any time ago."""
+        """Returns the monotonic time at which `synchronize` last detected a clock jump.
+
+        The age of any earlier monotonic timestamp is unknown, because the machine may have been suspended.
+        """
         return self._jumped_s
 
     @property
     def is_skewed(self) -> bool:
-        """Whether the two clocks differ by more than TOLERANCE_S."""
+        """Whether the local and database clocks differ by more than MAX_CLOCK_SKEW_S."""
         return abs(self.offset_s or 0.0) > MAX_CLOCK_SKEW_S
 
 

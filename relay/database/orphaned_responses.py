@@ -16,9 +16,9 @@ from relay.database.connection.pool import Database
 
 #: The number of attempts that one statement scans.
 SCAN_BATCH_SIZE = 5_000
-# Each job can have 50 responses of 4 KiB.
+# Limits the size of one UPDATE: each job can have 50 stored responses of 4 KiB.
 _JOBS_PER_UPDATE = 100
-# Long enough for a batch of retention or of another erasure to release its locks.
+# The delay before locked rows are retried. It lets a retention batch or another erasure release its locks.
 _LOCK_RETRY_S = 0.5
 
 
@@ -30,24 +30,24 @@ class Cursor(NamedTuple):
 
 
 class CleanupResult(NamedTuple):
-    """The result of `clear_all`. If it has `finished`, only the responses of `locked_jobs` deleted jobs remain."""
+    """The result of `clear_all`. `locked_jobs` counts the deleted jobs whose responses were locked and so remain."""
 
     finished: bool
     locked_jobs: int = 0
 
 
 async def clear_jobs(database: Database, job_ids: Sequence[int]) -> int:
-    """Clears the responses of those jobs that no longer exist. Returns the number of jobs with a locked response."""
+    """Clears the responses of the deleted jobs among `job_ids`. Returns how many jobs still have a locked response."""
     return await _retry_locked(database, await _clear(database, job_ids))
 
 
 async def clear_all(
     database: Database, *, max_batches: int | None = None, between_batches: Callable[[], None] = lambda: None
 ) -> CleanupResult:
-    """Clears all orphaned responses that are not locked. `between_batches` can raise to stop.
+    """Clears all orphaned responses that are not locked. `between_batches` can raise an exception to abort.
 
-    After `max_batches`, it returns unfinished and the next call continues. Batches that the next call would have to
-    repeat do not count, so repeated calls always finish.
+    After `max_batches` batches, returns with `finished=False`, and the next call continues. Only batches whose progress
+    is saved count toward the limit, so repeated calls always finish.
     """
     locked, batches = list[int](), 0
     # The scan comes first because it queues the locked responses that it finds.
@@ -85,8 +85,8 @@ async def _scan_once(database: Database) -> AsyncIterator[bool]:
     [scan] = await database.fetch("orphan_scan_read", {})
     cursor, finished = scan.into(Cursor), scan.finished
     while not finished:
-        following = await clear_next(database, cursor)
-        cursor, finished = following or cursor, following is None
+        next_cursor = await clear_next(database, cursor)
+        cursor, finished = next_cursor or cursor, next_cursor is None
         if scan.can_save:
             progress = {**cursor._asdict(), "fingerprint": scan.fingerprint, "finished": finished}
             await database.transact(("orphan_scan_save", progress))
@@ -95,7 +95,10 @@ async def _scan_once(database: Database) -> AsyncIterator[bool]:
 
 
 async def _drain_queue(database: Database, locked: list[int]) -> AsyncIterator[bool]:
-    """Clears the queued jobs and adds the rest to `locked`. Between batches, yields whether the queue shrank."""
+    """Clears the responses of queued jobs, and appends jobs with a locked response to `locked`.
+
+    Between batches, yields whether the queue shrank.
+    """
     after = 0
     while rows := await database.fetch("orphan_queue_read", {"after": after, "limit": _JOBS_PER_UPDATE}):
         job_ids = sorted({row.job_id for row in rows})
@@ -111,9 +114,9 @@ async def _drain_queue(database: Database, locked: list[int]) -> AsyncIterator[b
 
 
 async def _clear(database: Database, job_ids: Sequence[int]) -> list[int]:
-    """Clears the responses of those jobs that no longer exist. Returns the jobs with a locked response.
+    """Clears the responses of the deleted jobs among `job_ids`. Returns the ids of jobs with a locked response.
 
-    It reads first, so that it needs no write privilege when there is nothing to clear.
+    Reads before it writes, so that no write privilege is needed when there is nothing to clear.
     """
     locked = list[int]()
     for start in range(0, len(job_ids), _JOBS_PER_UPDATE):
@@ -125,7 +128,7 @@ async def _clear(database: Database, job_ids: Sequence[int]) -> list[int]:
 
 
 async def _retry_locked(database: Database, job_ids: Sequence[int]) -> int:
-    """Tries once more after a pause, so that a brief lock does not fail an erasure. Returns how many jobs remain."""
+    """Retries once after a delay, so that a brief lock does not fail an erasure. Returns how many jobs stay locked."""
     if job_ids:
         await asyncio.sleep(_LOCK_RETRY_S)
     return len(await _clear(database, job_ids))

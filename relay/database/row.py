@@ -1,4 +1,4 @@
-"""The rows that statements return, whose columns are read by name."""
+"""Result rows whose columns can be read by name."""
 
 import functools
 import inspect
@@ -10,7 +10,7 @@ _T = TypeVar("_T")
 
 
 class Row(tuple[Any, ...]):
-    """A tuple that also has each column as an attribute, under the name that the statement gives it."""
+    """A tuple that also exposes each column as an attribute, like a named tuple."""
 
     __slots__ = ()
 
@@ -18,14 +18,14 @@ class Row(tuple[Any, ...]):
 
         def __getattr__(self, column: str) -> Any: ...
 
-    def into(self, kind: Callable[..., _T], /, *, prefix: str = "", **others: object) -> _T:
-        """Returns a `kind`, such as a dataclass, with each field taken from the column of the same name.
+    def into(self, cls: Callable[..., _T], /, *, prefix: str = "", **overrides: object) -> _T:
+        """Builds an instance of `cls`, such as a dataclass, by filling each field from the column of the same name.
 
-        The names of these columns begin with `prefix`. `others` has the fields that have no column, or that need
-        another value than the column's. Raises TypeError if a field without a default is in neither.
+        `prefix` is prepended to a field name to get the column name. `overrides` supplies fields that have no column or
+        need a different value. Raises TypeError if a required field gets no value.
         """
-        columns = {name: getattr(self, prefix + name) for name in _fields(kind) if prefix + name in self._fields}
-        return kind(**(columns | others))
+        columns = {name: getattr(self, prefix + name) for name in _fields(cls) if prefix + name in self._fields}
+        return cls(**(columns | overrides))
 
 
 RowMaker = Callable[[Iterable[Any]], Row]
@@ -33,14 +33,15 @@ RowMaker = Callable[[Iterable[Any]], Row]
 
 @functools.cache
 def row_maker(columns: tuple[bytes | None, ...]) -> RowMaker:
-    """Returns the function that makes a row of a result with these column names, as libpq reports them."""
+    """Returns a row factory for results with these column names, as reported by libpq."""
     # A column without a usable name, such as `?column?`, can be read only by its position.
     named = namedtuple("Row", [(name or b"").decode() for name in columns], rename=True)  # type: ignore[misc]  # noqa: PYI024
-    # Only its attributes are taken. Its constructor is written in Python, and would run for every claimed job.
+    # Copy only the named tuple's attributes. Its constructor is written in Python, and is too slow to run for every
+    # claimed job.
     attributes = {name: getattr(named, name) for name in ("_fields", *named._fields)}
     return type("Row", (Row,), {"__slots__": (), **attributes})
 
 
 @functools.cache
-def _fields(kind: Callable[..., object]) -> tuple[str, ...]:
-    return tuple(inspect.signature(kind).parameters)
+def _fields(cls: Callable[..., object]) -> tuple[str, ...]:
+    return tuple(inspect.signature(cls).parameters)

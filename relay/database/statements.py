@@ -27,7 +27,7 @@ def _expand(name: str) -> bytes:
     return _INCLUDE.sub(lambda part: _expand(part[1].decode()), _FILES[name])
 
 
-#: The names of the files that are only included.
+#: The names of the SQL fragments: files that are included by other files and never run on their own.
 FRAGMENTS = {name.decode() for text in _FILES.values() for name in _INCLUDE.findall(text)}
 SQL = {name: _expand(name) for name in _FILES if name not in FRAGMENTS}
 #: The parameters that have the same value in every statement, so that no caller passes them.

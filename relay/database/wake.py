@@ -1,4 +1,4 @@
-"""Tells idle replicas, which rarely poll, about a change that has been committed."""
+"""Notifies idle replicas, which poll only rarely, of a committed change."""
 
 import contextlib
 from collections.abc import Iterable
@@ -8,10 +8,10 @@ from relay.database.connection.pool import Database
 
 
 async def notify_replicas(database: Database, payloads: Iterable[str]) -> None:
-    """Sends a NOTIFY for each payload: a destination that has due jobs, or the value of a `Command`.
+    """Sends a NOTIFY for each payload, which is the name of a destination with due jobs or the value of a `Command`.
 
-    Call it after the transaction of the change has ended; wake.sql says why. It raises no error of the database,
-    because the change is committed, and a lost NOTIFY costs only a poll.
+    Call this after the change has been committed, so that its transaction does not hold PostgreSQL's global NOTIFY lock
+    (see wake.sql). Database errors are ignored, because a lost NOTIFY only delays replicas until their next poll.
     """
     if distinct := sorted(set(payloads)):
         with contextlib.suppress(*DATABASE_ERRORS):

@@ -1,4 +1,4 @@
-"""Sends statements and values as psycopg does, but with less work for each statement."""
+"""Faster replacements for psycopg's placeholder parsing and for some of its type adapters."""
 
 import functools
 import re
@@ -20,35 +20,36 @@ from relay.text.times import EARLIEST, LATEST
 
 @functools.cache
 def adapters() -> AdaptersMap:
-    """Returns the adapters that all connections share as their `context`.
+    """Returns the adapter map that all connections share as their psycopg `context`.
 
-    A connection that registered them for itself would copy 13 KiB of psycopg's tables.
+    Registering the adapters per connection would copy 13 KiB of psycopg's lookup tables each time.
     """
     shared = AdaptersMap(psycopg.adapters)
-    # One type for every int. Otherwise each mix of small and large numbers would need its own prepared statement.
+    # Send every int as int8. psycopg picks the type by magnitude, so each combination of small and large values would
+    # need its own prepared statement.
     shared.register_dumper(int, Int8BinaryDumper)
     shared.register_dumper(int, Int8Dumper)
     shared.register_dumper(list, _ListDumper)
-    shared.register_loader("timestamptz", _InstantLoader)
+    shared.register_loader("timestamptz", _TimestamptzLoader)
     return shared
 
 
-def read_times_as_text(own: AdaptersMap) -> None:
-    """Disables parsing of the two types that psycopg can read only in the default DateStyle and IntervalStyle."""
+def read_times_as_text(adapter_map: AdaptersMap) -> None:
+    """Loads timestamptz and interval as text, because psycopg parses only the default DateStyle and IntervalStyle."""
     for name in ("timestamptz", "interval"):
-        own.register_loader(name, TextLoader)
+        adapter_map.register_loader(name, TextLoader)
 
 
 @functools.cache
 def number_parameters(statement: bytes) -> tuple[bytes, tuple[str, ...]]:
-    """Returns a statement with $1, $2 … in place of its named parameters, and their names in this order.
+    """Replaces named placeholders with $1, $2, …. Returns the new statement and the parameter names in that order.
 
-    psycopg would search a long statement for them at every execution.
+    The result is cached, whereas psycopg would parse a long statement again on every execution.
     """
     names: dict[str, int] = {}
 
-    def number(found: re.Match[bytes]) -> bytes:
-        return b"$%d" % names.setdefault(found[1].decode(), len(names) + 1) if found[1] else b"%"
+    def number(match: re.Match[bytes]) -> bytes:
+        return b"$%d" % names.setdefault(match[1].decode(), len(names) + 1) if match[1] else b"%"
 
     text = re.sub(rb"%\((\w+)\)s|%%", number, statement)
     return text, tuple(names)
@@ -56,14 +57,14 @@ def number_parameters(statement: bytes) -> tuple[bytes, tuple[str, ...]]:
 
 _NULL = struct.pack(">i", -1)
 _TRUE, _FALSE = b"\0\0\0\1\1", b"\0\0\0\1\0"
-_pack_head = struct.Struct(">5i").pack
+_pack_header = struct.Struct(">5i").pack
 _pack_length = struct.Struct(">i").pack
 _pack_int = struct.Struct(">iq").pack
 _pack_float = struct.Struct(">id").pack
 
 
 class _ArrayDumper(Dumper):
-    """Writes a list of one type as a binary array, with less work for each element than psycopg's dumper."""
+    """Encodes a homogeneous list as a binary array, with less per-element overhead than psycopg's dumper."""
 
     format = Format.BINARY
 
@@ -73,11 +74,11 @@ class _ArrayDumper(Dumper):
         self._pack = pack
 
     def dump(self, obj: list[Any]) -> bytes:
-        return _pack_head(1, 1, self._element_oid, len(obj), 1) + b"".join(self._pack(obj))
+        return _pack_header(1, 1, self._element_oid, len(obj), 1) + b"".join(self._pack(obj))
 
 
 def _pack_text(texts: Sequence[str | None]) -> list[bytes]:
-    # A batch repeats a few texts, such as its statuses and its lease, so each is packed only once.
+    # Arrays usually repeat a few strings, such as job statuses, so each distinct string is encoded only once.
     packed = dict.fromkeys(texts, _NULL)
     for text in packed:
         if text is not None:
@@ -87,15 +88,15 @@ def _pack_text(texts: Sequence[str | None]) -> list[bytes]:
 
 
 _ARRAYS: dict[type, _ArrayDumper] = {
-    int: _ArrayDumper(1016, 20, lambda ints: [_NULL if each is None else _pack_int(8, each) for each in ints]),
-    float: _ArrayDumper(1022, 701, lambda floats: [_NULL if each is None else _pack_float(8, each) for each in floats]),
+    int: _ArrayDumper(1016, 20, lambda ints: [_NULL if n is None else _pack_int(8, n) for n in ints]),
+    float: _ArrayDumper(1022, 701, lambda floats: [_NULL if x is None else _pack_float(8, x) for x in floats]),
     bool: _ArrayDumper(1000, 16, lambda bools: [_NULL if x is None else _TRUE if x else _FALSE for x in bools]),
     str: _ArrayDumper(1009, 25, _pack_text),
 }
 
 
 class _ListDumper(ListBinaryDumper):
-    """Picks a list's dumper from _ARRAYS by the type of its first item. Leaves all other lists to psycopg."""
+    """Selects a dumper from _ARRAYS by the type of the list's first item, and falls back to psycopg for other types."""
 
     def get_key(self, obj: list[Any], format: PyFormat) -> DumperKey:  # noqa: A002 - psycopg's name
         kind = type(obj[0]) if obj else object
@@ -105,7 +106,7 @@ class _ListDumper(ListBinaryDumper):
         return _ARRAYS.get(type(obj[0]) if obj else object) or super().upgrade(obj, format)
 
 
-class _InstantLoader(Loader):
+class _TimestamptzLoader(Loader):
     """Reads a timestamptz, clamped to the years 1 to 9999 that Python's datetime can hold.
 
     psycopg's own loader raises an error instead, so one such row would fail every claim and listing that includes it.

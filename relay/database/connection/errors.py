@@ -1,4 +1,4 @@
-"""The driver's errors, grouped by what they mean to the relay, and the sentences that operators see."""
+"""Groups psycopg's errors by how the relay handles them, and converts them to messages for operators."""
 
 import asyncio
 import re
@@ -10,22 +10,23 @@ from psycopg_pool import PoolTimeout
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 from relay.text.escaping import printable, printable_sql
 
-# Another transaction was faster or holds a row lock, or a settle could not write its event (outbox.write_event). The
-# same transaction may succeed a moment later.
+# Transient conflicts, after which the transaction can be retried: it lost a race with another transaction or hit a row
+# lock, or outbox.write_event could not insert an event while outcomes were being recorded.
 CONFLICT_ERRORS = (
     errors.UniqueViolation,
     errors.DeadlockDetected,
     errors.LockNotAvailable,
     errors.SerializationFailure,
 )
-# The warnings that an event could not be written, and that a new definition of a capture ends its subscribers' events.
-# The transaction was committed all the same.
+# The SQLSTATEs of the warnings that the relay's SQL functions raise: an event could not be written, or a redefined
+# capture no longer produces events for its subscribers. Neither warning aborts the transaction.
 RELAY_WARNING_CODES = ("01R00", "01R01")
-# A standby refuses BEGIN READ WRITE with FeatureNotSupported.
+# Writes to a standby or a read-only server. A standby rejects BEGIN READ WRITE with FeatureNotSupported.
 STANDBY_ERRORS = (errors.ReadOnlySqlTransaction, errors.FeatureNotSupported)
-# The server refuses this user's password or token.
+# The server rejected the user's password or token.
 LOGIN_ERRORS = (errors.InvalidPassword, errors.InvalidAuthorizationSpecification)
-# The server ended an idle session. psycopg counts these among the internal errors.
+# The server terminated the session after a timeout. psycopg classifies these as internal errors, not operational
+# errors.
 _IDLE_TIMEOUTS = (errors.IdleInTransactionSessionTimeout, errors.TransactionTimeout)
 # The database is unreachable, starting, stopping or a standby, or has no connection left for this process. pgpool-II
 # reports a lost server as an internal error.
@@ -38,14 +39,14 @@ UNAVAILABLE_ERRORS = (
     PoolTimeout,
     TimeoutError,
 )
-# Somebody changed the schema under a running replica, and can change it back.
+# The schema was altered while the replica was running. The errors stop if the change is reverted.
 SCHEMA_ERRORS = (
     errors.UndefinedTable,
     errors.UndefinedColumn,
     errors.UndefinedFunction,
     errors.UndefinedObject,
     errors.InvalidSchemaName,
-    # A column of another type, a view instead of a table, a missing unique index.
+    # Caused by, respectively: a changed column type, a view in place of a table, a missing unique index.
     errors.DatatypeMismatch,
     errors.WrongObjectType,
     errors.InvalidColumnReference,
@@ -55,17 +56,20 @@ PRIVILEGE_ERRORS = (errors.InsufficientPrivilege,)
 STATEMENT_TIMEOUT_ERRORS = (errors.QueryCanceled,)
 # A value that PostgreSQL cannot convert, or a JSON path with a syntax error or too many levels.
 INVALID_VALUE_ERRORS = (psycopg.DataError, errors.SyntaxError, errors.StatementTooComplex)
-# A JSON path names a variable. PostgreSQL notices that only when it evaluates that part of the path.
+# A JSON path refers to an undefined variable. PostgreSQL detects this only when it evaluates that part of the path.
 UNKNOWN_VARIABLE_ERROR = errors.UndefinedObject
 # Every error that a statement can raise.
 DATABASE_ERRORS = (psycopg.Error, *UNAVAILABLE_ERRORS)
-# libpq's words for a lack of memory in this process. Its own errors have no SQLSTATE. A server's error at login has
-# none either, but libpq puts other words in front of that one.
+# Matches libpq's client-side out-of-memory errors, which have no SQLSTATE. A server-side out-of-memory error during
+# login has no SQLSTATE either, but libpq adds a prefix to it, so "^" does not match.
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
-# libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
-_REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
+# libpq reports no SQLSTATE for a rejected login, so match the messages of PostgreSQL, libpq, poolers and cloud
+# services.
+_LOGIN_REJECTED = re.compile(
+    r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE
+)
 TOO_MANY_CONNECTIONS = re.compile("too many (clients|connections)|remaining connection slots")
-# A line of an error's context that names a function outside the relay's schemas. A DO block has no parentheses.
+# Matches an error context line that names a function outside the relay's schemas. The parentheses exclude DO blocks.
 _USER_FUNCTION = re.compile(r"^PL/pgSQL function (?!outbox(?:_capture)?\.)[^(\n]+\(.*?\)", re.MULTILINE)
 _AUDIT_ID_USED = (
     "the change was not made because it cannot be recorded in the audit log: the sequence of outbox.operation "
@@ -74,32 +78,32 @@ _AUDIT_ID_USED = (
 
 
 class NoTokenError(errors.InvalidPassword):
-    """No login token could be obtained from the cloud identity, so no connection to the server was tried."""
+    """The cloud identity provider returned no login token, so no connection to the server was attempted."""
 
 
 def is_login_rejected(text: str) -> bool:
-    """Whether the error of a failed connection says that the server refuses the credentials."""
-    return _REFUSED.search(text) is not None
+    """Whether a connection error message means that the server rejected the credentials."""
+    return _LOGIN_REJECTED.search(text) is not None
 
 
 def describe_login_failure(error: Exception) -> str:
-    """Returns the words between "the database at …" and one of LOGIN_ERRORS."""
+    """Returns the phrase that follows "the database at …" in the message for one of LOGIN_ERRORS."""
     return "was not contacted" if isinstance(error, NoTokenError) else "rejected the login"
 
 
 def is_out_of_memory(error: BaseException) -> bool:
-    """Whether this process, and not the server, had no memory for a statement, which may have been committed."""
+    """Whether this process (not the server) ran out of memory. The statement may still have been committed."""
     if isinstance(error, psycopg.Error):
         return error.sqlstate is None and _NO_MEMORY.search(str(error)) is not None
     return isinstance(error, MemoryError)
 
 
 def raise_if_cancelled() -> None:
-    """Raises CancelledError if the current task was cancelled but the driver swallowed the cancellation.
+    """Raises CancelledError if the current task was canceled but the driver swallowed the cancellation.
 
-    psycopg raises the server's error for the interrupted statement instead. `asyncio.wait_for` of Python 3.11, which
-    psycopg_pool uses, returns a result that arrives at the same moment. A task is cancelled only once, so a loop that
-    missed it would never end.
+    This happens in two ways. psycopg raises the server's error for the interrupted statement instead. And in Python
+    3.11, `asyncio.wait_for`, which psycopg_pool uses, returns a result that arrives together with the cancellation. A
+    task is canceled only once, so a loop that missed the cancellation would run forever.
     """
     task = asyncio.current_task()
     if task is not None and task.cancelling():
@@ -107,12 +111,12 @@ def raise_if_cancelled() -> None:
 
 
 def is_too_many_connections(error: Exception) -> bool:
-    """Whether the server has refused a connection because it has none left."""
+    """Whether the server rejected a connection because its connection limit was reached."""
     return TOO_MANY_CONNECTIONS.search(str(error)) is not None
 
 
 def raise_if_audit_id_used(error: Exception) -> None:
-    """Raises RelayError if the audit log's sequence gave a used id. Unlike other CONFLICTS, a retry cannot help."""
+    """Raises RelayError if the audit log's sequence returned a duplicate id, a conflict that retrying cannot fix."""
     if _is_audit_id_used(error):
         raise RelayError(_AUDIT_ID_USED) from error
 
@@ -122,13 +126,13 @@ def _is_audit_id_used(error: Exception) -> bool:
 
 
 def attach_user(error: Exception, user: str) -> None:
-    """Records who was refused a privilege, which PostgreSQL's error does not say."""
-    # Even a plain name may need quotes, since it can be a keyword, such as `user`.
+    """Attaches the user name to a privilege error for `grant_advice`, because PostgreSQL's message omits it."""
+    # Always quote the name, because even a plain identifier can be a keyword, such as `user`.
     error.add_note(printable_sql('"' + user.replace('"', '""') + '"'))
 
 
 def grant_advice(error: Exception) -> str:
-    """Returns the remedy for one of PRIVILEGE_ERRORS."""
+    """Returns advice on how to fix one of PRIVILEGE_ERRORS."""
     user, *_ = getattr(error, "__notes__", [None])
     grant = f"GRANT outbox_relay TO {user}" if user else "the role outbox_relay"
     return (
@@ -148,15 +152,15 @@ def describe_user_function_error(error: psycopg.Error) -> str | None:
     )
 
 
-def to_relay_error(error: Exception) -> RelayError:  # noqa: PLR0911 - one for each kind of error
-    """Returns the error as a sentence for an operator. Raises it again if it is a bug."""
+def to_relay_error(error: Exception) -> RelayError:  # noqa: PLR0911 - one return per error type
+    """Converts an error to a RelayError with a message for operators. Re-raises unexpected errors, which are bugs."""
     text = " ".join(str(error).split())
     match error:
         case RelayError():
             return error
         case _ if isinstance(error, PRIVILEGE_ERRORS):
-            refusal = error.diag.message_primary or text
-            cause = describe_user_function_error(error) or f"{refusal}; {grant_advice(error)}"
+            reason = error.diag.message_primary or text
+            cause = describe_user_function_error(error) or f"{reason}; {grant_advice(error)}"
             return DatabaseUnavailableError(f"the database denied access: {cause}")
         case _ if isinstance(error, SCHEMA_ERRORS):
             return SchemaError(

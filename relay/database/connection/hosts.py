@@ -1,7 +1,7 @@
-"""Connects to the first of several hosts or addresses that answers.
+"""Connects to the first of several hosts or addresses that responds, using staggered parallel attempts.
 
-The driver looks up all names first, and then gives each address the whole time limit in turn. One look-up that hangs,
-or a silent first address, would use up the time of the caller.
+psycopg resolves all host names first, and then tries the addresses sequentially, each with the full timeout. A single
+hanging DNS lookup or unresponsive address would use up the caller's time.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ C = TypeVar("C", bound=psycopg.AsyncConnection[Any] | psycopg.Connection[Any])
 
 
 async def connect_to_any(connect: Callable[[str], Awaitable[C]], dsn: str, *, timeout_s: float) -> C:
-    """Returns a connection to one of the addresses of `dsn`. Raises psycopg.OperationalError with every failure."""
+    """Connects to any address of `dsn`. If all fail, raises a psycopg.OperationalError that lists each failure."""
     hosts = _hosts(conninfo_to_dict(with_system_roots(dsn)))
     share_s = timeout_s / len(hosts)
 
@@ -33,87 +33,90 @@ async def connect_to_any(connect: Callable[[str], Awaitable[C]], dsn: str, *, ti
         return await connect(make_conninfo("", **address))
 
     async def to_host(host: ConnDict) -> C:
-        # The next attempt, which another host may answer, begins only when this look-up has ended.
+        # With multiple hosts, limit the DNS lookup: while it hangs, the caller cannot retry the other hosts.
         addresses = await _addresses(host, timeout_s if len(hosts) > 1 else None)
-        return await _first_of(addresses, to_address, share_s)
+        return await _connect_to_first(addresses, to_address, share_s)
 
-    return await _first_of(hosts, to_host, timeout_s)
+    return await _connect_to_first(hosts, to_host, timeout_s)
 
 
 def _hosts(parameters: ConnDict) -> list[ConnDict]:
     """Returns the parameters for each host, in the order in which libpq tries them."""
-    hosts = _balanced(split_attempts(parameters), parameters)
+    hosts = _shuffle_if_load_balanced(split_attempts(parameters), parameters)
     if get_param(parameters, "target_session_attrs") != "prefer-standby":
         return hosts
-    return [{**each, "target_session_attrs": wanted} for wanted in ("standby", "any") for each in hosts]
+    return [{**host, "target_session_attrs": session_attrs} for session_attrs in ("standby", "any") for host in hosts]
 
 
 async def _addresses(host: ConnDict, timeout_s: float | None) -> list[ConnDict]:
     """Returns the parameters for each address of a host."""
     name = get_param(host, "host")
-    # A socket's folder begins with a slash, or on Windows with a drive.
+    # A Unix socket directory starts with a slash, or with a drive letter on Windows.
     if not name or name.startswith("/") or name[1:2] == ":" or is_ip_address(name) or get_param(host, "hostaddr"):
         return [host]
     try:
         async with asyncio.timeout(timeout_s):
-            found = await resolve_host(name)
+            addresses = await resolve_host(name)
     except OSError as error:
-        why = str(error) or "no response from the DNS server"
-        raise psycopg.OperationalError(f"failed to resolve host {name!r}: {why}") from None
-    return _balanced([{**host, "hostaddr": each} for each in found], host)
+        reason = str(error) or "no response from the DNS server"
+        raise psycopg.OperationalError(f"failed to resolve host {name!r}: {reason}") from None
+    return _shuffle_if_load_balanced([{**host, "hostaddr": address} for address in addresses], host)
 
 
-def _balanced(servers: list[ConnDict], parameters: ConnDict) -> list[ConnDict]:
+def _shuffle_if_load_balanced(servers: list[ConnDict], parameters: ConnDict) -> list[ConnDict]:
     return random.sample(servers, len(servers)) if get_param(parameters, "load_balance_hosts") == "random" else servers
 
 
-async def _first_of(servers: list[ConnDict], connect: Callable[[ConnDict], Awaitable[C]], timeout_s: float) -> C:
+async def _connect_to_first(
+    servers: list[ConnDict], connect: Callable[[ConnDict], Awaitable[C]], timeout_s: float
+) -> C:
     if len(servers) == 1:
         return await connect(servers[0])
-    opened = await race_connections([partial(connect, each) for each in servers], timeout_s)
-    if not isinstance(opened, list):
-        return opened
+    result = await race_connections([partial(connect, server) for server in servers], timeout_s)
+    if not isinstance(result, list):
+        return result
     lines = (
-        f"{each.get('hostaddr') or each.get('host')}:{each.get('port') or 'default port'}: {error}"
-        for each, error in zip(servers, opened, strict=True)
+        f"{server.get('hostaddr') or server.get('host')}:{server.get('port') or 'default port'}: {error}"
+        for server, error in zip(servers, result, strict=True)
     )
-    raise type(opened[-1])("; ".join(lines))
+    raise type(result[-1])("; ".join(lines))
 
 
 async def race_connections(
-    tries: Sequence[Callable[[], Awaitable[C]]], timeout_s: float
+    connectors: Sequence[Callable[[], Awaitable[C]]], timeout_s: float
 ) -> C | list[psycopg.OperationalError]:
-    """Returns the first connection that opens, or the error of each try.
+    """Returns the first connection that opens, or a list with the error of each attempt.
 
-    The next try begins when one fails, or when the last one has had its share of `timeout_s`. The earlier ones go on,
-    so a server that is only slow still has the whole time.
+    The next attempt starts when an attempt fails, or when the latest attempt has used its share of `timeout_s`. Earlier
+    attempts keep running, so a server that is merely slow still gets the full timeout.
     """
-    left, begun, first = list(tries), list[asyncio.Task[C]](), None
-    share_s = timeout_s / len(tries) if timeout_s < math.inf else None
+    remaining, tasks, winner = list(connectors), list[asyncio.Task[C]](), None
+    share_s = timeout_s / len(connectors) if timeout_s < math.inf else None
     try:
-        while first is None and (left or not all(each.done() for each in begun)):
-            if left:
-                begun.append(asyncio.create_task(_try(left.pop(0))))
-            running = [each for each in begun if not each.done()]
-            await asyncio.wait(running, timeout=share_s if left else None, return_when=asyncio.FIRST_COMPLETED)
-            first = next(filter(_has_opened, begun), None)
-        await cancel(begun)
+        while winner is None and (remaining or not all(task.done() for task in tasks)):
+            if remaining:
+                tasks.append(asyncio.create_task(_attempt(remaining.pop(0))))
+            running = [task for task in tasks if not task.done()]
+            await asyncio.wait(running, timeout=share_s if remaining else None, return_when=asyncio.FIRST_COMPLETED)
+            winner = next(filter(_has_opened, tasks), None)
+        await cancel(tasks)
     except BaseException:
-        first = None
-        await cancel(begun)
+        winner = None
+        await cancel(tasks)
         raise
     finally:
-        for each in begun:
-            if each is not first and _has_opened(each):
-                each.result().pgconn.finish()
-    return [_failure(each) for each in begun] if first is None else first.result()
+        for task in tasks:
+            if task is not winner and _has_opened(task):
+                task.result().pgconn.finish()
+    return [_connection_error(task) for task in tasks] if winner is None else winner.result()
 
 
-async def _try(connect: Callable[[], Awaitable[C]]) -> C:
+async def _attempt(connect: Callable[[], Awaitable[C]]) -> C:
     try:
         return await connect()
     except BaseException as error:
-        # psycopg's frames hold the socket of an unanswered attempt, in a cycle that may be collected late.
+        # The traceback's psycopg frames keep the attempt's socket open, in a reference cycle that may be collected
+        # late.
         traceback.clear_frames(error.__traceback__)
         raise
 
@@ -122,8 +125,8 @@ def _has_opened(attempt: asyncio.Task[Any]) -> bool:
     return attempt.done() and not attempt.cancelled() and attempt.exception() is None
 
 
-def _failure(attempt: asyncio.Task[Any]) -> psycopg.OperationalError:
-    """Returns why a try has failed. Raises an error that is not about its server."""
+def _connection_error(attempt: asyncio.Task[Any]) -> psycopg.OperationalError:
+    """Returns the connection error of a failed attempt. Re-raises any other kind of exception."""
     error = attempt.exception()
     if isinstance(error, psycopg.OperationalError):
         return error

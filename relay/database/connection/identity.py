@@ -1,4 +1,4 @@
-"""Opens a connection with a token of the cloud's identity as its password."""
+"""IAM database authentication: connects with a token from AWS, Azure or Google Cloud as the password."""
 
 import asyncio
 import functools
@@ -34,37 +34,38 @@ _Key = tuple[str, int, str] | None
 
 
 class _TokenCaches:
-    """The process's tokens. All pools, listeners and commands share them."""
+    """The process-wide registry of token caches, shared by all pools, listeners and commands."""
 
     def __init__(self) -> None:
-        #: Gets the name of a provider that begins to fail, and the reason. Called in another thread.
-        self.on_error: Callable[[str, str], None] = lambda _provider, _why: None
+        #: Called from a background thread with the provider's name and the error message when a provider starts to
+        #: fail.
+        self.on_error: Callable[[str, str], None] = lambda _provider, _reason: None
         self._lock = threading.Lock()
-        self._tokens: dict[tuple[DatabaseIdentity, str], TokenCache[_Key]] = {}
+        self._caches: dict[tuple[DatabaseIdentity, str], TokenCache[_Key]] = {}
 
     def get(self, identity: DatabaseIdentity, realm: str) -> TokenCache[_Key]:
-        """Returns the tokens of this identity and realm, creating their supply at first use.
+        """Returns the token cache for this identity and realm, creating it on first use.
 
-        `realm` is the scope at Azure, and at AWS the region if the host has one.
+        `realm` is the token scope for Azure. For AWS, it is the region, if the host name contains one.
         """
         with self._lock:
-            if (identity, realm) not in self._tokens:
+            if (identity, realm) not in self._caches:
                 report = functools.partial(self._report, identity.provider)
-                fetcher = functools.partial(_fetcher, identity, realm)
-                self._tokens[identity, realm] = TokenCache(identity.name, fetcher, report)
-            return self._tokens[identity, realm]
+                fetcher = functools.partial(_make_fetcher, identity, realm)
+                self._caches[identity, realm] = TokenCache(identity.name, fetcher, report)
+            return self._caches[identity, realm]
 
-    def _report(self, provider: str, why: str) -> None:
-        self.on_error(provider, why)
+    def _report(self, provider: str, reason: str) -> None:
+        self.on_error(provider, reason)
 
 
 TOKEN_CACHES = _TokenCaches()
 
 
-def _fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
+def _make_fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
     if identity.provider == "aws":
         aws = Aws(realm, identity.role_arn)
-        return lambda key: aws.database_token(*key)  # type: ignore[misc]  # see _token_source
+        return lambda key: aws.database_token(*key)  # type: ignore[misc]  # an AWS key is never None
     if identity.provider == "azure":
         azure = Azure(identity.client_id)
         return lambda _key: azure.token(realm)
@@ -73,7 +74,7 @@ def _fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
 
 @dataclass(frozen=True, slots=True)
 class _TokenSource:
-    """A server, and where its token comes from."""
+    """A server, with the cache and the cache key for its token."""
 
     server: Server
     tokens: TokenCache[_Key]
@@ -90,16 +91,18 @@ def _token_source(identity: DatabaseIdentity, server: Server) -> _TokenSource:
 
 
 def token_servers(dsn: IdentityDsn) -> list[Server]:
-    """Returns the servers that would get a token. Raises NoTokenError if one of them must not."""
-    given = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
-    defaults = {each.keyword.decode(): (each.val or b"").decode(errors="replace") for each in Conninfo.get_defaults()}
+    """Returns the servers listed in `dsn`. Raises NoTokenError if a token must not be sent to one of them."""
+    parameters = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
+    defaults = {
+        option.keyword.decode(): (option.val or b"").decode(errors="replace") for option in Conninfo.get_defaults()
+    }
     try:
-        found = token_login.parse_servers(dsn.identity.provider, given, defaults)
+        servers = token_login.parse_servers(dsn.identity.provider, parameters, defaults)
     except ConfigError as error:
         raise NoTokenError(str(error)) from None
-    if (defaults | given).get("load_balance_hosts") == "random":
-        random.shuffle(found)
-    return found
+    if (defaults | parameters).get("load_balance_hosts") == "random":
+        random.shuffle(servers)
+    return servers
 
 
 async def _token(identity: DatabaseIdentity, source: _TokenSource) -> str:
@@ -110,24 +113,24 @@ async def _token(identity: DatabaseIdentity, source: _TokenSource) -> str:
 
 
 async def fetch_tokens(dsn: str) -> None:
-    """Waits for the tokens that `dsn` needs, if any. Raises NoTokenError if none of its hosts has one.
+    """Prefetches the tokens that `dsn` needs, if any. Raises NoTokenError if no host's token is available.
 
-    Call it before a time limit for the database begins, which would blame the database for a slow provider.
+    Call this before starting a database timeout, so that a slow token provider is not reported as a slow database.
     """
     if not isinstance(dsn, IdentityDsn):
         return
-    found, faults = token_servers(dsn), []
-    for server in found:
+    servers, failures = token_servers(dsn), []
+    for server in servers:
         try:
             await _token(dsn.identity, _token_source(dsn.identity, server))
         except NoTokenError as error:
-            faults.append(str(error))
-    if len(faults) == len(found):
-        raise NoTokenError(faults[0])
+            failures.append(str(error))
+    if len(failures) == len(servers):
+        raise NoTokenError(failures[0])
 
 
 def needs_token(dsn: IdentityDsn) -> bool:
-    """Whether a new connection would have to wait for the provider."""
+    """Whether a new connection would have to wait for a token to be fetched."""
     try:
         sources = [_token_source(dsn.identity, server) for server in token_servers(dsn)]
     except NoTokenError:
@@ -136,9 +139,9 @@ def needs_token(dsn: IdentityDsn) -> bool:
 
 
 async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
-    """Tries each host by itself, since libpq has one password and one sslmode for all of them.
+    """Connects with a token, trying each host separately because libpq uses one password and sslmode for all hosts.
 
-    Raises NoTokenError, errors.InvalidPassword if a server refuses the token, or another psycopg.OperationalError.
+    Raises NoTokenError, errors.InvalidPassword if a server rejects the token, or another psycopg.OperationalError.
     """
     identity = dsn.identity
 
@@ -148,22 +151,24 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
         try:
             return await connect(make_conninfo(dsn, **asdict(server), password=token))
         except psycopg.OperationalError as error:
-            # Only the text is kept: the driver's error has the password, and a server may quote what it was sent.
-            why = " ".join(str(error).replace(token, "[token]").split())
-            kind = errors.ConnectionTimeout if isinstance(error, errors.ConnectionTimeout) else psycopg.OperationalError
+            # Keep only the redacted message: psycopg's error holds the password, and a server may echo the token.
+            reason = " ".join(str(error).replace(token, "[token]").split())
+            error_type = (
+                errors.ConnectionTimeout if isinstance(error, errors.ConnectionTimeout) else psycopg.OperationalError
+            )
             traceback.clear_frames(error.__traceback__)
-        if is_login_rejected(why):
+        if is_login_rejected(reason):
             source.tokens.renew_rejected(source.key)
-        raise kind(why)
+        raise error_type(reason)
 
-    opened = await race_connections([functools.partial(log_in, server) for server in token_servers(dsn)], timeout_s)
-    if not isinstance(opened, list):
-        return opened
-    # A host without a token does not keep the others from being tried: they may be in a region of AWS that works.
-    untried = [str(each) for each in opened if isinstance(each, NoTokenError)]
-    failures = [str(each) for each in opened if not isinstance(each, NoTokenError)]
-    is_timeout = all(isinstance(each, NoTokenError | errors.ConnectionTimeout) for each in opened)
-    text = "; ".join([*dict.fromkeys(untried), *failures])
+    result = await race_connections([functools.partial(log_in, server) for server in token_servers(dsn)], timeout_s)
+    if not isinstance(result, list):
+        return result
+    # A host without a token does not prevent attempts on the other hosts, which may be in a working AWS region.
+    token_errors = [str(failure) for failure in result if isinstance(failure, NoTokenError)]
+    failures = [str(failure) for failure in result if not isinstance(failure, NoTokenError)]
+    is_timeout = all(isinstance(failure, NoTokenError | errors.ConnectionTimeout) for failure in result)
+    text = "; ".join([*dict.fromkeys(token_errors), *failures])
     if not failures:
         raise NoTokenError(text)
     if any(map(is_login_rejected, failures)):
@@ -175,9 +180,9 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
 
 
 def connect_blocking(dsn: str, **options: Any) -> psycopg.Connection[Any]:
-    """`psycopg.connect` for the chart's scripts, which have no event loop."""
+    """A blocking `psycopg.connect` with token support, for the Helm chart's scripts, which have no event loop."""
 
-    async def connect(text: str) -> psycopg.Connection[Any]:
-        return psycopg.connect(with_system_roots(text), client_encoding="utf8", **options)
+    async def connect(conninfo: str) -> psycopg.Connection[Any]:
+        return psycopg.connect(with_system_roots(conninfo), client_encoding="utf8", **options)
 
     return asyncio.run(connect_with_token(dsn, connect, math.inf) if isinstance(dsn, IdentityDsn) else connect(dsn))

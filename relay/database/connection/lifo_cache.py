@@ -1,7 +1,8 @@
-"""Lends the connection that was returned last, since its statements are planned and its server process is warm.
+"""A LIFO cache in front of the pool, which reuses the connection whose cached plans and backend are warmest.
 
-psycopg_pool opens, limits and replaces the connections, but it would lend them in turn, so none would ever be unused.
-It would also open another one whenever two borrowers meet, as the loops of an idle replica do every few seconds.
+psycopg_pool opens, limits and replaces connections, but hands them out in FIFO order, so no connection would ever stay
+idle long enough to be closed. It also opens another connection whenever two callers overlap, which the background loops
+of an idle replica do every few seconds.
 """
 
 import asyncio
@@ -20,33 +21,34 @@ from psycopg_pool import AsyncConnectionPool
 from relay.database.connection.login import Connection
 from relay.tasks import cancel
 
-# The pool replaces an old connection only when it gets the connection back. So the lender returns all kept connections
-# to the pool this many times in their lifetime.
-_CHECKS_OF_AGE = 20
-# The lender is busy if so many borrowers within `idle_s` have found a connection in use.
-_OVERLAPS_IF_BUSY = 100
-# How long a borrower waits for its turn before it asks for a second connection, and how much longer for a further one.
-_PATIENCE_S = 0.1
-_FURTHER_PATIENCE_S = 0.4
-_COLD_PATIENCE_S = 2.0
-# After a warm-up, a borrower waits for this many times the median of the latest loans. Sampling the gauges takes about
-# 15 times as long as that median.
-_PATIENCE_IN_LOANS = 20
-_LATEST_LOANS = 9
-# How long borrowers may go on after the pool is closed.
+# The pool checks a connection's age only when the connection is returned. The cache therefore passes all idle
+# connections through the pool this many times per `max_age_s`.
+_AGE_CHECKS_PER_LIFETIME = 20
+# The cache counts as busy if this many callers within `idle_s` found a connection already in use.
+_BUSY_OVERLAPS = 100
+# How long a caller queues for a shared connection before it requests another one from the pool: the base timeout, the
+# extra wait if multiple connections are already in use, and the maximum during warm-up or under load.
+_QUEUE_TIMEOUT_S = 0.1
+_EXTRA_QUEUE_TIMEOUT_S = 0.4
+_MAX_QUEUE_TIMEOUT_S = 2.0
+# If `warm_up_s` is set, the queue timeout is at least this multiple of the median time for which recent callers held a
+# connection. The slowest routine task, sampling the gauges, takes about 15 times the median.
+_HOLD_TIME_MULTIPLE = 20
+_HOLD_TIME_SAMPLES = 9
+# How long callers may keep using their connections after the pool is closed.
 _GRACE_S = 1.0
 
 
 class LifoCache:
-    """Keeps returned connections for the next borrower, unless another borrower is already waiting at the pool.
+    """Caches released connections for the next caller, unless a caller is already waiting on the pool.
 
-    Connections that were not needed for `idle_s` go back to the pool, which closes them.
+    Connections that have not been needed for `idle_s` are returned to the pool, which closes them.
 
-    With `prefer_single`, a lender that is not busy uses a single connection. Borrowers queue for it, and ask the pool for
-    another one only after a timeout, their *patience*. The patience is longer during the first `warm_up_s`, since each
-    statement is slow at its first use, and a second connection would plan it again. A lender with a warm-up also waits
-    longer while most loans are slow: the replica or the server then lacks CPU time, and a second connection for each of
-    many databases would take more of it.
+    If `prefer_single` is true and the cache is not busy, callers queue for a single connection, and request another
+    from the pool only after a timeout. The timeout is longer during the first `warm_up_s`, because each statement is
+    slow on first use and a second connection would have to plan it again. If `warm_up_s` is set, the timeout also grows
+    while most callers hold their connection for long. That indicates that the replica or the server is short of CPU,
+    and a second connection to each of many databases would make it worse.
     """
 
     def __init__(
@@ -61,156 +63,156 @@ class LifoCache:
         self._pool = pool
         self._idle_s = idle_s
         self._max_age_s = max_age_s
-        self._prefers_one = prefer_single
-        self._warms_up = warm_up_s > 0
-        self._warm_s = time.monotonic() + warm_up_s
-        self._kept: list[Connection] = []
-        # Since when each connection is lent, and how long the latest loans lasted.
-        self._lent: dict[Connection, float] = {}
-        self._loans_s = deque([0.0], maxlen=_LATEST_LOANS)
-        self._last: Connection | None = None
-        # Borrowers that have a connection or are getting one, and those of them that wait at the pool.
-        self._borrowers = self._waiting = 0
+        self._prefer_single = prefer_single
+        self._has_warm_up = warm_up_s > 0
+        self._warm_at_s = time.monotonic() + warm_up_s
+        self._cached: list[Connection] = []
+        # The time at which each connection in use was acquired, and how long recent callers held their connections.
+        self._in_use: dict[Connection, float] = {}
+        self._hold_times_s = deque([0.0], maxlen=_HOLD_TIME_SAMPLES)
+        self._last_released: Connection | None = None
+        # The number of callers that hold or are acquiring a connection, and how many of them are waiting on the pool.
+        self._callers = self._waiting = 0
         self._wait_queue: list[asyncio.Event] = []
-        self._overlaps_s = deque([-math.inf], maxlen=_OVERLAPS_IF_BUSY)
+        self._overlaps_s = deque([-math.inf], maxlen=_BUSY_OVERLAPS)
         self._checked_s = self._needed_s = time.monotonic()
-        self._trimming: asyncio.Task[None] | None = None
-        self._all_back = asyncio.Event()
-        self._renewed_s = -math.inf
+        self._trim_task: asyncio.Task[None] | None = None
+        self._all_released = asyncio.Event()
+        self._recycled_s = -math.inf
 
     def recycle(self) -> None:
-        """Stops lending the existing connections. The next borrower closes the idle ones."""
-        self._renewed_s, self._checked_s = time.monotonic(), -math.inf
+        """Marks all existing connections for replacement. The next `acquire` closes the idle ones."""
+        self._recycled_s, self._checked_s = time.monotonic(), -math.inf
 
     def stats(self) -> Mapping[str, int]:
-        """Returns psycopg_pool's statistics, with the lender's kept connections and waiting borrowers added."""
+        """Returns psycopg_pool's statistics, adjusted to include cached connections and queued callers."""
         stats = self._pool.get_stats()
         return {
             **stats,
-            "pool_available": stats["pool_available"] + len(self._kept),
+            "pool_available": stats["pool_available"] + len(self._cached),
             "requests_waiting": stats["requests_waiting"] + len(self._wait_queue),
         }
 
     async def acquire(self) -> Connection:
-        """Returns an idle connection, which must go to `release`. Raises PoolTimeout if none becomes available."""
-        if not self._prefers_one or ((self._borrowers or self._wait_queue) and self._is_busy()):
+        """Returns a connection, which the caller must `release`. Raises PoolTimeout if none becomes available."""
+        if not self._prefer_single or ((self._callers or self._wait_queue) and self._is_busy()):
             self._needed_s = time.monotonic()
-        elif self._wait_queue or (self._borrowers and not self._kept):
+        elif self._wait_queue or (self._callers and not self._cached):
             await self._wait_in_queue()
-        self._borrowers += 1
+        self._callers += 1
         try:
-            connection = await self._usable()
+            connection = await self._take_usable()
         except BaseException:
-            self._borrowers -= 1
+            self._callers -= 1
             raise
-        self._lent[connection] = time.monotonic()
+        self._in_use[connection] = time.monotonic()
         return connection
 
     async def release(self, connection: Connection) -> None:
-        """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
-        self._borrowers -= 1
-        self._loans_s.append(time.monotonic() - self._lent.pop(connection))
-        if self._pool.closed and not self._lent:
-            self._all_back.set()
+        """Releases a connection. If it is closed or in a transaction, the pool replaces it or rolls it back."""
+        self._callers -= 1
+        self._hold_times_s.append(time.monotonic() - self._in_use.pop(connection))
+        if self._pool.closed and not self._in_use:
+            self._all_released.set()
         is_idle = connection.pgconn.transaction_status == TransactionStatus.IDLE
-        if self._waiting or self._pool.closed or not is_idle or connection.opened_s < self._renewed_s:
-            await self._to_pool(connection)
+        if self._waiting or self._pool.closed or not is_idle or connection.opened_s < self._recycled_s:
+            await self._return_to_pool(connection)
             return
-        self._kept.append(connection)
-        self._last = connection
-        for turn in self._wait_queue[: len(self._kept)]:
-            turn.set()
-        if self._trimming is None and len(self._kept) > self._pool.min_size:
-            self._trimming = asyncio.create_task(self._trim(), name=f"{self._pool.name}-trim")
+        self._cached.append(connection)
+        self._last_released = connection
+        for waiter in self._wait_queue[: len(self._cached)]:
+            waiter.set()
+        if self._trim_task is None and len(self._cached) > self._pool.min_size:
+            self._trim_task = asyncio.create_task(self._trim(), name=f"{self._pool.name}-trim")
 
     async def flush(self, keep: int = 0) -> None:
-        """Returns the kept connections to the pool, except for the `but` most recently used ones."""
-        while len(self._kept) > keep:
-            await self._to_pool(self._kept.pop(0))
+        """Returns cached connections to the pool, except for the `keep` most recently used ones."""
+        while len(self._cached) > keep:
+            await self._return_to_pool(self._cached.pop(0))
 
     async def close(self) -> None:
-        """Closes the kept connections of a closed pool, and breaks those that do not come back soon."""
-        for turn in self._wait_queue:
-            turn.set()
-        if self._trimming:
-            await cancel([self._trimming])
+        """Closes cached connections, and aborts connections still in use after a grace period. Close the pool first."""
+        for waiter in self._wait_queue:
+            waiter.set()
+        if self._trim_task:
+            await cancel([self._trim_task])
         await self.flush()
-        if self._lent:
-            await _wait(self._all_back, _GRACE_S)
-        for connection in self._lent:
-            _break(connection)
+        if self._in_use:
+            await _wait(self._all_released, _GRACE_S)
+        for connection in self._in_use:
+            _abort(connection)
 
     def _is_busy(self) -> bool:
-        """Records that a borrower found a connection in use. Returns whether that happened often within `idle_s`."""
+        """Records that a caller found a connection in use. Returns whether that has happened often within `idle_s`."""
         self._overlaps_s.append(time.monotonic())
         return self._overlaps_s[-1] - self._overlaps_s[0] < self._idle_s
 
-    def _patience_s(self) -> float:
-        if not self._warms_up:
-            return _PATIENCE_S
-        cold_s, slow_s = self._warm_s - time.monotonic(), _PATIENCE_IN_LOANS * statistics.median(self._loans_s)
-        return min(_COLD_PATIENCE_S, max(_PATIENCE_S, cold_s, slow_s))
+    def _queue_timeout_s(self) -> float:
+        if not self._has_warm_up:
+            return _QUEUE_TIMEOUT_S
+        cold_s, slow_s = self._warm_at_s - time.monotonic(), _HOLD_TIME_MULTIPLE * statistics.median(self._hold_times_s)
+        return min(_MAX_QUEUE_TIMEOUT_S, max(_QUEUE_TIMEOUT_S, cold_s, slow_s))
 
     async def _wait_in_queue(self) -> None:
-        """Returns when a connection has come back for this borrower, or when its patience has ended."""
-        turn = asyncio.Event()
-        self._wait_queue.append(turn)
+        """Waits until a connection is released for this caller, or until the queue timeout expires."""
+        waiter = asyncio.Event()
+        self._wait_queue.append(waiter)
         try:
-            await _wait(turn, self._patience_s())
-            if self._borrowers > 1:
-                await _wait(turn, _FURTHER_PATIENCE_S)
+            await _wait(waiter, self._queue_timeout_s())
+            if self._callers > 1:
+                await _wait(waiter, _EXTRA_QUEUE_TIMEOUT_S)
         finally:
-            self._wait_queue.remove(turn)
-        if not self._kept:
+            self._wait_queue.remove(waiter)
+        if not self._cached:
             self._needed_s = time.monotonic()
 
     async def _trim(self) -> None:
-        """Returns the spare connections to the pool once they are not needed."""
-        while (left_s := self._needed_s + self._idle_s - time.monotonic()) > 0:
-            await asyncio.sleep(left_s)
+        """Returns surplus connections to the pool once they have not been needed for `idle_s`."""
+        while (remaining_s := self._needed_s + self._idle_s - time.monotonic()) > 0:
+            await asyncio.sleep(remaining_s)
         await self.flush(keep=self._pool.min_size)
-        self._trimming = None
+        self._trim_task = None
 
-    async def _usable(self) -> Connection:
-        if time.monotonic() - self._checked_s > self._max_age_s / _CHECKS_OF_AGE:
+    async def _take_usable(self) -> Connection:
+        if time.monotonic() - self._checked_s > self._max_age_s / _AGE_CHECKS_PER_LIFETIME:
             self._checked_s = time.monotonic()
             for _ in range(self.stats()["pool_available"]):
-                await self._to_pool(await self._take())
+                await self._return_to_pool(await self._take())
         while True:
             connection = await self._take()
-            # A connection that is rarely used may have been lost in an outage that ended long ago.
-            is_open = connection is self._last or connection.is_direct is None or _is_open(connection)
-            if is_open and connection.opened_s >= self._renewed_s:
+            # Check all but the most recently used connection, because an idle one may have died in an earlier outage.
+            is_open = connection is self._last_released or connection.is_direct is None or _is_open(connection)
+            if is_open and connection.opened_s >= self._recycled_s:
                 return connection
             await connection.close()
-            await self._to_pool(connection)
+            await self._return_to_pool(connection)
 
     async def _take(self) -> Connection:
-        if self._kept:
-            return self._kept.pop()
+        if self._cached:
+            return self._cached.pop()
         self._waiting += 1
         try:
             return await self._pool.getconn()
         finally:
             self._waiting -= 1
 
-    async def _to_pool(self, connection: Connection) -> None:
-        if connection.opened_s < self._renewed_s:
+    async def _return_to_pool(self, connection: Connection) -> None:
+        if connection.opened_s < self._recycled_s:
             await connection.close()
-        # If `putconn` is cancelled, the pool loses the connection but still counts it.
+        # If `putconn` were canceled, the pool would lose the connection but still count it toward its size.
         await asyncio.shield(self._pool.putconn(connection))
 
 
-async def _wait(event: asyncio.Event, most_s: float) -> None:
+async def _wait(event: asyncio.Event, timeout_s: float) -> None:
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(most_s):
+        async with asyncio.timeout(timeout_s):
             await event.wait()
 
 
 def _is_open(connection: Connection) -> bool:
-    """Whether neither the server nor TCP's keepalive has ended an idle connection. Sends nothing."""
+    """Whether an idle connection is still open, judging by its socket alone. Sends nothing to the server."""
     try:
-        # The first read may only get the server's last message.
+        # Read twice: the first read may return only the server's final message, and the second then detects EOF.
         connection.pgconn.consume_input()
         connection.pgconn.consume_input()
     except psycopg.OperationalError:
@@ -218,11 +220,11 @@ def _is_open(connection: Connection) -> bool:
     return True
 
 
-def _break(connection: Connection) -> None:
-    """Makes the statement of a borrower fail. Closing the socket would not wake it."""
+def _abort(connection: Connection) -> None:
+    """Shuts down the socket so that the running statement fails. Closing the socket would not wake the waiting task."""
     with contextlib.suppress(psycopg.OperationalError, OSError):
-        shared = socket.socket(fileno=connection.pgconn.socket)
+        sock = socket.socket(fileno=connection.pgconn.socket)
         try:
-            shared.shutdown(socket.SHUT_RDWR)
+            sock.shutdown(socket.SHUT_RDWR)
         finally:
-            shared.detach()
+            sock.detach()

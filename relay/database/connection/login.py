@@ -21,33 +21,34 @@ from relay.database.connection.pipeline import PipelineExecutor
 from relay.errors import ConfigError
 from relay.model.database_identity import IdentityDsn
 
-#: A connection string, or a function that returns it as it is now.
+#: A connection string, or a function that returns the current connection string.
 Dsn = str | Callable[[], str]
 
 C = TypeVar("C", bound=AsyncConnection[Any])
 
-# A replica that stops cancels a statement twice on purpose, if the server is slow to end it. psycopg warns of that.
-# Only its text tells this warning from the others; see docs/design/libraries.md.
+# During shutdown, a replica deliberately cancels a task twice if the server is slow to abort its statement. Suppress
+# psycopg's warning about that, which can only be matched by text (see docs/design/libraries.md).
 logging.getLogger("psycopg").addFilter(lambda record: not str(record.msg).startswith("query cancellation interrupted"))
 
 
 class Login:
-    """Where the connections of one pool get their credentials, and whether the server accepted them."""
+    """Supplies the credentials for one pool's connections, and records why the last connection attempt failed."""
 
     def __init__(self, dsn: Dsn) -> None:
         self._dsn = dsn
-        #: Why the last login failed: the server refused it, or there was no password or token. None if it was accepted.
+        #: The last authentication error: the server rejected the login, or no password or token was available. None
+        #: after a successful login.
         self.auth_error: str | None = None
-        #: Why the last attempt to connect failed, whatever the cause. None if it succeeded.
+        #: The error of the last connection attempt, whatever its cause. None if the attempt succeeded.
         self.connect_error: str | None = None
         self._attempts: set[asyncio.Timeout] = set()
-        self._ended = False
-        self._identified: IdentityDsn | None = None
+        self._aborted = False
+        self._identity_dsn: IdentityDsn | None = None
 
     @contextlib.asynccontextmanager
     async def attempt(self) -> AsyncIterator[None]:
-        """Encloses an attempt to connect, and records its `failure`. Raises TimeoutError once `end` is called."""
-        if self._ended:
+        """Wraps a connection attempt and sets `connect_error`. Raises TimeoutError once `abort` has been called."""
+        if self._aborted:
             raise TimeoutError
         async with asyncio.timeout(None) as deadline:
             self._attempts.add(deadline)
@@ -55,7 +56,7 @@ class Login:
                 yield
             except BaseException as error:
                 self.connect_error = " ".join(str(error).split()) or None
-                # psycopg's frames hold the socket of an unanswered attempt, in a cycle that may be collected late.
+                # The traceback's psycopg frames keep the socket open, in a reference cycle that may be collected late.
                 traceback.clear_frames(error.__traceback__)
                 raise
             else:
@@ -64,13 +65,13 @@ class Login:
                 self._attempts.discard(deadline)
 
     def abort(self) -> None:
-        """Cuts off the attempts that are under way, and refuses further ones."""
-        self._ended = True
+        """Aborts the connection attempts in progress, and makes all later attempts fail."""
+        self._aborted = True
         while self._attempts:
             self._attempts.pop().reschedule(0)
 
     def dsn(self) -> str:
-        """Returns the current connection string. Raises errors.InvalidPassword if its file cannot be used."""
+        """Returns the current connection string. Raises errors.InvalidPassword if its secret file is unusable."""
         try:
             return self._dsn if isinstance(self._dsn, str) else self._dsn()
         except ConfigError as error:
@@ -78,21 +79,21 @@ class Login:
             raise errors.InvalidPassword(self.auth_error) from None
 
     async def open(self, dsn: str, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
-        """Makes one attempt, with a token if `dsn` has an identity."""
+        """Makes one connection attempt, using a token as the password if `dsn` specifies a cloud identity."""
         async with self.attempt():
-            self._identified = dsn if isinstance(dsn, IdentityDsn) else None
+            self._identity_dsn = dsn if isinstance(dsn, IdentityDsn) else None
             if not isinstance(dsn, IdentityDsn):
                 return await connect(dsn)
             if needs_token(dsn):
-                # A borrower may give up before this attempt does.
+                # Set the error in advance, for callers whose pool timeout expires while the token is being fetched.
                 self.connect_error = f"database.identity is waiting for a token from {dsn.identity.name}"
                 await fetch_tokens(dsn)
                 self.connect_error = None
             return await connect_with_token(dsn, connect, timeout_s)
 
     def needs_token(self) -> bool:
-        """Whether a new connection would have to wait for the cloud's provider."""
-        return self._identified is not None and needs_token(self._identified)
+        """Whether a new connection would have to wait for a token from the cloud provider."""
+        return self._identity_dsn is not None and needs_token(self._identity_dsn)
 
 
 class Connection(AsyncConnection[Any]):
@@ -105,7 +106,7 @@ class Connection(AsyncConnection[Any]):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.opened_s, self._ageing = time.monotonic(), random.uniform(1.0, 1.05)
+        self.opened_s, self._age_jitter = time.monotonic(), random.uniform(1.0, 1.05)
 
     @classmethod
     async def connect(  # type: ignore[override]
@@ -117,17 +118,17 @@ class Connection(AsyncConnection[Any]):
         on_warning: Callable[[str], None] | None = None,
         **options: Any,
     ) -> Self:
-        """Opens a connection. If the server refuses the credentials and they have changed since, tries the new ones.
+        """Opens a connection. If the server rejects the credentials and they have since changed, retries with new ones.
 
-        Each host has `timeout_s`, and all of them are tried within that time.
-        `on_warning` gets the text of each warning that the relay's SQL functions raise; see RELAY_WARNING_CODES.
+        Multiple hosts are tried with overlapping attempts: all start within `timeout_s`, and each may take `timeout_s`.
+        `on_warning` is called with the text of each warning from the relay's SQL functions (see RELAY_WARNING_CODES).
 
-        Raises errors.InvalidPassword if there are no credentials or the server refuses them, and another
-        psycopg.OperationalError if the server is unreachable.
+        Raises errors.InvalidPassword if the credentials are missing or rejected, and another psycopg.OperationalError
+        if the server is unreachable.
         """
-        tried = None
+        rejected_dsn = None
         connect = partial(super().connect, connect_timeout=max(2, round(timeout_s)), **options)
-        while (dsn := login.dsn()) != tried:
+        while (dsn := login.dsn()) != rejected_dsn:
             try:
                 connection = await login.open(dsn, partial(connect_to_any, connect, timeout_s=timeout_s), timeout_s)
             except NoTokenError as error:
@@ -137,23 +138,24 @@ class Connection(AsyncConnection[Any]):
                 login.auth_error = str(error) if is_login_rejected(str(error)) else None
                 if login.auth_error is None:
                     raise
-                tried = dsn
+                rejected_dsn = dsn
             else:
                 login.auth_error = None
                 if on_warning is not None:
-                    connection.add_notice_handler(partial(_pass_on_warning, on_warning))
+                    connection.add_notice_handler(partial(_forward_warning, on_warning))
                 await _set_transaction_mode(connection)
                 return connection
         raise errors.InvalidPassword(login.auth_error or "")
 
     def age_s(self) -> float:
-        """Returns its age, overstated by up to 5 %, so that connections that began together do not end together."""
-        return (time.monotonic() - self.opened_s) * self._ageing
+        """Returns the connection's age plus up to 5% jitter, so that connections do not all expire together."""
+        return (time.monotonic() - self.opened_s) * self._age_jitter
 
     async def cancel_safe(self, *, timeout: float = 30.0) -> None:
-        """Cancels the current statement, as psycopg does for a cancelled task.
+        """Cancels the running statement. psycopg calls this when a task is canceled.
 
-        Closes the connection if the server does not answer. psycopg would wait a second time for the statement.
+        Closes the connection if the cancel request fails or times out, because psycopg would otherwise go on to wait
+        for the statement as well.
         """
         try:
             await super().cancel_safe(timeout=timeout)
@@ -163,9 +165,9 @@ class Connection(AsyncConnection[Any]):
 
 
 class NoCancelConnection(Connection):
-    """A connection whose statements end at once, so that a cancelled task can wait for them: 5 s at most.
+    """A connection for short statements. A canceled task waits up to 5 s for its statement instead of canceling it.
 
-    A cancel request would gain nothing, and can crash a PgBouncer that the application needs too.
+    A cancel request would gain nothing, and can crash a PgBouncer that the application also depends on.
     """
 
     async def cancel_safe(self, *, timeout: float = 30.0) -> None:
@@ -178,11 +180,11 @@ async def _set_transaction_mode(connection: Connection) -> None:
         await connection.set_isolation_level(IsolationLevel.READ_COMMITTED)
         await connection.set_read_only(False)
     except BaseException:
-        # These calls send nothing, but they can be cancelled before the caller has the connection.
+        # These calls do no I/O, but the task can be canceled here, which would leak the connection.
         await connection.close()
         raise
 
 
-def _pass_on_warning(on_warning: Callable[[str], None], notice: Diagnostic) -> None:
+def _forward_warning(on_warning: Callable[[str], None], notice: Diagnostic) -> None:
     if notice.sqlstate in RELAY_WARNING_CODES:
         on_warning(notice.message_primary or "")

@@ -1,8 +1,8 @@
-"""Sends statements and reads their rows in one round trip, with libpq's pipeline mode.
+"""Sends statements and reads their rows in one round trip, using libpq's pipeline mode.
 
-psycopg converts the values, and waits for the socket. Its cursors and pipelines are not used: they take more CPU
-time, and they send each statement in a packet of its own. So this module needs names that psycopg does not document;
-docs/design/libraries.md has the gain.
+psycopg still converts values and waits on the socket. Its cursors and pipelines are bypassed, because they use more CPU
+and send each statement in a separate packet. As a result, this module depends on undocumented psycopg APIs. See
+docs/design/libraries.md for the measured gain.
 """
 
 import hashlib
@@ -20,18 +20,19 @@ from relay.database.connection.adapters import number_parameters
 from relay.database.row import Row, RowMaker, row_maker
 from relay.database.statements import CONSTANT_PARAMETERS, Parameters
 
-# Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
+# The maximum number of prepared statements per connection. Each uses server memory, and a statement with optional
+# filters has many variants.
 MAX_PREPARED = 100
-#: The remedy for a pooler that breaks prepared statements.
+#: Added to errors that are caused by a pooler that mishandles prepared statements.
 DISABLE_PREPARED_ADVICE = "behind a pooler, set database.prepared_statements to false"
-# Python 3.11 is slow to look up a member of an enum.
+# Cached in constants because enum member lookup is slow in Python 3.11.
 _AUTO, _BINARY, _FAILED, _END = PyFormat.AUTO, Format.BINARY, ExecStatus.FATAL_ERROR, ExecStatus.PIPELINE_SYNC
 
 # The text of a statement and the types of its parameters.
 _Variant = tuple[bytes, tuple[int, ...] | None]
 
 
-class _Bound(NamedTuple):
+class _BoundStatement(NamedTuple):
     """A statement with its parameters, as libpq takes them."""
 
     variant: _Variant
@@ -40,77 +41,78 @@ class _Bound(NamedTuple):
 
 
 class PipelineExecutor:
-    """Runs statements on one connection, for one caller at a time. With `prepare`, each is prepared at its first use.
+    """Runs statements on one connection, for one caller at a time.
 
-    In that case psycopg must prepare nothing on the connection, or its next ROLLBACK would deallocate all statements.
+    If `prepare` is true, each statement is prepared on first use. psycopg must then not prepare any statement of its
+    own on the connection, or its next ROLLBACK would deallocate all prepared statements.
     """
 
     def __init__(self, connection: AsyncConnection[Any], *, prepare: bool = False) -> None:
         self._connection = connection
         self._pgconn = connection.pgconn
         self._transformer = Transformer(connection)
-        self._most_prepared = MAX_PREPARED if prepare else 0
+        self._max_prepared = MAX_PREPARED if prepare else 0
         self._names: dict[_Variant, bytes] = {}
         self._failures = 0
-        # The row maker of each statement, by its text. Asking libpq for the column names each time would delay every
-        # claim.
+        # Row factories, cached by statement text. Reading the column names from libpq for every result would slow down
+        # every claim.
         self._row_makers: dict[bytes, RowMaker] = {}
 
     async def run(self, statements: Sequence[tuple[bytes, Parameters]]) -> list[list[Row]]:
         """Returns the rows of each statement.
 
-        Raises the psycopg.Error of the first statement that fails; the server skips those after it. Sends nothing if a
-        parameter cannot be converted. Cancelling the call cancels the statement.
+        Raises the psycopg.Error of the first statement that fails, and the server skips the remaining statements. Sends
+        nothing if a parameter cannot be converted. Canceling the call cancels the running statement.
         """
         bound = [self._bind(text, parameters) for text, parameters in statements]
         results = await self._results(self._round_trip(bound))
         return [self._rows(text, result) for (text, _), result in zip(statements, results, strict=True)]
 
     async def prepare(self, text: bytes) -> None:
-        """Prepares a statement without parameters in a round trip of its own, where no reply can come out of turn."""
-        await self._results(self._preparation(self._bind(text, {}).variant))
+        """Prepares a parameterless statement in its own round trip, so that a pooler cannot reorder the responses."""
+        await self._results(self._prepare_round_trip(self._bind(text, {}).variant))
 
     async def _results(self, round_trip: PQGen[list[PGresult]]) -> list[PGresult]:
         try:
             return await self._connection.wait(round_trip)
         finally:
             if not self._connection.closed and self._pgconn.pipeline_status:
-                # A late reply would be read as the next query's result.
+                # The pipeline was interrupted. A late response would be mistaken for the next query's result.
                 await self._connection.close()
 
-    def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
+    def _bind(self, text: bytes, parameters: Parameters) -> _BoundStatement:
         text, names = number_parameters(text)
-        given = [parameters[name] if name in parameters else CONSTANT_PARAMETERS[name] for name in names]
-        values = self._transformer.dump_sequence(given, [_AUTO] * len(names))
-        return _Bound((text, self._transformer.types), values, self._transformer.formats)
+        arguments = [parameters[name] if name in parameters else CONSTANT_PARAMETERS[name] for name in names]
+        values = self._transformer.dump_sequence(arguments, [_AUTO] * len(names))
+        return _BoundStatement((text, self._transformer.types), values, self._transformer.formats)
 
-    def _round_trip(self, statements: Sequence[_Bound]) -> PQGen[list[PGresult]]:
+    def _round_trip(self, statements: Sequence[_BoundStatement]) -> PQGen[list[PGresult]]:
         self._pgconn.enter_pipeline_mode()
-        return (yield from self._checked(self._send(statements)))
+        return (yield from self._receive_checked(self._send(statements)))
 
-    def _preparation(self, variant: _Variant) -> PQGen[list[PGresult]]:
+    def _prepare_round_trip(self, variant: _Variant) -> PQGen[list[PGresult]]:
         self._pgconn.enter_pipeline_mode()
         self._send_prepare(variant)
         self._pgconn.pipeline_sync()
-        return (yield from self._checked({0: variant}))
+        return (yield from self._receive_checked({0: variant}))
 
-    def _checked(self, prepared: dict[int, _Variant]) -> PQGen[list[PGresult]]:
-        """Returns the results, except those at the positions of `prepared`. Raises the first error among them all."""
+    def _receive_checked(self, prepared: dict[int, _Variant]) -> PQGen[list[PGresult]]:
+        """Returns the query results, omitting those of the prepare steps in `prepared`. Raises the first error."""
         results = yield from self._receive()
         for position, result in enumerate(results):
             if result.status == _FAILED:
-                for skipped in (variant for at, variant in prepared.items() if at >= position):
+                for skipped in (variant for index, variant in prepared.items() if index >= position):
                     del self._names[skipped]
                 self._failures += 1
                 raise errors.error_from_result(result)
         return [result for position, result in enumerate(results) if position not in prepared]
 
-    def _send(self, statements: Sequence[_Bound]) -> dict[int, _Variant]:
-        """Queues the statements. Returns those that it prepares, by the position of that step among the results."""
+    def _send(self, statements: Sequence[_BoundStatement]) -> dict[int, _Variant]:
+        """Queues the statements. Returns the newly prepared ones, keyed by the index of the prepare step's result."""
         pgconn, prepared = self._pgconn, dict[int, _Variant]()
         for position, (variant, values, formats) in enumerate(statements):
             (text, types), name = variant, self._names.get(variant)
-            if name is None and len(self._names) < self._most_prepared:
+            if name is None and len(self._names) < self._max_prepared:
                 name = self._send_prepare(variant)
                 prepared[position + len(prepared)] = variant
             if name is None:
@@ -121,13 +123,14 @@ class PipelineExecutor:
         return prepared
 
     def _send_prepare(self, variant: _Variant) -> bytes:
-        # A pooler also remembers a name whose Parse has failed or was skipped, and ends a client that uses it again.
-        name = self._names[variant] = _name(variant, self._failures)
+        # The name changes after each failure, because a pooler remembers a name even if its Parse message failed or was
+        # skipped, and disconnects a client that reuses the name.
+        name = self._names[variant] = _statement_name(variant, self._failures)
         self._pgconn.send_prepare(name, *variant)
         return name
 
     def _receive(self) -> PQGen[list[PGresult]]:
-        """Sends what is still queued, and returns all results. Yields what to wait for on the socket."""
+        """Flushes queued output and returns all results. Yields the socket events to wait for, as psycopg expects."""
         pgconn, results = self._pgconn, list[PGresult]()
         try:
             while pgconn.pipeline_status:
@@ -142,10 +145,11 @@ class PipelineExecutor:
                 else:
                     results.append(result)
         except OperationalError:
-            # A server that ends the session says why before it closes the connection.
+            # A server that terminates the session first sends the reason. Report that error if it has arrived.
             if not any(result.status == _FAILED for result in results):
                 raise
-        # A pooler may lend a session in which another client ran LISTEN. libpq would keep every notification.
+        # Discard notifications, which libpq would accumulate. They arrive if another client ran LISTEN in this pooled
+        # session.
         while pgconn.notifies():
             pass
         return results
@@ -171,9 +175,9 @@ class PipelineExecutor:
             result.clear()
 
 
-def _name(variant: _Variant, failures: int) -> bytes:
-    """Returns the name under which a statement is prepared, after so many failures on its connection.
+def _statement_name(variant: _Variant, failures: int) -> bytes:
+    """Returns a prepared statement name, hashed from the statement and the connection's failure count.
 
-    No other statement gets the same name, so it is safe even where a pooler mixes up the statements of its clients.
+    Different statements never share a name, so the name is safe even if a pooler mixes up its clients' statements.
     """
     return b"relay_" + hashlib.shake_128(repr((variant, failures)).encode()).hexdigest(8).encode()

@@ -1,4 +1,4 @@
-"""The connection pool, and transactions that behave the same whatever the defaults of the role or the pooler."""
+"""The connection pool, with transactions that behave the same regardless of role defaults and poolers."""
 
 import asyncio
 import contextlib
@@ -28,66 +28,69 @@ from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
 
-# The lane protocol requires READ COMMITTED: the second statement of a settle needs a new snapshot to see what a claim
-# has blocked. Every BEGIN states the level, so the role's default does not matter.
+# Per-entity ordering requires READ COMMITTED: when outcomes are recorded, the second statement needs a new snapshot to
+# see the jobs that a concurrent claim has just blocked. Every BEGIN sets the level, so the role's default is
+# irrelevant.
 BEGIN = b"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 
 _LOCK_TIMEOUT_MS = 2_000
-# The lock timeout for callers that can skip a locked row. It is longer than a claim or a settle holds a row lock.
+# The lock timeout for callers that can skip a locked row. It still outlasts the row locks that replicas take to claim
+# jobs and record outcomes.
 _SHORT_LOCK_TIMEOUT_MS = 250
-# The client gives up on a transaction this much later than the server's statement_timeout.
-_REPLY_MARGIN_S = 2.0
-# psycopg_pool closes one unused connection at a time. It is set up to close this many within `idle_s`.
-_CLOSED_IN_IDLE_TIME = 5
+# The client-side timeout of a transaction is the server's statement_timeout plus this margin.
+_CLIENT_TIMEOUT_MARGIN_S = 2.0
+# psycopg_pool closes only one idle connection per `max_idle` interval. That interval is chosen so that this many
+# connections can be closed within `idle_s`.
+_CLOSES_PER_IDLE_PERIOD = 5
 
 
 def server_name(dsn: str) -> str:
-    """Returns the host and port that libpq connects to, for messages.
+    """Returns the host and port that libpq connects to, for use in messages.
 
-    What the connection string leaves out comes from the environment (PGHOST …) and libpq's defaults. Raises
-    psycopg.ProgrammingError for a malformed connection string.
+    Values missing from the connection string come from the environment (such as PGHOST) and libpq's defaults. Raises
+    psycopg.ProgrammingError if the connection string is malformed.
     """
-    given = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
-    known = {
-        each.keyword.decode(): (each.val or b"").decode(errors="replace") for each in Conninfo.get_defaults()
-    } | given
+    explicit = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
+    effective = {
+        option.keyword.decode(): (option.val or b"").decode(errors="replace") for option in Conninfo.get_defaults()
+    } | explicit
     # Only libpq reads the service file. A service named in the string overrides the environment.
-    named = given if "service" in given else known
+    named = explicit if "service" in explicit else effective
     if named["service"] and not (named.get("host") or named.get("hostaddr")):
         return f"service {named['service']}"
-    hosts, addresses, ports = (known[name].split(",") for name in ("host", "hostaddr", "port"))
-    found = []
-    for number in range(max(len(hosts), len(addresses))):
-        host, address = (each[number] if number < len(each) else "" for each in (hosts, addresses))
+    hosts, addresses, ports = (effective[name].split(",") for name in ("host", "hostaddr", "port"))
+    servers = []
+    for index in range(max(len(hosts), len(addresses))):
+        host, address = (values[index] if index < len(values) else "" for values in (hosts, addresses))
         name = f"{host} ({address})" if host and address else host or address or "the local socket"
-        found.append(f"{name}:{(ports * (number + 1))[number] or 5432}")
-    return ", ".join(found)
+        servers.append(f"{name}:{(ports * (index + 1))[index] or 5432}")
+    return ", ".join(servers)
 
 
 def settings_statement(
     statement_timeout_s: float, *, local: bool, wait_for_locks: bool = True
 ) -> tuple[bytes, Parameters]:
-    """Returns the statement that makes the relay's settings, for the session or for the `local` transaction."""
+    """Returns the statement that applies the relay's settings to the session, or if `local`, to the transaction."""
     return SQL["settings"], {
         "local": local,
         "lock_timeout": f"{_LOCK_TIMEOUT_MS if wait_for_locks else _SHORT_LOCK_TIMEOUT_MS}ms",
         "statement_timeout": f"{round(statement_timeout_s * 1000)}ms",
-        "transaction_timeout": f"{round((statement_timeout_s + _REPLY_MARGIN_S) * 1000)}ms",
+        "transaction_timeout": f"{round((statement_timeout_s + _CLIENT_TIMEOUT_MARGIN_S) * 1000)}ms",
     }
 
 
 def database_address(dsn: str) -> tuple[str, str]:
-    """Returns the server, and the database as far as the connection string says. Unequal ones may still be the same."""
-    given = conninfo_to_dict(dsn)
-    return server_name(dsn), str(given.get("dbname") or given.get("user") or "")
+    """Returns the server and database name that `dsn` specifies. Different results may still be the same database."""
+    parameters = conninfo_to_dict(dsn)
+    return server_name(dsn), str(parameters.get("dbname") or parameters.get("user") or "")
 
 
 class Database:
-    """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable.
+    """A connection pool. Its query methods raise one of UNAVAILABLE_ERRORS if the database is unreachable.
 
-    Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stay_connected`.
-    With `prefer_single`, statements share one connection while the pool has little to do; `LifoCache` explains that and
-    `warm_up_s`.
+    Connections that have not been needed for `idle_s` are closed one by one. If `stay_connected` is true, the last one
+    stays open. If `prefer_single` is true, statements share one connection while the load is low. See `LifoCache` for
+    details and for `warm_up_s`.
     """
 
     def __init__(
@@ -108,17 +111,17 @@ class Database:
     ) -> None:
         self._dsn = dsn
         self._login = Login(dsn)
-        self._prepares = prepared_statements
-        # Whether the pooler in front of the server has been examined; see `supports_prepared`.
-        self._knows_pooler = False
+        self._use_prepared = prepared_statements
+        # Whether `supports_prepared` has already tested the pooler.
+        self._pooler_tested = False
         self._connect_timeout_s = connect_timeout_s
         self._statement_timeout_s = statement_timeout_s
-        self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
+        self._transaction_timeout_s = statement_timeout_s + _CLIENT_TIMEOUT_MARGIN_S
         self._pool = BasePool(
             self._login,
             min_size=1 if stay_connected else 0,
             max_size=pool_size,
-            max_idle=idle_s / _CLOSED_IN_IDLE_TIME,
+            max_idle=idle_s / _CLOSES_PER_IDLE_PERIOD,
             timeout=connect_timeout_s,
             reconnect_timeout=connect_timeout_s,
             max_age_s=connection_max_age_s,
@@ -138,7 +141,7 @@ class Database:
                 "tcp_user_timeout": 30_000,
             },
         )
-        self._lender = LifoCache(
+        self._cache = LifoCache(
             self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, prefer_single=prefer_single, warm_up_s=warm_up_s
         )
 
@@ -150,27 +153,30 @@ class Database:
         try:
             await self._pool.close()
         finally:
-            await self._lender.close()
+            await self._cache.close()
 
     def pool_stats(self) -> Mapping[str, int]:
         """Returns psycopg_pool's statistics: connections, and requests that wait for one."""
-        return self._lender.stats()
+        return self._cache.stats()
 
     def recycle(self) -> None:
         """Replaces all connections. Open transactions finish first."""
-        self._lender.recycle()
+        self._cache.recycle()
 
     async def wait_until_connected(self, timeout_s: float) -> None:
         """Waits for a working connection. Raises DatabaseUnavailableError after `timeout_s` seconds."""
         try:
-            await self._lender.flush()
+            await self._cache.flush()
             await self._pool.wait(timeout=timeout_s)
         except PoolTimeout as error:
             try:
                 server = server_name(self._login.dsn())
             except errors.InvalidPassword as unreadable:
                 raise DatabaseUnavailableError(str(unreadable)) from error
-            failed = self._login.auth_error or f"could not be reached within {timeout_s:.15g} s{self._failure()}"
+            failed = (
+                self._login.auth_error
+                or f"could not be reached within {timeout_s:.15g} s{self._connect_error_suffix()}"
+            )
             raise DatabaseUnavailableError(f"the database at {server}: {failed}") from error
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
@@ -179,9 +185,9 @@ class Database:
         return rows
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
-        """Runs statements in one transaction and one round trip. Returns the rows of each.
+        """Runs statements in one transaction and one round trip. Returns the rows of each statement.
 
-        The statements after a commit_and_chain.sql run in a further transaction, with the same settings.
+        Statements that follow "commit_and_chain" run in a new transaction with the same settings.
         """
         texts = [(SQL[name], parameters) for name, parameters in statements]
         async with self._connection() as connection:
@@ -195,7 +201,7 @@ class Database:
                 if text == SQL["commit_and_chain"]:
                     sent += local
             try:
-                found = await connection.executor.run([*sent, (b"COMMIT", {})])
+                results = await connection.executor.run([*sent, (b"COMMIT", {})])
             except psycopg.Error:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
                     # The server skipped the COMMIT as well.
@@ -203,16 +209,16 @@ class Database:
                 raise
             except asyncio.CancelledError:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
-                    # The pool would log a warning, and make the caller wait for a ROLLBACK.
+                    # Close it, or the pool would log a warning and make the canceled caller wait for a ROLLBACK.
                     await connection.close()
                 raise
-            return [found[position] for position in positions]
+            return [results[position] for position in positions]
 
     @contextlib.asynccontextmanager
     async def transaction(self, *, wait_for_locks: bool = True) -> AsyncIterator["Transaction"]:
-        """Opens a transaction whose later statements depend on the results of earlier ones.
+        """Opens an interactive transaction, for statements that depend on the results of earlier ones.
 
-        It waits 2 s for a locked row if `wait_for_locks`, otherwise 250 ms.
+        The lock timeout is 2 s if `wait_for_locks` is true, and 250 ms otherwise.
         """
         async with self._connection() as connection, connection.transaction():
             if not (connection.is_direct and wait_for_locks):
@@ -221,22 +227,23 @@ class Database:
 
     @contextlib.asynccontextmanager
     async def _connection(self) -> AsyncIterator[Connection]:
-        connection = await self._borrow()
+        connection = await self._acquire()
         try:
             raise_if_cancelled()
-            # A hung server, or a proxy without its server, still acknowledges every packet but never replies.
+            # TCP timeouts are not enough: a hung server, or a proxy that has lost its server, still acknowledges
+            # packets but never responds.
             async with asyncio.timeout(self._transaction_timeout_s):
                 if connection.is_direct is None:
                     await self._begin_session(connection)
                 yield connection
                 if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
-                    # pgpool-II looks like a direct connection, but begins a transaction before some statements.
+                    # pgpool-II is detected as a direct connection, but opens a transaction before some statements.
                     await connection.commit()
         except DATABASE_ERRORS as error:
             if isinstance(error, PRIVILEGE_ERRORS) and not connection.closed:
                 attach_user(error, connection.info.user)
             outage = self._as_outage(error)
-            # A demoted primary still replies, so the pool would never replace its connection.
+            # A demoted primary still responds, so the pool would never replace the connection on its own.
             if outage or isinstance(error, STANDBY_ERRORS):
                 await connection.close()
             raise_if_cancelled()
@@ -244,42 +251,44 @@ class Database:
                 raise outage from error
             raise
         finally:
-            await self._lender.release(connection)
+            await self._cache.release(connection)
 
-    async def _borrow(self) -> Connection:
+    async def _acquire(self) -> Connection:
         try:
-            return await self._lender.acquire()
+            return await self._cache.acquire()
         except DATABASE_ERRORS as error:
             raise_if_cancelled()
             if isinstance(error, PoolTimeout) and self._login.auth_error:
                 raise errors.InvalidPassword(self._login.auth_error) from error
             if isinstance(error, PoolTimeout) and self._login.connect_error:
-                raise PoolTimeout(f"{error}{self._failure()}") from error
+                raise PoolTimeout(f"{error}{self._connect_error_suffix()}") from error
             raise
 
-    def _failure(self) -> str:
-        """Returns why the last attempt to connect failed, as the end of a sentence."""
+    def _connect_error_suffix(self) -> str:
+        """Returns the last connection error as a message suffix, or an empty string."""
         return f": {self._login.connect_error}" if self._login.connect_error else ""
 
     def _as_outage(self, error: Exception) -> Exception | None:
-        """Returns one of UNAVAILABLE for an error that leaves its connection open but unusable; otherwise None."""
+        """If `error` leaves the connection open but unusable, converts it to one of UNAVAILABLE_ERRORS. Else None."""
         if isinstance(error, TimeoutError):
             return TimeoutError(f"the database did not respond within {self._transaction_timeout_s:.15g} s")
         if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
             return psycopg.OperationalError(f"{error}; {DISABLE_PREPARED_ADVICE}")
-        # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
+        # If the server dies during a COMMIT, PgBouncer forwards its response and then adds an error of its own, which
+        # psycopg raises as a plain InternalError.
         return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 
     async def _begin_session(self, connection: Connection) -> None:
-        """Finds out whether the connection is direct, and may prepare statements. A direct one gets the settings."""
+        """Detects a pooler and prepared statement support. Applies session settings if the connection is direct."""
         [[(pid, is_standby)]] = await connection.executor.run([(SQL["session"], {})])
-        # A pooler sends a process id of its own.
+        # A pooler reports a fake backend pid at login.
         is_proxied = pid != connection.info.backend_pid
-        if is_proxied and self._prepares and not self._knows_pooler:
-            self._prepares = await supports_prepared(connection, self._dsn, self._connect_timeout_s)
-            self._knows_pooler = True
-        connection.executor = PipelineExecutor(connection, prepare=self._prepares)
-        # A standby refuses BEGIN READ WRITE, but not every statement.
+        if is_proxied and self._use_prepared and not self._pooler_tested:
+            self._use_prepared = await supports_prepared(connection, self._dsn, self._connect_timeout_s)
+            self._pooler_tested = True
+        connection.executor = PipelineExecutor(connection, prepare=self._use_prepared)
+        # Treat a standby as not direct, so that every statement gets a BEGIN READ WRITE. A standby always rejects that,
+        # whereas it would accept some statements on their own.
         direct = not (is_proxied or is_standby)
         if direct:
             await connection.executor.run([self._settings(local=False)])
@@ -292,15 +301,15 @@ class Database:
 class Transaction:
     """An open transaction."""
 
-    def __init__(self, exchange: PipelineExecutor) -> None:
-        self._exchange = exchange
+    def __init__(self, executor: PipelineExecutor) -> None:
+        self._executor = executor
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
         """Runs one statement. Returns its rows."""
-        [rows] = await self._exchange.run([(SQL[name], parameters)])
+        [rows] = await self._executor.run([(SQL[name], parameters)])
         return rows
 
 
 async def _configure(connection: Connection) -> None:
-    """Prepares a new connection without a query: the pool has no timeout for it."""
+    """Initializes a new connection. Must not run a query, because the pool applies no timeout to this callback."""
     connection.executor = PipelineExecutor(connection)

@@ -1,4 +1,4 @@
-"""Finds out whether a connection goes through a pooler, without leaving any state on the server's session."""
+"""Detects whether a connection goes through a pooler, without leaving any state in the server session."""
 
 import asyncio
 
@@ -9,27 +9,28 @@ from relay.database.connection.login import Connection, Dsn, Login, NoCancelConn
 from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.statements import SQL
 
-# A pooler that lends its sessions in a fixed order is found in the first round. One that draws from two at random
-# passes a round once in eight times.
+# The number of test rounds in `is_shared`. A pooler that assigns sessions in a fixed order is detected in the first
+# round. A pooler that picks randomly between two sessions escapes detection in one round out of eight.
 _ROUNDS = 5
 
 
 async def _session_pid(connection: Connection) -> int:
-    """Asks the server for the session's process id. Proxies such as Neon's and Supavisor give libpq a made-up one."""
+    """Queries the real backend pid. Proxies such as Neon's and Supavisor report a fake pid to libpq."""
     [(pid, _)] = await (await connection.execute(SQL["session"])).fetchall()
     return int(pid)
 
 
 async def is_direct(connection: Connection) -> bool:
-    """Whether the server itself has answered the login, perhaps through a TCP proxy. The session is then not shared."""
+    """Whether the connection reaches the server directly or through a plain TCP proxy, so its session is not shared."""
     return await _session_pid(connection) == connection.info.backend_pid
 
 
 async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool | None:
-    """Whether a pooler lends the connection's session to other clients between its transactions.
+    """Whether a pooler shares the connection's server session with other clients between transactions.
 
-    A pooler in session mode makes up process ids too. So this looks for what only sharing explains: the session
-    changes, or a second connection to `dsn` gets it. Returns None if that one fails, or is silent for `timeout_s`.
+    A fake backend pid is not proof, because a pooler in session mode reports one too. So this checks whether the
+    session changes between statements, or whether a second connection to `dsn` gets the same session. Returns None if
+    the second connection fails or does not respond within `timeout_s`.
     """
     pid = await _session_pid(connection)
     if pid == connection.info.backend_pid:
@@ -47,8 +48,8 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
             ) as other,
         ):
             for _ in range(_ROUNDS):
-                own = {await _session_pid(connection), await _session_pid(connection)}
-                if own != {pid} or await _session_pid(other) == pid:
+                own_pids = {await _session_pid(connection), await _session_pid(connection)}
+                if own_pids != {pid} or await _session_pid(other) == pid:
                     return True
     except DATABASE_ERRORS:
         raise_if_cancelled()
@@ -59,20 +60,21 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
 
 
 async def supports_prepared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool:
-    """Whether the connection's prepared statements work: the pooler manages them well, or shares no session."""
+    """Whether prepared statements are safe: the pooler either tracks them correctly or does not share sessions."""
     try:
         await connection.execute(b"BEGIN")
-        exchange = PipelineExecutor(connection, prepare=True)
-        await exchange.prepare(SQL["prepared_statement_names"])
-        [found] = await exchange.run([(SQL["prepared_statement_names"], {})])
-        unmanaged = [each.name for each in found if each.is_own]
+        executor = PipelineExecutor(connection, prepare=True)
+        await executor.prepare(SQL["prepared_statement_names"])
+        [rows] = await executor.run([(SQL["prepared_statement_names"], {})])
+        unmanaged = [row.name for row in rows if row.is_own]
         for name in unmanaged:
             await connection.execute(sql.SQL("DEALLOCATE {}").format(sql.Identifier(name)))
         await connection.execute(b"COMMIT")
     except BaseException:
-        # A prepared statement outlasts a ROLLBACK, but a pooler discards a session that is left within a transaction.
+        # ROLLBACK would not remove the prepared statement. Disconnecting in mid-transaction makes the pooler discard
+        # the session.
         await connection.close()
         raise
     if not unmanaged:
-        return not found
+        return not rows
     return await is_shared(connection, dsn, timeout_s) is False

@@ -1,4 +1,4 @@
-"""Finds out whether a database answers and which one it is, on a connection of its own."""
+"""Checks on a dedicated connection whether a database is reachable, and reads its identity."""
 
 import asyncio
 import re
@@ -20,11 +20,12 @@ from relay.database.connection.unsupported_servers import reject_unsupported_ser
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError
 
-#: A paused Aurora holds a new connection for 15 s or more.
+#: Added to connection timeout errors. A paused Aurora cluster, for example, takes 15 s or more to accept a connection.
 SLOW_START_ADVICE = "if the server is slow to start, raise database.connect_timeout_s"
-# libpq reports no SQLSTATE for a failed connection. These are its words, and those of the kernel and of PostgreSQL, for
-# a server that is away or full. Other failures, such as a wrong certificate or a dropped database, need a person.
-_AWAY = re.compile(
+# Matches the libpq, kernel and PostgreSQL messages for a server that is down or out of connections, because libpq
+# reports no SQLSTATE for a failed connection. Other failures, such as a wrong certificate or a dropped database, need
+# manual action.
+_TRANSIENT_FAILURE = re.compile(
     "connection refused|connection reset|timed out|no route to host|is unreachable|no such file or directory"
     "|failed to resolve host|could not translate host|closed the connection|eof detected|terminating connection"
     f"|the database system is|{TOO_MANY_CONNECTIONS.pattern}",
@@ -33,17 +34,18 @@ _AWAY = re.compile(
 
 
 class UnreachableError(DatabaseUnavailableError):
-    """The server is away or full, which may pass by itself."""
+    """The server is down or out of connections, which may be temporary."""
 
 
 class NoResponseError(UnreachableError):
-    """The server neither answers nor refuses."""
+    """The server did not respond within the timeout."""
 
 
 async def probe_database(dsn: str, *, timeout_s: float) -> str:
-    """Returns the database's identity; see identity.sql.
+    """Returns a string that uniquely identifies the database until its server restarts (see identity.sql).
 
-    Raises DatabaseUnavailableError or one of the kinds above, and SchemaError if the server is not PostgreSQL.
+    Raises DatabaseUnavailableError or a subclass if the database cannot be used, and SchemaError if the server is not
+    PostgreSQL.
     """
     options: dict[str, Any] = {"application_name": "relay admin", "client_encoding": "utf8", "prepare_threshold": None}
     try:
@@ -56,12 +58,14 @@ async def probe_database(dsn: str, *, timeout_s: float) -> str:
             [(identity,)] = await (await connection.execute(SQL["identity"])).fetchall()
     except DATABASE_ERRORS as error:
         raise_if_cancelled()
-        where, why = f"the database at {server_name(dsn)}", " ".join(str(error).split())
+        subject, reason = f"the database at {server_name(dsn)}", " ".join(str(error).split())
         if isinstance(error, TimeoutError | errors.ConnectionTimeout):
-            raise NoResponseError(f"{where} did not respond within {timeout_s:.15g} s; {SLOW_START_ADVICE}") from error
+            raise NoResponseError(
+                f"{subject} did not respond within {timeout_s:.15g} s; {SLOW_START_ADVICE}"
+            ) from error
         if isinstance(error, LOGIN_ERRORS):
-            raise DatabaseUnavailableError(f"{where} {describe_login_failure(error)}: {why}") from error
-        if _AWAY.search(why):
-            raise UnreachableError(f"{where} cannot be reached: {why}") from error
-        raise DatabaseUnavailableError(f"{where} cannot be used: {why}") from error
+            raise DatabaseUnavailableError(f"{subject} {describe_login_failure(error)}: {reason}") from error
+        if _TRANSIENT_FAILURE.search(reason):
+            raise UnreachableError(f"{subject} cannot be reached: {reason}") from error
+        raise DatabaseUnavailableError(f"{subject} cannot be used: {reason}") from error
     return str(identity)

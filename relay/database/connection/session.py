@@ -13,10 +13,10 @@ from relay.database.statements import SQL, Parameters
 
 
 class Session:
-    """An open connection. It raises what a pool raises, and works behind a pooler as well."""
+    """A single unpooled connection. Raises the same errors as `Database`, and also works behind a pooler."""
 
     def __init__(self, connection: Connection, statement_timeout_s: float) -> None:
-        self._exchange = PipelineExecutor(connection)
+        self._executor = PipelineExecutor(connection)
         self._timeout_s = statement_timeout_s
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
@@ -25,7 +25,7 @@ class Session:
         texts += [(SQL[name], parameters) for name, parameters in statements]
         try:
             async with asyncio.timeout(self._timeout_s):
-                _, _, *rows, _ = await self._exchange.run([*texts, (b"COMMIT", {})])
+                _, _, *rows, _ = await self._executor.run([*texts, (b"COMMIT", {})])
         except TimeoutError:
             raise TimeoutError(f"the database did not respond within {self._timeout_s:.15g} s") from None
         return rows
@@ -35,7 +35,7 @@ class Session:
 async def open_session(
     dsn: Dsn, *, name: str, connect_timeout_s: float, statement_timeout_s: float
 ) -> AsyncIterator[Session]:
-    """Connects, and disconnects at the end."""
+    """Opens a `Session`, and closes its connection on exit."""
     connection = await Connection.connect(
         login=Login(dsn),
         autocommit=True,

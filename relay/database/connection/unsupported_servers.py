@@ -1,4 +1,4 @@
-"""Refuses servers that speak PostgreSQL's protocol, but cannot keep the relay's promises."""
+"""Rejects servers that use PostgreSQL's wire protocol but cannot provide the relay's guarantees."""
 
 from typing import Any
 
@@ -8,16 +8,16 @@ from relay.errors import SchemaError
 
 
 async def reject_unsupported_server(connection: AsyncConnection[Any], server: str) -> None:
-    """Closes the connection to such a server, and raises SchemaError.
+    """Closes the connection and raises SchemaError if the server is CockroachDB or YugabyteDB.
 
-    It sends no statement, which the server might not understand. CockroachDB and YugabyteDB both identify themselves in
-    the parameters that they report at login.
+    Both identify themselves in the parameters that they report at login, so no statement is sent that the server might
+    not understand.
     """
     if connection.info.parameter_status("crdb_version"):
-        what = "CockroachDB, which does not support statement-level triggers"
+        description = "CockroachDB, which does not support statement-level triggers"
     elif "-YB-" in (connection.info.parameter_status("server_version") or ""):
-        what = "YugabyteDB, which allocates ids to sessions in blocks, so jobs would be delivered out of order"
+        description = "YugabyteDB, which allocates ids to sessions in blocks, so jobs would be delivered out of order"
     else:
         return
     await connection.close()
-    raise SchemaError(f"the server at {server} is {what}: use PostgreSQL or Citus (docs/deploy/citus.md)")
+    raise SchemaError(f"the server at {server} is {description}: use PostgreSQL or Citus (docs/deploy/citus.md)")

@@ -1,1 +1,1 @@
-"""The tools that migrate the schema, and that compare a database with it."""
+"""Schema migrations, and checks that compare a database with the expected schema."""

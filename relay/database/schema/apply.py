@@ -1,4 +1,4 @@
-"""Runs migrations one after another, and tries each again while it does not get its locks."""
+"""Applies migrations in order, and retries each migration if it times out on a lock."""
 
 import asyncio
 import functools
@@ -29,77 +29,78 @@ from relay.text.escaping import printable
 
 LOCK_TIMEOUT_S = 3
 _LOCK_TRIES = 20
-_LOCKED = (errors.LockNotAvailable, errors.DeadlockDetected)
-# How many ids a message lists.
-_SHOWN = 20
+_LOCK_ERRORS = (errors.LockNotAvailable, errors.DeadlockDetected)
+# The maximum number of job ids to list in a message.
+_MAX_IDS_SHOWN = 20
 
 
 async def apply_all(
-    worker: MigrationConnection, missing: list[Migration], tell: Callable[[str], None], *, one_login: bool
+    worker: MigrationConnection, missing: list[Migration], report: Callable[[str], None], *, one_login: bool
 ) -> None:
-    """Runs the migrations as the owner of the outbox, so that new objects get that role and its default privileges."""
+    """Applies the migrations as the outbox owner, so that new objects get that owner and its default privileges."""
     [(owner,)] = await worker.fetch("set_owner_setting")
     async with worker.transaction(role=owner) as connection:
         await connection.execute(CREATE_MIGRATION_TABLE)
     for migration in missing:
         files = with_correction(migration, missing)
         await retry_on_lock_timeout(
-            migration.name, functools.partial(_apply, worker, owner, files, tell, one_login=one_login)
+            migration.name, functools.partial(_apply, worker, owner, files, report, one_login=one_login)
         )
     first, last = missing[0].name, missing[-1].name
-    tell(f"applied {first}" if first == last else f"applied {first} to {last} ({len(missing)} migrations)")
+    report(f"applied {first}" if first == last else f"applied {first} to {last} ({len(missing)} migrations)")
     if missing[0].version > 1 and any(m.name == CORRECTIONS_MIGRATION for m in missing):
-        await _name_held_captures(worker, owner, tell)
+        await _report_held_captures(worker, owner, report)
 
 
-async def _name_held_captures(worker: MigrationConnection, owner: str, tell: Callable[[str], None]) -> None:
+async def _report_held_captures(worker: MigrationConnection, owner: str, report: Callable[[str], None]) -> None:
     async with worker.transaction(role=owner) as connection:
         async for table, successor in await connection.execute(SQL["held_captures"]):
-            tell(
+            report(
                 f"row changes in {table} now go to {ERROR_DESTINATION}, because {successor} has taken the table's "
                 "name; capture the table again with the same options if you still need them"
             )
 
 
 async def _apply(
-    worker: MigrationConnection, owner: str, files: list[Migration], tell: Callable[[str], None], *, one_login: bool
+    worker: MigrationConnection, owner: str, files: list[Migration], report: Callable[[str], None], *, one_login: bool
 ) -> None:
-    """Runs `files[0]` and records it as applied. The other files run in the same transaction, and are not recorded.
+    """Applies and records `files[0]`. Any other files are corrections: they share its transaction but are not recorded.
 
-    With `one_login`, the statements that need the relay's roles are left out.
+    If `one_login` is true, statements that refer to the relay's roles are omitted.
     """
     migration = files[0]
-    texts = [strip_role_statements(each.sql) if one_login else each.sql for each in files]
+    texts = [strip_role_statements(file.sql) if one_login else file.sql for file in files]
     try:
         if migration.name == FINITE_TIMES_MIGRATION:
-            await _make_times_finite(worker, owner, tell)
+            await _make_times_finite(worker, owner, report)
         if migration.transactional:
             async with worker.transaction(role=owner) as connection:
-                # Recorded first: the primary key stops a second process even if the advisory lock was lost.
+                # Record the migration first, so that the primary key stops a concurrent process even if the advisory
+                # lock was lost.
                 await connection.execute(record_statement(migration))
-                # In one message, so that the time for which tables are locked includes only one more round trip.
+                # Send all statements in one message, so that tables stay locked for only one extra round trip.
                 statements = [*lock_statements(files), *statements_before(migration), *texts]
                 statements += statements_after(migration, one_login=one_login)
                 await connection.execute(b";\n".join(statements))
         else:
-            # Such a file can be run again: it drops a half-built index before it builds one.
+            # A non-transactional migration is safe to rerun: it drops any half-built index before building it.
             await worker.run_autocommit(texts[0], role=owner)
             async with worker.transaction(role=owner) as connection:
                 await connection.execute(record_statement(migration))
-    except _LOCKED:
+    except _LOCK_ERRORS:
         raise
     except errors.Error as error:
         if worker.connection.broken:
             raise DatabaseUnavailableError(f"the connection was lost during {migration.name}: {error}") from error
-        raise SchemaError(f"{migration.name}: {_cause(error)}") from error
+        raise SchemaError(f"{migration.name}: {_describe_error(error)}") from error
 
 
 async def retry_on_lock_timeout(subject: str, change: Callable[[], Awaitable[object]]) -> None:
-    """Repeats a change that does not get its locks."""
+    """Calls `change`, and retries after a lock timeout or deadlock. Raises SchemaError if all attempts fail."""
     for _ in range(_LOCK_TRIES):
         try:
             await change()
-        except _LOCKED:
+        except _LOCK_ERRORS:
             await asyncio.sleep(random.uniform(0.5, 1.5))
         else:
             return
@@ -109,16 +110,16 @@ async def retry_on_lock_timeout(subject: str, change: Callable[[], Awaitable[obj
     )
 
 
-def _cause(error: errors.Error) -> str:
+def _describe_error(error: errors.Error) -> str:
     if isinstance(error, errors.DependentObjectsStillExist) and error.diag.message_detail:
         dependents = printable("; ".join(error.diag.message_detail.splitlines()))
         return f"{dependents}, which this migration drops; change what depends on it, and run `relay migrate` again"
     return describe_user_function_error(error) or (error.diag.message_primary or str(error)).strip()
 
 
-async def _make_times_finite(worker: MigrationConnection, owner: str, tell: Callable[[str], None]) -> None:
+async def _make_times_finite(worker: MigrationConnection, owner: str, report: Callable[[str], None]) -> None:
     async with worker.transaction(role=owner) as connection:
         ids = [str(job_id) async for (job_id,) in await connection.execute(SQL["finite_times"])]
     if ids:
-        shown = ", ".join(ids[:_SHOWN]) + (", …" if ids[_SHOWN:] else "")
-        tell(f"replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in {pluralize(len(ids), 'job')}: {shown}")
+        shown = ", ".join(ids[:_MAX_IDS_SHOWN]) + (", …" if ids[_MAX_IDS_SHOWN:] else "")
+        report(f"replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in {pluralize(len(ids), 'job')}: {shown}")

@@ -1,4 +1,4 @@
-"""Reports which sessions a migration waits for, while it waits."""
+"""Reports the sessions that block a running migration."""
 
 import asyncio
 import contextlib
@@ -13,9 +13,9 @@ from relay.errors import DatabaseUnavailableError
 from relay.text.escaping import printable
 from relay.text.times import format_time
 
-# A migration waits for a lock in tries of 400 ms (lock_tables.sql), which a slower poll would miss.
+# The polling interval must be short enough to observe a migration's lock attempts, which last 400 ms (lock_tables.sql).
 _POLL_S = 0.1
-# A transaction that is in the way for a shorter time is ordinary work.
+# A transaction is reported only after it has blocked the migration for this long. Shorter waits are normal.
 _REPORTED_AFTER_S = 1.0
 
 _Connect = Callable[[], contextlib.AbstractAsyncContextManager[MigrationConnection]]
@@ -23,39 +23,42 @@ _Connect = Callable[[], contextlib.AbstractAsyncContextManager[MigrationConnecti
 
 @contextlib.asynccontextmanager
 async def report_blockers(
-    tell: Callable[[str], None], connect: _Connect, *, worker: MigrationConnection, lock_holder: MigrationConnection
+    report: Callable[[str], None], connect: _Connect, *, worker: MigrationConnection, lock_holder: MigrationConnection
 ) -> AsyncIterator[None]:
-    """Calls `tell` once for each transaction that keeps blocking `worker`, or that has the migration lock.
+    """Calls `report` once for each transaction that keeps blocking `worker` or holds the migration's advisory lock.
 
-    `guard` takes that lock for this migration, and is not reported.
+    `lock_holder` is this migration's own connection for the advisory lock, and is not reported.
     """
-    watching = asyncio.create_task(_watch(tell, connect, worker, lock_holder))
+    watch_task = asyncio.create_task(_watch(report, connect, worker, lock_holder))
     try:
         yield
     finally:
-        watching.cancel()
-        # A pooler may have no connection left for the watcher, which is no fault of the migration.
+        watch_task.cancel()
+        # The watcher's errors must not fail the migration. For example, a pooler may have no connection left for it.
         with contextlib.suppress(asyncio.CancelledError, psycopg.Error, DatabaseUnavailableError):
-            await watching
+            await watch_task
 
 
 async def _watch(
-    tell: Callable[[str], None], connect: _Connect, worker: MigrationConnection, guard: MigrationConnection
+    report: Callable[[str], None], connect: _Connect, worker: MigrationConnection, lock_holder: MigrationConnection
 ) -> None:
     first_seen_s: dict[str, float] = {}
     reported: set[str] = set()
     await asyncio.sleep(_REPORTED_AFTER_S)
-    # On a connection of its own: CREATE INDEX CONCURRENTLY waits for every transaction with an older snapshot.
+    # Use a separate connection. Querying on `lock_holder` could block CREATE INDEX CONCURRENTLY, which waits for every
+    # transaction with an older snapshot.
     async with connect() as watcher:
         while True:
-            # Behind a pooler, each transaction may have another process.
-            pids = {"pid": worker.pid, "ours": [each.pid for each in (worker, guard) if each.pid]}
+            # Read the pids on every poll, because behind a pooler each transaction may run on a different backend.
+            pids = {"pid": worker.pid, "ours": [own.pid for own in (worker, lock_holder) if own.pid]}
             blockers = [_describe(*row) for row in await watcher.fetch("blockers", pids)]
             now_s = time.monotonic()
-            lasting = [each for each in blockers if now_s - first_seen_s.setdefault(each, now_s) >= _REPORTED_AFTER_S]
-            if not reported.issuperset(lasting):
-                tell(f"waiting for {'; '.join(lasting)}")
-                reported.update(lasting)
+            persistent = [
+                blocker for blocker in blockers if now_s - first_seen_s.setdefault(blocker, now_s) >= _REPORTED_AFTER_S
+            ]
+            if not reported.issuperset(persistent):
+                report(f"waiting for {'; '.join(persistent)}")
+                reported.update(persistent)
             await asyncio.sleep(_POLL_S)
 
 

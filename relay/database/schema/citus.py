@@ -1,4 +1,4 @@
-"""Keeps a migration on one node of Citus, and refuses a schema that Citus has distributed."""
+"""Confines a migration to one Citus node, and rejects an outbox schema that Citus has distributed."""
 
 from psycopg import errors, sql
 
@@ -11,7 +11,7 @@ DISTRIBUTED_MESSAGE = (
     "Citus manages outbox.{table}, but job ordering and locking require regular tables on one node: see "
     "docs/deploy/citus.md to undo this and to spread jobs across the workers"
 )
-_COPIES = (
+_COPIED_FUNCTIONS_MESSAGE = (
     "schema outbox has the relay's functions but none of its tables, which happens when Citus copies the "
     "coordinator's functions to a worker: on this node, run BEGIN; SET LOCAL citus.enable_ddl_propagation = off; "
     "ALTER SCHEMA outbox RENAME TO outbox_copies; COMMIT; then run `relay migrate` again"
@@ -19,22 +19,23 @@ _COPIES = (
 _ROLE_TRIES = 20
 
 
-def check_citus(found: Preflight) -> None:
+def check_citus(state: Preflight) -> None:
     """Raises SchemaError if Citus manages a table of the schema, or has copied the schema's functions to this node."""
-    if found.distributed:
+    if state.distributed:
         raise SchemaError(
-            DISTRIBUTED_MESSAGE.format(table="job" if "job" in found.distributed else found.distributed[0])
+            DISTRIBUTED_MESSAGE.format(table="job" if "job" in state.distributed else state.distributed[0])
         )
-    if found.is_citus and found.has_functions and not (found.has_migrations or found.tables):
-        raise SchemaError(_COPIES)
+    if state.is_citus and state.has_functions and not (state.has_migrations or state.tables):
+        raise SchemaError(_COPIED_FUNCTIONS_MESSAGE)
 
 
 async def confine_to_node(worker: MigrationConnection, roles: list[str]) -> None:
-    """Creates the missing `roles`, and makes the migration's later statements change only its own node of Citus.
+    """Creates the missing `roles`, and makes the migration's later statements affect only the local Citus node.
 
-    The coordinator creates the roles on every node. Otherwise CREATE ROLE … IN ROLE outbox_producer, which Citus
-    repeats on each worker, would fail on those without an outbox. A worker cannot leave its roles to the migration,
-    which may not see one that the coordinator commits meanwhile.
+    On the coordinator, the roles are created first, so that they propagate to every node. Otherwise, CREATE ROLE … IN
+    ROLE outbox_producer, which Citus repeats on each worker, would fail on workers without an outbox. A worker also
+    creates its roles here rather than in the migration, whose transaction might not see a role that the coordinator
+    commits concurrently.
     """
     [(group, *_)] = await worker.fetch("citus_self")
     if group == COORDINATOR:
@@ -50,7 +51,8 @@ async def _create_roles(worker: MigrationConnection, roles: list[str]) -> None:
                 async with worker.transaction() as connection:
                     await connection.execute(sql.SQL("CREATE ROLE {} NOLOGIN").format(sql.Identifier(role)))
         except (errors.UniqueViolation, errors.DuplicateObject):
-            # Another node is being migrated at this moment. Citus accepts a role that already exists on a worker.
+            # Another node's migration created the role concurrently, so retry. Citus tolerates a role that already
+            # exists on a worker.
             if not tries_left:
                 raise
         else:

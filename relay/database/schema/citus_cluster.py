@@ -1,4 +1,4 @@
-"""Judges whether a configuration fits a cluster of Citus, with the outbox on its coordinator or on every node."""
+"""Checks a configuration against a Citus cluster that has an outbox on the coordinator only, or on every node."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
@@ -7,14 +7,14 @@ from typing import Literal
 from relay.text.escaping import printable_sql
 
 COORDINATOR = 0
-_PAGE = "docs/deploy/citus.md"
+_DOCS = "docs/deploy/citus.md"
 
 CheckResult = tuple[Literal["ok", "warning", "fault"], str]
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A primary node. `has_outbox` is None if it did not answer."""
+    """A primary Citus node. `has_outbox` is None if the node did not respond."""
 
     group: int
     address: str
@@ -26,7 +26,10 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class JobWriter:
-    """A table whose trigger inserts jobs on the nodes with these `groups`, or a delegated function that does."""
+    """A source of jobs: a distributed table with a trigger that inserts jobs, or a function that Citus delegates.
+
+    `groups` lists the Citus node groups that hold the table's shards.
+    """
 
     kind: Literal["trigger", "disabled", "replicated", "delegated"]
     name: str
@@ -35,7 +38,7 @@ class JobWriter:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The cluster as one node sees it. `endpoint_groups` are the groups of the workers whose outbox has endpoints."""
+    """A Citus cluster as seen from one node. `endpoint_groups` identifies the workers whose outbox has endpoints."""
 
     version: str
     nodes: Sequence[Node]
@@ -45,7 +48,7 @@ class Cluster:
 
 @dataclass(frozen=True, slots=True)
 class ServedNodes:
-    """The groups that the configuration's databases belong to. Unless `is_complete`, some database did not say."""
+    """The Citus node groups that this relay serves. `is_complete` is false if some database's group is unknown."""
 
     groups: Collection[int]
     is_complete: bool
@@ -54,45 +57,47 @@ class ServedNodes:
 
 
 def check_cluster(cluster: Cluster, served: ServedNodes) -> list[CheckResult]:
-    """Return what is wrong, or else one verdict that names the arrangement."""
-    tables = [each for each in cluster.writers if each.kind != "delegated"]
-    workers = [each for each in cluster.nodes if each.group != COORDINATOR]
-    everywhere = bool(tables) or any(each.has_outbox or each.group in served.groups for each in workers)
-    found = [*_of_writers(cluster.writers), *(_of_every_node(cluster, served, tables) if everywhere else ())]
-    where = "every node has an outbox" if everywhere else "the outbox is on the coordinator"
-    return found or [("ok", f"{where}, with Citus {cluster.version}")]
+    """Returns the problems found, or a single "ok" result that describes where the outboxes are."""
+    tables = [writer for writer in cluster.writers if writer.kind != "delegated"]
+    workers = [node for node in cluster.nodes if node.group != COORDINATOR]
+    on_every_node = bool(tables) or any(node.has_outbox or node.group in served.groups for node in workers)
+    results = [*_check_writers(cluster.writers), *(_check_all_nodes(cluster, served, tables) if on_every_node else ())]
+    where = "every node has an outbox" if on_every_node else "the outbox is on the coordinator"
+    return results or [("ok", f"{where}, with Citus {cluster.version}")]
 
 
-def _of_writers(writers: Sequence[JobWriter]) -> Iterator[CheckResult]:
-    for each in writers:
-        if each.kind == "disabled":
-            advice = f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {printable_sql(each.name)} ENABLE TRIGGER ALL"
-            yield "fault", f"the trigger of {each.name} that inserts jobs does not fire: {advice}"
-        elif each.kind == "replicated":
+def _check_writers(writers: Sequence[JobWriter]) -> Iterator[CheckResult]:
+    for writer in writers:
+        if writer.kind == "disabled":
+            advice = (
+                f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {printable_sql(writer.name)} ENABLE TRIGGER ALL"
+            )
+            yield "fault", f"the trigger of {writer.name} that inserts jobs does not fire: {advice}"
+        elif writer.kind == "replicated":
             advice = "distribute the table with citus.shard_replication_factor = 1"
-            yield "fault", f"each copy of a shard of {each.name} inserts the job, so it is sent repeatedly: {advice}"
-        elif each.kind == "delegated":
-            cause = f"Citus runs {each.name} on a worker or on the coordinator, depending on the call"
-            yield "warning", f"{cause}, so its jobs can be delivered out of order: insert them as described in {_PAGE}"
+            yield "fault", f"each copy of a shard of {writer.name} inserts the job, so it is sent repeatedly: {advice}"
+        elif writer.kind == "delegated":
+            cause = f"Citus runs {writer.name} on a worker or on the coordinator, depending on the call"
+            yield "warning", f"{cause}, so its jobs can be delivered out of order: insert them as described in {_DOCS}"
 
 
-def _of_every_node(cluster: Cluster, served: ServedNodes, tables: Sequence[JobWriter]) -> Iterator[CheckResult]:
+def _check_all_nodes(cluster: Cluster, served: ServedNodes, tables: Sequence[JobWriter]) -> Iterator[CheckResult]:
     if not tables:
-        advice = f"create one as described in {_PAGE}; this requires citus.enable_unsafe_triggers"
+        advice = f"create one as described in {_DOCS}; this requires citus.enable_unsafe_triggers"
         yield "warning", f"no trigger of a distributed table inserts jobs on the workers: {advice}"
     elif served.notify:
         cause = "a transaction that writes on two nodes fails while a replica is idle, since it cannot NOTIFY"
         yield "fault", f"{cause}: set replica.notify to false on all replicas"
-    with_shards = {group for each in tables for group in each.groups}
+    with_shards = {group for table in tables for group in table.groups}
     for node in cluster.nodes:
-        if verdict := _of_node(node, served, has_shards=node.group in with_shards):
-            yield verdict
+        if result := _check_node(node, served, has_shards=node.group in with_shards):
+            yield result
         if node.group in cluster.endpoint_groups:
             advice = "keep endpoints and their jobs on the coordinator"
             yield "warning", f"{node} has endpoints, which stay behind when their tenant's shard moves: {advice}"
 
 
-def _of_node(node: Node, served: ServedNodes, *, has_shards: bool) -> CheckResult | None:
+def _check_node(node: Node, served: ServedNodes, *, has_shards: bool) -> CheckResult | None:
     is_unserved = served.is_complete and node.group not in served.groups
     if node.has_outbox is False:
         advice = "add it to databases.listed, and run `relay migrate`" if is_unserved else "run `relay migrate`"
@@ -101,9 +106,9 @@ def _of_node(node: Node, served: ServedNodes, *, has_shards: bool) -> CheckResul
         if node.group != COORDINATOR:
             return "warning", f"{node} has no outbox: before it gets a shard, {advice}"
     elif is_unserved and (node.has_outbox or has_shards):
-        # A relay for a single database may be one of several, each for its own node.
-        sentence = f"{node} has an outbox that this relay does not serve: list every node in databases.listed"
-        return "warning" if served.is_single else "fault", f"{sentence}, as described in {_PAGE}"
+        # Only a warning in single-database mode, because each node may have a relay of its own.
+        message = f"{node} has an outbox that this relay does not serve: list every node in databases.listed"
+        return "warning" if served.is_single else "fault", f"{message}, as described in {_DOCS}"
     elif node.has_outbox is None:
         return "warning", f"{node} is disabled or unreachable from the other nodes, so its outbox was not checked"
     return None

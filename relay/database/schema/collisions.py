@@ -1,4 +1,4 @@
-"""Finds a user's objects that have a name which a migration needs, before the first migration runs."""
+"""Detects, before any migration runs, user objects whose names collide with objects that the migrations create."""
 
 import itertools
 import re
@@ -12,36 +12,39 @@ from relay.database.statements import SQL
 from relay.errors import SchemaError
 from relay.text.escaping import printable
 
-# GRANT and COMMENT name a function without its parameters, which fails if another function has that name.
+# Matches a name without a parameter list. Migrations refer to functions that way in GRANT and COMMENT, which fails if a
+# user has added an overload.
 _BARE_NAME = re.compile(r"\b(outbox\.\w+)\b(?!\()")
 _COMMENT = re.compile(r"--.*")
 
 
 async def check_name_collisions(connection: AsyncConnection, missing: Sequence[Migration]) -> None:
-    """Raises SchemaError with the statements that rename such objects."""
+    """Raises SchemaError if a user's object has a name that `missing` needs. The message includes SQL to rename it."""
     rows = await (await connection.execute(SQL["objects"])).fetchall()
     ours = objects_at(missing[0].version - 1)
     if not missing[0].transactional:
-        # An interrupted run may have left these, and the file can run again.
+        # An interrupted non-transactional migration may have left its own objects behind. It is safe to rerun.
         ours |= created_by(missing[0].version)
-    needed = {each for migration in missing for each in created_by(migration.version)}
-    functions = {_without_parameters(each.name) for each in needed if each.kind == "function"}
-    functions.update(name for each in missing for name in _BARE_NAME.findall(_COMMENT.sub("", each.sql.decode())))
-    functions &= {_without_parameters(each.name) for each in ours | needed}
+    needed = {obj for migration in missing for obj in created_by(migration.version)}
+    functions = {_without_parameters(obj.name) for obj in needed if obj.kind == "function"}
+    functions.update(name for m in missing for name in _BARE_NAME.findall(_COMMENT.sub("", m.sql.decode())))
+    functions &= {_without_parameters(obj.name) for obj in ours | needed}
 
-    def collides(each: SchemaObject, part_of: str | None) -> bool:
-        if each in ours or (part_of is not None and SchemaObject("relation", part_of) not in ours):
+    def collides(obj: SchemaObject, part_of: str | None) -> bool:
+        if obj in ours or (part_of is not None and SchemaObject("relation", part_of) not in ours):
             return False
-        return _without_parameters(each.name) in functions if each.kind == "function" else each in needed
+        return _without_parameters(obj.name) in functions if obj.kind == "function" else obj in needed
 
-    found = {name: renaming for kind, name, part_of, renaming in rows if collides(SchemaObject(kind, name), part_of)}
-    if found:
-        taken = {_last_word(name) for _, name, *_ in rows}
-        statements = " ".join(f"{renaming} {_free_name(name, taken)};" for name, renaming in found.items())
+    collisions = {
+        name: rename_sql for kind, name, part_of, rename_sql in rows if collides(SchemaObject(kind, name), part_of)
+    }
+    if collisions:
+        taken = {_unqualified_name(name) for _, name, *_ in rows}
+        statements = " ".join(f"{rename_sql} {_free_name(name, taken)};" for name, rename_sql in collisions.items())
         raise SchemaError(
             printable(
                 "nothing was changed: existing objects in schema outbox use names that the migrations need "
-                f"({', '.join(found)}). If the relay created these objects, restore the rows of outbox.migration. "
+                f"({', '.join(collisions)}). If the relay created these objects, restore the rows of outbox.migration. "
                 f"Otherwise rename them, update the code that uses them, and migrate again: {statements}"
             )
         )
@@ -51,10 +54,10 @@ def _without_parameters(name: str) -> str:
     return name.partition("(")[0]
 
 
-def _last_word(name: str) -> str:
+def _unqualified_name(name: str) -> str:
     return _without_parameters(name).rpartition(".")[2]
 
 
 def _free_name(name: str, taken: Collection[str]) -> str:
-    candidates = (f"own{number or ''}_{_last_word(name)}" for number in itertools.count())
-    return next(each for each in candidates if each not in taken)
+    candidates = (f"own{number or ''}_{_unqualified_name(name)}" for number in itertools.count())
+    return next(candidate for candidate in candidates if candidate not in taken)

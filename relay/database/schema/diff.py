@@ -9,21 +9,27 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migration import known_migrations
 from relay.database.schema.objects import SchemaObject, objects_at
 
-# catalog.sql has only a hash of their definitions, which is not worth showing.
-_HASHED = frozenset({"function", "view"})
-# Only a database with objects that depend on a replaced function has such a function; see create_forwarder.sql.
+# The object kinds for which catalog.sql returns only a hash of the definition. Messages do not show the hash.
+_HASHED_KINDS = frozenset({"function", "view"})
+# Matches forwarders: old function signatures kept because user objects depend on them (see create_forwarder.sql). Only
+# some databases have them, so the comparison ignores them.
 _FORWARDER = re.compile(r"\boutbox\.\w+_before_\d{4}\(")
 _ONE_LOGIN = ("table", "one_login")
-#: An administrator may revoke these grants, since no policy checks a timer.
+#: Matches the producers' grants on the timer functions. An administrator may revoke them, because timers bypass
+#: row-level security.
 TIMER_GRANT_PATTERN = re.compile(r"to outbox_producer on outbox\.(un)?schedule\(")
-# Producers got this grant in the same release. A restore loses all or none, so it tells a REVOKE from a loss.
-_WITH_TIMERS = ("grant", "to outbox_producer on outbox.default_priority()")
+# A grant that was added in the same release as the timer grants. A restore loses either all grants or none, so if this
+# grant exists, missing timer grants were revoked deliberately.
+_TIMER_RELEASE_GRANT = ("grant", "to outbox_producer on outbox.default_priority()")
 CAPTURE_OBJECT_PATTERN = re.compile(r"(^| on )outbox_capture(\.|$)")
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """An object whose definition differs. `wanted` is None if it should not exist, `found` if it does not."""
+    """An object that differs from its expected definition.
+
+    `expected` is None if the object should not exist, and `actual` is None if it is missing.
+    """
 
     kind: str
     name: str
@@ -32,7 +38,7 @@ class Difference:
 
     @property
     def is_lost_grant(self) -> bool:
-        """Whether a restore explains it: all or part of a grant is missing, or PUBLIC may call a function."""
+        """Whether a restore without privileges explains this: a grant is incomplete, or PUBLIC can call a function."""
         if self.kind != "grant":
             return False
         if self.expected is None:
@@ -43,13 +49,15 @@ class Difference:
 
     @property
     def message(self) -> str:
-        """Says what differs."""
+        """A description of the difference, for operators."""
         label = f"{self.kind} {self.name}"
         if self.actual is None:
-            return f"{label} is missing" + ("" if self.kind in _HASHED else f": {self.expected}")
+            return f"{label} is missing" + ("" if self.kind in _HASHED_KINDS else f": {self.expected}")
         if self.expected is None:
-            return f"{label} is not part of the relay's schema" + ("" if self.kind in _HASHED else f": {self.actual}")
-        if self.kind in _HASHED:
+            return f"{label} is not part of the relay's schema" + (
+                "" if self.kind in _HASHED_KINDS else f": {self.actual}"
+            )
+        if self.kind in _HASHED_KINDS:
             return f"{label} differs from the definition in this version"
         return f"{label} is `{self.actual}`, not `{self.expected}`"
 
@@ -65,27 +73,32 @@ async def diff_schema(database: Database) -> list[Difference]:
 
 def diff_catalog(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     """Returns the differences between the rows of catalog.sql and catalog.txt."""
-    found = {
+    actual = {
         (str(kind), str(name)): str(definition) for kind, name, definition in rows if not _FORWARDER.search(str(name))
     }
-    wanted = _catalog()
-    if found.pop(_ONE_LOGIN, None):
-        wanted = {key: each for key, each in wanted.items() if not key[1].startswith("to outbox_")}
-    if _WITH_TIMERS in found:
-        wanted = {key: each for key, each in wanted.items() if key in found or not TIMER_GRANT_PATTERN.match(key[1])}
-    # The first capture fills its schema, which an administrator may have created before.
-    has_captured = any(kind == "function" and CAPTURE_OBJECT_PATTERN.search(name) for kind, name in found)
+    expected = _expected_catalog()
+    if actual.pop(_ONE_LOGIN, None):
+        expected = {key: definition for key, definition in expected.items() if not key[1].startswith("to outbox_")}
+    if _TIMER_RELEASE_GRANT in actual:
+        expected = {
+            key: definition
+            for key, definition in expected.items()
+            if key in actual or not TIMER_GRANT_PATTERN.match(key[1])
+        }
+    # Compare schema outbox_capture only if it has functions. The first capture creates them, but an administrator may
+    # have created the empty schema in advance.
+    has_captured = any(kind == "function" and CAPTURE_OBJECT_PATTERN.search(name) for kind, name in actual)
     return [
-        Difference(*key, wanted.get(key), found.get(key))
-        for key in sorted(wanted.keys() | found.keys())
-        if wanted.get(key) != found.get(key) and (has_captured or not CAPTURE_OBJECT_PATTERN.search(key[1]))
+        Difference(*key, expected.get(key), actual.get(key))
+        for key in sorted(expected.keys() | actual.keys())
+        if expected.get(key) != actual.get(key) and (has_captured or not CAPTURE_OBJECT_PATTERN.search(key[1]))
     ]
 
 
-def _catalog() -> dict[tuple[str, str], str]:
-    """Returns each definition by (kind, name), as catalog.sql reads it after all migrations and a capture.
+def _expected_catalog() -> dict[tuple[str, str], str]:
+    """Returns the expected definitions by (kind, name): the output of catalog.sql after all migrations and a capture.
 
-    `make generate` writes the file.
+    They are read from catalog.txt, which `make generate` writes.
     """
     lines = (importlib.resources.files("relay.database.schema") / "catalog.txt").read_text().splitlines()
     return {(kind, name): definition for kind, name, definition in (line.split("\t") for line in lines)}

@@ -1,8 +1,8 @@
-"""The schema's parts for endpoints: two indexes of outbox.job, a role, and the errors of their SQL functions.
+"""Schema support for endpoints: two indexes on outbox.job, a role, and error translation for their SQL functions.
 
-`relay migrate` adds the indexes and the role only where endpoints are configured. They are in no migration, so that
-other installations pay neither for the indexes nor for building them, and need no privilege to create a role when they
-upgrade.
+`relay migrate` creates the indexes and the role only if endpoints are configured. They are not part of any migration,
+so installations without endpoints avoid the cost of building and maintaining the indexes, and can upgrade without the
+privilege to create roles.
 """
 
 import contextlib
@@ -25,7 +25,10 @@ async def missing_indexes(connection: AsyncConnection) -> list[str]:
 
 
 async def index_build_limits(worker: MigrationConnection) -> list[str]:
-    """Returns the settings that could end the build of a missing index, and that a shared session must keep."""
+    """Returns the settings that could abort the build of a missing index, and that cannot be overridden.
+
+    They cannot be overridden if a pooler may share the session with other clients.
+    """
     async with worker.transaction() as connection:
         if not await missing_indexes(connection):
             return []
@@ -33,18 +36,18 @@ async def index_build_limits(worker: MigrationConnection) -> list[str]:
     return [] if not limits or await worker.take_session() else limits
 
 
-async def set_up_endpoints(worker: MigrationConnection, tell: Callable[[str], None], *, one_login: bool) -> bool:
-    """Builds the missing indexes without stopping anybody, and grants the role. Returns whether it built any."""
+async def set_up_endpoints(worker: MigrationConnection, report: Callable[[str], None], *, one_login: bool) -> bool:
+    """Builds the missing indexes concurrently and sets up the endpoints role. Returns whether any index was built."""
     async with worker.transaction() as connection:
         missing = await missing_indexes(connection)
     for name in missing:
-        tell(f"building the index {name} for endpoints")
+        report(f"building the index {name} for endpoints")
         await _build(worker, name)
     try:
         if not one_login:
             await worker.fetch("endpoint_role")
     except errors.InsufficientPrivilege:
-        tell(
+        report(
             "this user may not create the role outbox_endpoints, which applications need only for the SQL functions; "
             "ask an administrator to run CREATE ROLE outbox_endpoints NOLOGIN, and migrate again"
         )
@@ -69,16 +72,16 @@ async def _build(worker: MigrationConnection, name: str) -> None:
 
 @contextlib.contextmanager
 def translate_endpoint_errors() -> Iterator[None]:
-    """Raises InvalidFieldError for an argument that a function refuses, and RelayError for a lock that was not free."""
+    """Converts endpoint function errors to InvalidFieldError (invalid argument) or RelayError (such as a conflict)."""
     try:
         yield
     except errors.CheckViolation as error:
-        sentence, field, name = error.diag.message_primary or "", error.diag.column_name, error.diag.constraint_name
+        message, field, name = error.diag.message_primary or "", error.diag.column_name, error.diag.constraint_name
         if field:
             code = FieldErrorCode.LIMIT_REACHED if name == "endpoint_tenant_has_room" else FieldErrorCode.INVALID
-            raise InvalidFieldError(field, sentence.removeprefix(f"{field}: "), code) from None
+            raise InvalidFieldError(field, message.removeprefix(f"{field}: "), code) from None
         if name == "endpoints_are_enabled":
-            raise RelayError(f"{sentence}: the operator has to set endpoints.enabled and run `relay sync`") from None
+            raise RelayError(f"{message}: the operator has to set endpoints.enabled and run `relay sync`") from None
         raise
     except CONFLICT_ERRORS as error:
         raise RelayError("another session is changing the same rows; nothing was changed, so try again") from error

@@ -1,4 +1,4 @@
-"""Tells from its objects which migrations a schema has had. `make generate` writes history.txt."""
+"""Infers a schema's migration version from its objects, using history.txt, which `make generate` writes."""
 
 import hashlib
 import importlib.resources
@@ -8,9 +8,9 @@ from relay.database.schema.diff import CAPTURE_OBJECT_PATTERN
 
 
 def catalog_digests(rows: Iterable[tuple[object, ...]]) -> set[tuple[str, str]]:
-    """Returns a hash of the name and one of the definition for each row of catalog.sql.
+    """Returns a (name hash, definition hash) pair for each row of catalog.sql.
 
-    It leaves out grants, which a restore may lack, and what only the first capture creates.
+    Skips grants, which a restored database may lack, and objects that are created only by the first capture.
     """
     return {
         (_digest(f"{kind} {name}"), _digest(str(definition)))
@@ -20,15 +20,15 @@ def catalog_digests(rows: Iterable[tuple[object, ...]]) -> set[tuple[str, str]]:
 
 
 def detect_version(rows: Iterable[tuple[object, ...]], *, below: int) -> int | None:
-    """Returns the last migration after which the relay's objects are exactly those of these rows of catalog.sql."""
+    """Returns the highest version less than `below` whose objects exactly match these rows of catalog.sql, or None."""
     lines = (importlib.resources.files("relay.database.schema") / "history.txt").read_text().splitlines()
-    lives = [
+    lifespans = [
         (name, definition, int(since), int(until) or below) for name, definition, since, until in map(str.split, lines)
     ]
-    names = {name for name, *_ in lives}
-    found = {each for each in catalog_digests(rows) if each[0] in names}
+    names = {name for name, *_ in lifespans}
+    actual = {digests for digests in catalog_digests(rows) if digests[0] in names}
     for version in range(below - 1, 0, -1):
-        if found == {(name, definition) for name, definition, since, until in lives if since <= version < until}:
+        if actual == {(name, definition) for name, definition, since, until in lifespans if since <= version < until}:
             return version
     return None
 

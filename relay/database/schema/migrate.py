@@ -55,7 +55,7 @@ from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 
 _CONNECT_TIMEOUT_S = 5
-# A comparison only reads the catalog and a table of a few rows.
+# The timeout for comparing schema versions, which reads only the catalog and the small table outbox.migration.
 _COMPARE_TIMEOUT_S = 10
 
 
@@ -69,199 +69,207 @@ async def migrate(
     warn: Callable[[str], None] = lambda _: None,
     connect_timeout_s: float = _CONNECT_TIMEOUT_S,
 ) -> list[str]:
-    """Applies the missing migrations and returns their names. `tell` gets a line for each result and for each wait.
+    """Applies the missing migrations and returns their names.
 
-    `warn` gets the warnings about publications of the relay's tables, before anything is changed.
+    `report` is called with a line for each result and each lock wait. `warn` is called, before anything is changed,
+    with warnings about publications that include the relay's tables.
 
-    With `endpoints` it also builds what only endpoints need; see `relay.database.schema.endpoints`.
+    If `endpoints` is true, also creates the indexes and role for endpoints (see `relay.database.schema.endpoints`).
 
-    An installation gets the relay's roles if they exist or can be created, unless `roles` is False. One that has begun
-    without them gets them only if `roles` is True.
+    A new installation uses the relay's roles if they exist or can be created, unless `roles` is False. An existing
+    installation without roles gets them only if `roles` is True.
 
-    Any number of processes may call this at once. One of them applies the migrations, while a second connection holds
-    an advisory lock.
+    Any number of processes may call this concurrently. Only one applies the migrations, while it holds an advisory lock
+    on a second connection.
 
-    Raises DatabaseUnavailableError if the user lacks a privilege, or if a step cannot be taken through a pooler. Raises
-    SchemaError if the schema is too new, changed or distributed, if a name is taken, if the server is not PostgreSQL,
-    or if a table stays locked. Only the last, and a timeout for an index of a first installation through a pooler, can
-    happen after it has begun to change the schema.
+    Raises DatabaseUnavailableError if the user lacks a privilege, or if a step cannot run through a pooler. Raises
+    SchemaError if the schema is too new, modified or distributed by Citus, if an object name is taken, if the server is
+    not PostgreSQL, or if a table stays locked. Only two of these errors can occur after the schema has begun to change:
+    a table stays locked, or an index build times out during a first installation through a pooler.
     """
     migrations = known_migrations() if migrations is None else migrations
     connect = functools.partial(_connect, dsn, connect_timeout_s)
     async with (
-        connect() as guard,
+        connect() as lock_holder,
         connect() as worker,
-        report_blockers(report, connect, worker=worker, lock_holder=guard),
+        report_blockers(report, connect, worker=worker, lock_holder=lock_holder),
     ):
         upgrade = functools.partial(_upgrade, worker, migrations, report, warn=warn, endpoints=endpoints, roles=roles)
         if not worker.owns_session and await _is_current(worker, migrations, endpoints=endpoints):
-            # At most repairs are left, and each is one transaction. So a pooler needs only one session for them.
+            # Only repairs can remain, and each is a single transaction that can take the advisory lock itself. This
+            # way, one pooler session is enough.
             worker.locks_each_transaction = True
             return await upgrade()
-        async with _locked(guard, worker, connect_timeout_s):
+        async with _migration_lock(lock_holder, worker, connect_timeout_s):
             return await upgrade()
 
 
 @contextlib.asynccontextmanager
-async def _locked(guard: MigrationConnection, worker: MigrationConnection, timeout_s: float) -> AsyncIterator[None]:
-    """Holds the migration lock on `guard`. Raises DatabaseUnavailableError if `worker` then gets no session.
+async def _migration_lock(
+    lock_holder: MigrationConnection, worker: MigrationConnection, timeout_s: float
+) -> AsyncIterator[None]:
+    """Holds the migration lock on `lock_holder`. Raises DatabaseUnavailableError if `worker` then gets no session.
 
-    A migration would wait for itself behind a pooler with one session, and the application would wait with it.
+    Behind a pooler with a single server session, the migration would otherwise deadlock with itself and block the
+    application.
     """
-    guard.locks_each_transaction = True
-    async with guard.transaction():
+    lock_holder.locks_each_transaction = True
+    async with lock_holder.transaction():
         if worker.owns_session:
             yield
             return
-        asking = asyncio.create_task(worker.fetch("session"))
-        answered, _ = await asyncio.wait([asking], timeout=timeout_s)
-        if answered:
-            await asking
+        session_query = asyncio.create_task(worker.fetch("session"))
+        done, _ = await asyncio.wait([session_query], timeout=timeout_s)
+        if done:
+            await session_query
             yield
             return
-    # The statement gets the guard's session now. A request to cancel it could crash PgBouncer.
-    await asking
+    # The lock holder's session is free again, so let the query finish. A cancel request could crash PgBouncer.
+    await session_query
     raise DatabaseUnavailableError(
         "nothing was changed: a migration needs two sessions, but the pooler did not provide a second one within "
         f"{timeout_s:.15g} s; {DIRECT_CONNECTION_ADVICE}"
     )
 
 
-async def _is_current(worker: MigrationConnection, wanted: tuple[Migration, ...], *, endpoints: bool) -> bool:
-    """Whether no migration and no index is missing. `_upgrade` explains it if the user may not find that out."""
+async def _is_current(worker: MigrationConnection, migrations: tuple[Migration, ...], *, endpoints: bool) -> bool:
+    """Whether all migrations and indexes are in place. Returns False on a privilege error, which `_upgrade` reports."""
     with contextlib.suppress(errors.InsufficientPrivilege):
         async with worker.transaction() as connection:
             if (await preflight(connection)).has_migrations:
-                comparison, _ = await _compare(connection, wanted)
+                comparison, _ = await _compare(connection, migrations)
                 return comparison.usable and not (endpoints and await missing_indexes(connection))
     return False
 
 
 async def _upgrade(
     worker: MigrationConnection,
-    wanted: tuple[Migration, ...],
-    tell: Callable[[str], None],
+    migrations: tuple[Migration, ...],
+    report: Callable[[str], None],
     *,
     warn: Callable[[str], None],
     endpoints: bool,
     roles: bool | None,
 ) -> list[str]:
     async with worker.transaction() as connection:
-        found = await preflight(connection)
-    check_citus(found)
-    check_database(found)
-    applied = await _applied(worker, found, wanted)
-    missing = [m for m in wanted if m.version not in applied]
-    one_login = should_omit_roles(found, roles=roles)
-    if missing or one_login != found.one_login:
-        check_user_privileges(found)
-    built = await find_unrecorded_migrations(worker, wanted, applied) if missing and found.tables else ()
-    applied, missing = applied | {m.version for m in built}, missing[len(built) :]
+        state = await preflight(connection)
+    check_citus(state)
+    check_database(state)
+    applied = await _applied_versions(worker, state, migrations)
+    missing = [m for m in migrations if m.version not in applied]
+    one_login = should_omit_roles(state, roles=roles)
+    if missing or one_login != state.one_login:
+        check_user_privileges(state)
+    unrecorded = await find_unrecorded_migrations(worker, migrations, applied) if missing and state.tables else ()
+    applied, missing = applied | {m.version for m in unrecorded}, missing[len(unrecorded) :]
     async with worker.transaction() as connection:
         if missing:
             await check_name_collisions(connection, missing)
         if missing and applied and not one_login:
-            await report_direct_grants(connection, max(applied), tell)
+            await report_direct_grants(connection, max(applied), report)
         await warn_about_publications(connection, missing, warn)
-    await _refuse_shared_session(worker, found, missing, endpoints=endpoints)
+    await _check_session_requirements(worker, state, missing, endpoints=endpoints)
 
     changes: list[str] = []
 
-    def said(change: str) -> None:
+    def report_change(change: str) -> None:
         changes.append(change)
-        tell(change)
+        report(change)
 
-    await _prepare_roles(worker, found, said, wanted=roles or not one_login, endpoints=endpoints)
-    # A migration can change only what the owner owns.
+    await _prepare_roles(worker, state, report_change, use_roles=roles or not one_login, endpoints=endpoints)
+    # Repair ownership first: migrations run as the outbox owner, and can alter only that role's objects.
     await retry_on_lock_timeout(
-        "restoring object ownership", lambda: repair_ownership(worker, max(applied, default=0), said)
+        "restoring object ownership", lambda: repair_ownership(worker, max(applied, default=0), report_change)
     )
-    await _create_schema(worker, found, said, one_login=one_login)
-    if built:
-        await record_as_applied(worker, built, said)
+    await _create_schema(worker, state, report_change, one_login=one_login)
+    if unrecorded:
+        await record_as_applied(worker, unrecorded, report_change)
     if missing:
-        await apply_all(worker, missing, said, one_login=one_login)
-    await _repair(worker, said, add_roles=one_login and bool(roles))
-    indexed = endpoints and await set_up_endpoints(worker, tell, one_login=one_login and not roles)
+        await apply_all(worker, missing, report_change, one_login=one_login)
+    await _repair(worker, report_change, add_roles=one_login and bool(roles))
+    indexed = endpoints and await set_up_endpoints(worker, report, one_login=one_login and not roles)
     if not (changes or indexed):
-        tell("nothing to do")
-    return [m.name for m in (*built, *missing)]
+        report("nothing to do")
+    return [m.name for m in (*unrecorded, *missing)]
 
 
-async def _refuse_shared_session(
-    worker: MigrationConnection, found: Preflight, missing: list[Migration], *, endpoints: bool
+async def _check_session_requirements(
+    worker: MigrationConnection, state: Preflight, missing: list[Migration], *, endpoints: bool
 ) -> None:
-    """Takes the session if a step needs settings outside of a transaction, or raises DatabaseUnavailableError."""
-    if (apart := [m.name for m in missing if not m.transactional]) and not await worker.take_session():
-        need = f"{apart[0]} needs settings outside of a transaction"
-    # A first installation is not refused: its table is empty, so a build hardly ever meets a timeout.
-    elif endpoints and (limits := await index_build_limits(worker)) and found.tables:
+    """Raises DatabaseUnavailableError if a step needs session-level settings but a pooler may share the session."""
+    if (non_transactional := [m.name for m in missing if not m.transactional]) and not await worker.take_session():
+        need = f"{non_transactional[0]} needs settings outside of a transaction"
+    # A first installation may proceed: outbox.job is empty, so an index build is very unlikely to time out.
+    elif endpoints and (limits := await index_build_limits(worker)) and state.tables:
         need = f"the indexes for endpoints must be built without {' and '.join(limits)}"
     else:
         return
     raise DatabaseUnavailableError(
-        f"nothing was changed: {need}, but a pooler may share this session with other clients; {DIRECT_CONNECTION_ADVICE}"
+        f"nothing was changed: {need}, but a pooler may share this session with other clients; "
+        f"{DIRECT_CONNECTION_ADVICE}"
     )
 
 
 async def _create_schema(
-    worker: MigrationConnection, found: Preflight, tell: Callable[[str], None], *, one_login: bool
+    worker: MigrationConnection, state: Preflight, report: Callable[[str], None], *, one_login: bool
 ) -> None:
-    # CREATE SCHEMA IF NOT EXISTS needs the privilege to create one even if it exists.
-    if found.owner is None:
+    # CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege on the database even if the schema already exists.
+    if state.owner is None:
         async with worker.transaction() as connection:
             await connection.execute(CREATE_SCHEMA)
-    if one_login and not found.one_login:
+    if one_login and not state.one_login:
         [(owner,)] = await worker.fetch("set_owner_setting")
         async with worker.transaction(role=owner) as connection:
             await connection.execute(SQL["one_login"])
-        tell(SINGLE_LOGIN_MESSAGE)
+        report(SINGLE_LOGIN_MESSAGE)
 
 
-async def _repair(worker: MigrationConnection, tell: Callable[[str], None], *, add_roles: bool) -> None:
-    """Repairs the owners, grants and trigger mode that a restore can have lost.
+async def _repair(worker: MigrationConnection, report: Callable[[str], None], *, add_roles: bool) -> None:
+    """Restores the object owners, grants and trigger firing modes that a dump and restore can lose.
 
-    It leaves another version's schema alone, because its objects and grants are not known.
+    Does nothing if the schema belongs to a different release, whose objects and grants are unknown.
     """
     async with worker.transaction() as connection:
         comparison, applied = await _compare(connection, known_migrations())
     if comparison.status != "same":
         return
-    await retry_on_lock_timeout("restoring object ownership", lambda: repair_ownership(worker, max(applied), tell))
+    await retry_on_lock_timeout("restoring object ownership", lambda: repair_ownership(worker, max(applied), report))
     if add_roles:
-        await grant_to_roles(worker, tell)
-    await restore_grants(worker, tell)
-    await retry_on_lock_timeout("the triggers of outbox.job", lambda: restore_trigger_mode(worker, tell))
+        await grant_to_roles(worker, report)
+    await restore_grants(worker, report)
+    await retry_on_lock_timeout("the triggers of outbox.job", lambda: restore_trigger_mode(worker, report))
 
 
 async def _prepare_roles(
-    worker: MigrationConnection, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
+    worker: MigrationConnection, state: Preflight, report: Callable[[str], None], *, use_roles: bool, endpoints: bool
 ) -> None:
     """Creates the missing roles, which a database that was restored to another server may lack too.
 
     On Citus, it also confines the migration to this node.
     """
-    if found.is_citus:
-        more = ["outbox_endpoints"] if endpoints and found.may_create_roles else []
-        await confine_to_node(worker, [*found.missing_roles, *more] if wanted else [])
-    elif wanted and found.missing_roles:
+    if state.is_citus:
+        extra_roles = ["outbox_endpoints"] if endpoints and state.may_create_roles else []
+        await confine_to_node(worker, [*state.missing_roles, *extra_roles] if use_roles else [])
+    elif use_roles and state.missing_roles:
         await worker.fetch("create_roles")
-        if found.has_migrations:
-            tell(f"created the roles {', '.join(found.missing_roles)}")
-    elif wanted and not (found.has_migrations or found.may_create_roles):
-        tell(EXISTING_ROLES_MESSAGE)
+        if state.has_migrations:
+            report(f"created the roles {', '.join(state.missing_roles)}")
+    elif use_roles and not (state.has_migrations or state.may_create_roles):
+        report(EXISTING_ROLES_MESSAGE)
 
 
-async def _applied(worker: MigrationConnection, found: Preflight, wanted: tuple[Migration, ...]) -> set[int]:
-    if not found.has_migrations:
+async def _applied_versions(
+    worker: MigrationConnection, state: Preflight, migrations: tuple[Migration, ...]
+) -> set[int]:
+    if not state.has_migrations:
         return set()
     try:
         async with worker.transaction() as connection:
-            comparison, applied = await _compare(connection, wanted)
+            comparison, applied = await _compare(connection, migrations)
     except errors.InsufficientPrivilege:
-        check_user_privileges(found)
+        check_user_privileges(state)
         raise
-    if found.hides_migrations and comparison.status == "behind":
+    if state.hides_migrations and comparison.status == "behind":
         raise SchemaError(HIDDEN_MIGRATIONS_MESSAGE)
     if comparison.status == "changed" or (comparison.status == "ahead" and not comparison.usable):
         raise SchemaError(comparison.message)
@@ -275,22 +283,22 @@ async def compare_schema_version(
     warn: Callable[[str], None] | None = None,
     connect_timeout_s: float = _CONNECT_TIMEOUT_S,
 ) -> SchemaComparison:
-    """Compares the database's schema with this version's. Changes nothing.
+    """Compares the database's applied migrations with those of this release. Changes nothing.
 
-    With `endpoints`, a schema without their indexes is behind. Their role does not count: `migrate` succeeds without
-    it, and only applications that manage endpoints in SQL need it.
+    If `endpoints` is true, a schema without the endpoint indexes is reported as "behind". The endpoints role is not
+    checked, because `migrate` succeeds without it and only applications that manage endpoints in SQL need it.
 
-    If migrations are pending, `warn` gets the warnings that `migrate` would give about publications.
+    If migrations are pending, `warn` is called with the publication warnings that `migrate` would give.
 
-    Raises DatabaseUnavailableError if the database is unreachable or does not reply, or if outbox.migration is locked.
+    Raises DatabaseUnavailableError if the database is unreachable or unresponsive, or if outbox.migration is locked.
     """
     try:
         await fetch_tokens(dsn)
     except NoTokenError as error:
-        raise _unopened(server_name(dsn), error) from error
+        raise _connection_error(server_name(dsn), error) from error
     limit_s = _COMPARE_TIMEOUT_S + max(0, connect_timeout_s - _CONNECT_TIMEOUT_S)
     try:
-        # Settings for this transaction only: behind a pooler the next client would inherit those of the session.
+        # Use transaction-local settings. Behind a pooler, the next client would inherit session-level settings.
         async with (
             asyncio.timeout(limit_s),
             await _open(dsn, connect_timeout_s) as connection,
@@ -299,8 +307,8 @@ async def compare_schema_version(
             await connection.execute(
                 SQL["compare_settings"], {"lock_timeout": f"{LOCK_TIMEOUT_S}s", "timeout": f"{_COMPARE_TIMEOUT_S}s"}
             )
-            found = await preflight(connection)
-            if not found.has_migrations:
+            state = await preflight(connection)
+            if not state.has_migrations:
                 await _preview_warnings(connection, 0, warn)
                 return SchemaComparison(
                     "missing", "the database has no outbox schema; run `relay migrate`", usable=False
@@ -310,15 +318,15 @@ async def compare_schema_version(
             except errors.InsufficientPrivilege as error:
                 attach_user(error, connection.info.user)
                 raise
-            if found.hides_migrations and comparison.status == "behind":
+            if state.hides_migrations and comparison.status == "behind":
                 return SchemaComparison("changed", HIDDEN_MIGRATIONS_MESSAGE, usable=False)
             await _preview_warnings(connection, max(applied, default=0), warn)
             if endpoints and comparison.status == "same" and (missing := await missing_indexes(connection)):
-                sentence = (
+                message = (
                     f"{comparison.message}, but lacks indexes for endpoints ({', '.join(missing)}); run `relay "
                     "migrate` with this configuration, even if another tool applies your migrations"
                 )
-                return SchemaComparison("behind", sentence, usable=True)
+                return SchemaComparison("behind", message, usable=True)
             return comparison
     except SchemaError as error:
         return SchemaComparison("changed", str(error), usable=False)
@@ -362,12 +370,12 @@ async def _open(dsn: str, connect_timeout_s: float) -> Connection:
             prepare_threshold=None,
         )
     except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
-        raise _unopened(server, error) from error
+        raise _connection_error(server, error) from error
     await reject_unsupported_server(connection, server)
     return connection
 
 
-def _unopened(server: str, error: Exception) -> DatabaseUnavailableError:
+def _connection_error(server: str, error: Exception) -> DatabaseUnavailableError:
     failed = describe_login_failure(error) if isinstance(error, LOGIN_ERRORS) else "cannot be reached"
     remedy = f"; {SLOW_START_ADVICE}" if isinstance(error, errors.ConnectionTimeout) else ""
     if "unrecognized configuration parameter" in str(error):
@@ -382,8 +390,9 @@ async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migratio
             connection, LOCK_TIMEOUT_S, lambda: is_shared(connection, dsn, connect_timeout_s)
         )
         try:
-            # The role's timeouts could end a session between two transactions. Where process ids are made up, the
-            # session is taken only for a step that needs it, because sharing can be seen but not be ruled out.
+            # Apply session-level settings, or the role's idle timeouts could end the session between transactions.
+            # Behind a proxy, do so only when a step requires it, because session sharing can be detected but never
+            # ruled out.
             if await is_direct(connection):
                 await migrator.take_session()
         except (psycopg.OperationalError, psycopg.ProgrammingError) as error:

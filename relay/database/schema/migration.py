@@ -1,4 +1,4 @@
-"""The migrations: the files of `schema/migrations/` as values, and how a database's schema compares with them."""
+"""Loads the migration files in `schema/migrations/`, and compares them with the migrations applied to a database."""
 
 import functools
 import hashlib
@@ -18,7 +18,7 @@ _HEADER = re.compile(r"^-- (old replicas|transaction): +(.*)$", re.MULTILINE)
 class Migration:
     """One file of `schema/migrations/`.
 
-    If it is not `transactional`, each statement commits on its own, as CREATE INDEX CONCURRENTLY requires.
+    If `transactional` is false, each statement commits separately, as CREATE INDEX CONCURRENTLY requires.
     """
 
     version: int
@@ -35,7 +35,7 @@ class Migration:
 
 @dataclass(frozen=True, slots=True)
 class SchemaComparison:
-    """How a database's schema compares with this version's. A replica can run against it if it is `usable`."""
+    """How a database's schema compares with the one that this release expects. `usable` means that replicas can run."""
 
     status: Literal["same", "missing", "behind", "ahead", "changed"]
     message: str
@@ -49,20 +49,20 @@ def load_migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
     """
     folder = folder or _folder()
     files = sorted((f for f in folder.iterdir() if f.name.endswith(".sql")), key=lambda f: f.name)
-    found = tuple(_parse(file.name, file.read_bytes()) for file in files)
-    if [m.version for m in found] != list(range(1, len(found) + 1)):
-        raise SchemaError(f"migrations must be numbered 1 to n without a gap, found {[m.name for m in found]}")
-    return found
+    migrations = tuple(_parse(file.name, file.read_bytes()) for file in files)
+    if [m.version for m in migrations] != list(range(1, len(migrations) + 1)):
+        raise SchemaError(f"migrations must be numbered 1 to n without a gap, found {[m.name for m in migrations]}")
+    return migrations
 
 
 @functools.cache
 def known_migrations() -> tuple[Migration, ...]:
-    """Returns `migrations()`, which are read only once: a replica compares them each time a database wakes."""
+    """Returns `load_migrations()`, cached because a replica compares migrations each time a sleeping database wakes."""
     return load_migrations()
 
 
 def _folder() -> Traversable:
-    # A wheel has the files inside the package, a checkout has them beside it.
+    # In a wheel, the files are inside the package. In a source checkout, they are next to it.
     packaged = importlib.resources.files("relay") / "_migrations"
     return packaged if packaged.is_dir() else Path(__file__).parents[3] / "schema" / "migrations"
 
@@ -83,9 +83,9 @@ def _parse(name: str, sql: bytes) -> Migration:
     )
 
 
-def compare_migrations(rows: list[tuple[int, str, str, bool]], wanted: tuple[Migration, ...]) -> SchemaComparison:
+def compare_migrations(rows: list[tuple[int, str, str, bool]], expected: tuple[Migration, ...]) -> SchemaComparison:
     """Compares the recorded migrations (version, name, checksum, old_replicas_may_run) with this version's."""
-    known = {m.version: m for m in wanted}
+    known = {m.version: m for m in expected}
     changed = [name for version, name, checksum, _ in rows if version in known and known[version].checksum != checksum]
     if changed:
         return SchemaComparison(
@@ -99,14 +99,14 @@ def compare_migrations(rows: list[tuple[int, str, str, bool]], wanted: tuple[Mig
         usable = all(may_run for _, may_run in newer)
         return SchemaComparison(
             "ahead",
-            f"the database has {newer[-1][0]}, this version knows migrations up to {wanted[-1].name}; "
+            f"the database has {newer[-1][0]}, this version knows migrations up to {expected[-1].name}; "
             + ("this version may still run against it" if usable else "upgrade this replica before it can run"),
             usable=usable,
         )
     applied = {version for version, *_ in rows}
-    missing = [m.name for m in wanted if m.version not in applied]
-    if missing[1:] and wanted[0].version not in applied:
-        last = wanted[min(applied) - 2] if applied else wanted[-1]
+    missing = [m.name for m in expected if m.version not in applied]
+    if missing[1:] and expected[0].version not in applied:
+        last = expected[min(applied) - 2] if applied else expected[-1]
         return SchemaComparison(
             "behind",
             f"outbox.migration has no record of {missing[0]} to {last.name}, for example because a schema-only dump "
@@ -117,4 +117,4 @@ def compare_migrations(rows: list[tuple[int, str, str, bool]], wanted: tuple[Mig
         return SchemaComparison(
             "behind", f"missing migrations: {', '.join(missing)}; run `relay migrate`", usable=False
         )
-    return SchemaComparison("same", f"the schema is at {wanted[-1].name}", usable=True)
+    return SchemaComparison("same", f"the schema is at {expected[-1].name}", usable=True)

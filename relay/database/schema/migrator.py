@@ -1,4 +1,4 @@
-"""The connection of a migration, which leaves nothing on a session that a pooler may lend to somebody else."""
+"""The connection that runs migrations. It leaves no state in a session that a pooler may share with other clients."""
 
 import asyncio
 import contextlib
@@ -18,49 +18,49 @@ DIRECT_CONNECTION_ADVICE = (
 
 
 class MigrationConnection:
-    """Gives each transaction the settings of a migration. Only an unshared session keeps them afterwards.
+    """Applies the migration settings to each transaction, and to the whole session only if the session is not shared.
 
-    `is_shared` answers as the function of that name in `relay.database.connection.pooler_detection`.
+    `is_shared` returns the result of `pooler_detection.is_shared` for this connection.
     """
 
     def __init__(
         self, connection: Connection, lock_timeout_s: float, is_shared: Callable[[], Awaitable[bool | None]]
     ) -> None:
         self.connection = connection
-        #: The process that has served the latest transaction.
+        #: The backend pid of the most recent transaction.
         self.pid: int | None = None
         self._lock_timeout = f"{lock_timeout_s}s"
         self._is_shared = is_shared
         #: Whether `take_session` has succeeded.
         self.owns_session = False
-        #: Whether a transaction first waits for the lock that lets one process migrate at a time.
+        #: Whether each transaction first acquires the advisory lock that serializes migrations.
         self.locks_each_transaction = False
         self._is_confined = False
 
     async def take_session(self) -> bool:
-        """Makes the settings for the session, unless that may be shared. Returns whether it has."""
+        """Applies the migration settings to the whole session, unless it may be shared. Returns whether they apply."""
         if not self.owns_session and await self._is_shared() is False:
             self.owns_session = True
-            await self._make_settings(self._lock_timeout, local=False)
+            await self._apply_settings(self._lock_timeout, local=False)
         return self.owns_session
 
     def confine_to_node(self) -> None:
-        """Lets later statements change only their own node of Citus."""
+        """Makes later statements affect only the local Citus node."""
         self._is_confined = True
 
     @contextlib.asynccontextmanager
     async def transaction(self, *, role: str | None = None) -> AsyncIterator[Connection]:
-        """Opens a transaction, which acts as `role` or else as the login."""
+        """Opens a transaction that runs as `role`, or as the login user if `role` is None."""
         while True:
             async with self.connection.transaction():
-                await self._make_settings(self._lock_timeout, local=True)
+                await self._apply_settings(self._lock_timeout, local=True)
                 if not self.locks_each_transaction or await self._try_lock():
                     if role is not None:
-                        await self._act_as(role, local=True)
+                        await self._set_role(role, local=True)
                     yield self.connection
                     return
-            # Each try has a new transaction, and none waits in a statement: CREATE INDEX CONCURRENTLY, which the holder
-            # of the lock may run, waits for every older transaction.
+            # Poll for the advisory lock with short transactions instead of blocking on it. The lock holder may run
+            # CREATE INDEX CONCURRENTLY, which waits for every older transaction.
             await asyncio.sleep(random.uniform(0.05, 0.15))
 
     async def _try_lock(self) -> bool:
@@ -68,7 +68,7 @@ class MigrationConnection:
         return bool(is_locked)
 
     async def fetch(self, name: str, parameters: Parameters | None = None) -> list[tuple[Any, ...]]:
-        """Runs a file of SQL in a transaction of its own. Returns its rows, if it has any."""
+        """Runs the named statement in its own transaction. Returns its rows, if any."""
         async with self.transaction() as connection:
             cursor = await connection.execute(SQL[name], parameters)
             return await cursor.fetchall() if cursor.description else []
@@ -76,11 +76,11 @@ class MigrationConnection:
     async def run_autocommit(self, text: bytes, *, role: str | None = None, no_lock_timeout: bool = False) -> None:
         """Runs each statement of `text` outside of a transaction, as CREATE INDEX CONCURRENTLY requires.
 
-        They wait for locks without a limit if `patient`. But no setting can be made for them without `owns_session`:
-        they then run as the login, and with the settings that the session has.
+        If `no_lock_timeout` is true, the statements wait for locks indefinitely. Both that option and `role` require
+        `owns_session`. Without it, the statements run as the login user, with the session's existing settings.
         """
         if self.owns_session:
-            await self._make_settings("0" if no_lock_timeout else self._lock_timeout, local=False)
+            await self._apply_settings("0" if no_lock_timeout else self._lock_timeout, local=False)
         async with self._acting_as(role) if self.owns_session and role else contextlib.nullcontext():
             for statement in text.split(b";\n"):
                 if not _is_only_comment(statement):
@@ -88,18 +88,18 @@ class MigrationConnection:
 
     @contextlib.asynccontextmanager
     async def _acting_as(self, role: str) -> AsyncIterator[None]:
-        await self._act_as(role, local=False)
-        # After an error the role stays: the run either tries the same statements again, or ends.
+        await self._set_role(role, local=False)
+        # The role is deliberately not reset after an error: the caller either retries the same statements or exits.
         yield
         await self.connection.execute(b"RESET ROLE")
 
-    async def _make_settings(self, lock_timeout: str, *, local: bool) -> None:
+    async def _apply_settings(self, lock_timeout: str, *, local: bool) -> None:
         cursor = await self.connection.execute(SQL["migrate_settings"], {"lock_timeout": lock_timeout, "local": local})
         [(self.pid, *_)] = await cursor.fetchall()
         if self._is_confined:
             await self.connection.execute(SQL["citus_local_settings"], {"local": local})
 
-    async def _act_as(self, role: str, *, local: bool) -> None:
+    async def _set_role(self, role: str, *, local: bool) -> None:
         try:
             await self.connection.execute(SQL["set_role"], {"role": role, "local": local})
         except errors.InsufficientPrivilege as error:

@@ -1,4 +1,4 @@
-"""Which objects in schema outbox are the relay's, after each migration. `make generate` writes objects.txt."""
+"""Lists the relay's objects in schema outbox at each migration, from objects.txt, which `make generate` writes."""
 
 import functools
 import importlib.resources
@@ -6,34 +6,39 @@ from typing import NamedTuple
 
 
 class SchemaObject(NamedTuple):
-    """The first two columns of objects.sql."""
+    """The kind and name of a database object, as returned by objects.sql."""
 
     kind: str
     name: str
 
 
-# `relay migrate` creates these itself, and no migration file does.
-_OF_RUNNER = frozenset(SchemaObject("relation", name) for name in ("migration", "migration_pkey", "one_login"))
+# The objects that `relay migrate` creates directly rather than through a migration file.
+_RUNNER_OBJECTS = frozenset(SchemaObject("relation", name) for name in ("migration", "migration_pkey", "one_login"))
 
 
 def objects_at(version: int) -> frozenset[SchemaObject]:
-    """Returns the objects that exist after this migration, without the parts that a table was created with."""
-    return _OF_RUNNER | {each for each, since, until in _lives() if since <= version and not 0 < until <= version}
+    """Returns the objects that exist after migration `version`.
+
+    Columns, constraints and triggers that were created together with their table are not listed separately.
+    """
+    return _RUNNER_OBJECTS | {
+        obj for obj, since, until in _lifespans() if since <= version and not 0 < until <= version
+    }
 
 
 def created_by(version: int) -> frozenset[SchemaObject]:
     """Returns the objects that this migration creates."""
-    return frozenset(each for each, since, _ in _lives() if since == version)
+    return frozenset(obj for obj, since, _ in _lifespans() if since == version)
 
 
 def objects_setting(version: int) -> str:
-    """Returns the value of the setting `outbox.objects`, for set_objects_setting.sql."""
-    return ";".join(sorted(each.name for each in objects_at(version) if each.kind in {"relation", "function"}))
+    """Returns the relay's relation and function names at `version`, formatted for the setting `outbox.objects`."""
+    return ";".join(sorted(obj.name for obj in objects_at(version) if obj.kind in {"relation", "function"}))
 
 
 @functools.cache
-def _lives() -> list[tuple[SchemaObject, int, int]]:
-    """Returns each object with the migration that creates it, and the one that drops it or 0."""
+def _lifespans() -> list[tuple[SchemaObject, int, int]]:
+    """Returns (object, version that creates it, version that drops it) tuples. The last is 0 if it is never dropped."""
     lines = (importlib.resources.files("relay.database.schema") / "objects.txt").read_text().splitlines()
     rows = (line.split("\t") for line in lines)
     return [(SchemaObject(kind, name), int(since), int(until)) for kind, name, since, until in rows]

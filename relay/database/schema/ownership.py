@@ -1,4 +1,4 @@
-"""Keeps the relay's objects with the owner of the outbox, whichever login migrates it."""
+"""Ensures that the outbox owner owns all of the relay's objects, whichever user runs the migrations."""
 
 from collections.abc import Callable
 
@@ -13,10 +13,10 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
 
-async def repair_ownership(worker: MigrationConnection, version: int, tell: Callable[[str], None]) -> None:
-    """Reassigns the objects that exist after this migration.
+async def repair_ownership(worker: MigrationConnection, version: int, report: Callable[[str], None]) -> None:
+    """Transfers the relay's objects, as of migration `version`, to the outbox owner.
 
-    Raises DatabaseUnavailableError with the statements, if this user may not run them.
+    If this user lacks the privileges, raises DatabaseUnavailableError with the statements to run manually.
     """
     async with worker.transaction() as connection:
         await connection.execute(SQL["set_objects_setting"], {"objects": objects_setting(version)})
@@ -27,12 +27,13 @@ async def repair_ownership(worker: MigrationConnection, version: int, tell: Call
         statements = " ".join(f"{statement};" for statement, _, _ in rows)
         relations = {relation for _, relation, _ in rows if relation}
         try:
-            # Producers use the sequences and other tables inside their INSERT, so outbox.job is locked first.
-            for each in [*table_lock_statements(relations and relations | {"job"}, relations), statements.encode()]:
-                await connection.execute(each)
+            # Lock outbox.job first to avoid a deadlock: a producer's INSERT into it also uses the sequences and other
+            # tables.
+            for query in [*table_lock_statements(relations and relations | {"job"}, relations), statements.encode()]:
+                await connection.execute(query)
         except errors.InsufficientPrivilege as error:
             raise DatabaseUnavailableError(
                 "some of the relay's objects belong to a role other than the outbox owner, and this user may not "
                 f"transfer them. Run `relay migrate` as that role, or ask a superuser to run: {printable(statements)}"
             ) from error
-    tell(f"transferred {pluralize(len(rows), 'object')} to the outbox owner")
+    report(f"transferred {pluralize(len(rows), 'object')} to the outbox owner")

@@ -1,4 +1,4 @@
-"""Finds what prevents the user from migrating a database before anything is changed, and says what to do."""
+"""Preflight checks: detect, before anything is changed, why this user cannot migrate a database, and suggest a fix."""
 
 from dataclasses import dataclass
 
@@ -8,8 +8,8 @@ from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.text.escaping import printable_sql
 
-_TABLE = "r"
-# With hidden rows the applied migrations would seem to be missing.
+_TABLE_RELKIND = "r"
+# If row-level security hides rows of outbox.migration, applied migrations appear to be missing.
 HIDDEN_MIGRATIONS_MESSAGE = (
     "row-level security hides rows of outbox.migration from this user: "
     "ALTER TABLE outbox.migration DISABLE ROW LEVEL SECURITY"
@@ -41,7 +41,7 @@ class Preflight:
     @property
     def has_migrations(self) -> bool:
         """Whether outbox.migration exists. Raises SchemaError if it is not a table."""
-        if self.migration_kind not in {None, _TABLE}:
+        if self.migration_kind not in {None, _TABLE_RELKIND}:
             raise SchemaError(
                 "outbox.migration is not a table: rename the existing object, and restore the table if there was one"
             )
@@ -54,27 +54,27 @@ async def preflight(connection: AsyncConnection) -> Preflight:
     return Preflight(*row)
 
 
-def check_database(found: Preflight) -> None:
+def check_database(state: Preflight) -> None:
     """Raises SchemaError if the encoding cannot be used, or if another application's schema has the name outbox."""
-    # Without a check of the encoding, a single malformed text would fail every claim that includes its row.
-    if found.encoding == "SQL_ASCII":
+    # SQL_ASCII does not validate text, so a single malformed string would fail every claim that includes its row.
+    if state.encoding == "SQL_ASCII":
         raise SchemaError("the database's encoding is SQL_ASCII, which does not validate text; use a UTF8 database")
-    if not found.has_migrations and found.tables:
+    if not state.has_migrations and state.tables:
         raise SchemaError(
-            f"schema outbox of database {found.database} contains {', '.join(found.tables)}, but no migration table: "
+            f"schema outbox of database {state.database} contains {', '.join(state.tables)}, but no migration table: "
             "rename the schema if it does not belong to the relay, or restore outbox.migration from a backup"
         )
 
 
-def check_user_privileges(found: Preflight) -> None:
+def check_user_privileges(state: Preflight) -> None:
     """Raises DatabaseUnavailableError if the user may not create the schema or does not own it."""
-    if found.owner is None and not found.may_create_schema:
+    if state.owner is None and not state.may_create_schema:
         raise DatabaseUnavailableError(
-            f"user {found.user} may not create the schema outbox: GRANT CREATE ON DATABASE "
-            f"{printable_sql(found.database)} TO {printable_sql(found.user)}, or run `relay migrate` as a user with "
+            f"user {state.user} may not create the schema outbox: GRANT CREATE ON DATABASE "
+            f"{printable_sql(state.database)} TO {printable_sql(state.user)}, or run `relay migrate` as a user with "
             "that privilege"
         )
-    if found.owner is not None and not found.owns:
+    if state.owner is not None and not state.owns:
         raise DatabaseUnavailableError(
-            f"user {found.user} does not own the schema outbox: run `relay migrate` as {found.owner}"
+            f"user {state.user} does not own the schema outbox: run `relay migrate` as {state.owner}"
         )

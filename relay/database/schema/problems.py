@@ -1,4 +1,4 @@
-"""Finds what keeps a replica from working correctly even though the schema and the privileges are right."""
+"""Finds database conditions that stop the relay from working correctly even though migrations and grants are right."""
 
 from dataclasses import dataclass, replace
 
@@ -11,13 +11,13 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable_sql
 from relay.text.messages import Advice, Message, format_message
 
-_ONCE = (
+_ENQUEUE_ONCE_ADVICE = (
     "first update any producer that relies on it, for example with ON CONFLICT; docs/produce/once.md shows how to "
     "enqueue an event only once"
 )
-# Each sentence is split at its first colon into the cause and the remedy. Names are filled in after the split, so they
-# may have colons too.
-_SENTENCES = {
+# Message templates by problem kind. Each is split at its first colon into a cause and a fix. Names are substituted
+# after the split, so they may contain colons.
+_MESSAGES = {
     "missing": (
         "{name} outbox.{table} is missing, though its migration is recorded: list the missing objects with `relay "
         "check --schema`, recreate them with the statements from `relay migrate --sql`, and restore any rows from a "
@@ -43,7 +43,7 @@ _SENTENCES = {
         "unique index {name} can drop or reject a job's copies for additional subscribers: DROP INDEX CONCURRENTLY "
         "outbox.{name}; "
     )
-    + _ONCE,
+    + _ENQUEUE_ONCE_ADVICE,
     "leftover": "an interrupted REINDEX has left the invalid index {name}, which takes space and can slow down writes: "
     "DROP INDEX CONCURRENTLY {name}",
     "toast leftover": (
@@ -54,7 +54,7 @@ _SENTENCES = {
         "constraint {name} can drop or reject a job's copies for additional subscribers: ALTER TABLE outbox.{table} "
         "DROP CONSTRAINT {name}; "
     )
-    + _ONCE,
+    + _ENQUEUE_ONCE_ADVICE,
     "own trigger": "trigger {name} runs before a job is stored, so it can drop the job or one subscriber's copy of it: "
     "DROP TRIGGER {name} ON outbox.{table}; an AFTER trigger can still check or record jobs",
     "unlogged": "outbox.{table} is unlogged, so a crash or a failover deletes every job: "
@@ -99,7 +99,7 @@ STANDBY_ADVICE = (
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A problem and its remedy. `stops` means that no replica may run with it. Without `fault` it is only a warning."""
+    """A problem and its fix. If `is_fatal` is true, replicas must not run. If `is_error` is false, it is a warning."""
 
     message: Advice
     is_fatal: bool
@@ -107,42 +107,44 @@ class Problem:
 
 
 async def catalog_problems(transaction: Transaction) -> list[Problem]:
-    """Returns the problems that the catalog shows, those that stop a replica first. Needs no privilege."""
-    return [*await _found(transaction, "problems"), *await _found(transaction, "hazards")]
+    """Returns the problems that are visible in the system catalogs, fatal ones first. Needs no privilege."""
+    return [*await _query_problems(transaction, "problems"), *await _query_problems(transaction, "hazards")]
 
 
 async def ownership_problems(database: Database) -> list[Problem]:
-    """Returns a problem if another login owns some of the relay's objects. Needs no privilege."""
+    """Returns a warning if a role other than the outbox owner owns any of the relay's objects. Needs no privilege."""
     objects = {"objects": objects_setting(known_migrations()[-1].version)}
     *_, rows = await database.transact(
         ("set_objects_setting", objects), ("set_owner_setting", {}), ("misowned_objects", {})
     )
-    sentence = Advice(
+    message = Advice(
         f"a role other than the outbox owner owns {pluralize(len(rows), 'object')} of the relay, which can make the "
         'relay\'s functions fail with "permission denied"',
         "run `relay migrate`",
     )
-    return [Problem(sentence, is_fatal=False, is_error=False)] if rows else []
+    return [Problem(message, is_fatal=False, is_error=False)] if rows else []
 
 
-async def _found(source: Database | Transaction, statement: str) -> list[Problem]:
+async def _query_problems(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
-        Problem(_advice(_SENTENCES[kind], table=table, name=printable_sql(name)), stops, is_error=kind not in _WARNINGS)
-        for kind, table, name, stops in await source.fetch(statement, {})
+        Problem(
+            _advice(_MESSAGES[kind], table=table, name=printable_sql(name)), is_fatal, is_error=kind not in _WARNINGS
+        )
+        for kind, table, name, is_fatal in await source.fetch(statement, {})
     ]
 
 
-def _advice(wording: str, **values: object) -> Advice:
-    cause, _, remedy = wording.partition(": ")
+def _advice(template: str, **values: object) -> Advice:
+    cause, _, remedy = template.partition(": ")
     return Advice(cause.format_map(values), format_message(remedy, **values))
 
 
 async def sequence_problems(source: Database | Transaction) -> list[Problem]:
-    """Returns the sequences that would give ids again. Needs the privileges of a replica."""
+    """Returns a problem for each sequence that would return ids already in use. Needs the privileges of a replica."""
     return [
         Problem(
             _advice(_REUSED_IDS, table=table, next=next_, highest=highest, effect=_EFFECTS[table]),
-            # Only the ids of jobs decide the order of deliveries.
+            # Only reused job ids are fatal, because they determine the delivery order.
             is_fatal=table == "job",
             is_error=True,
         )
@@ -151,22 +153,24 @@ async def sequence_problems(source: Database | Transaction) -> list[Problem]:
 
 
 async def fatal_problems(source: Database | Transaction) -> list[Advice]:
-    """Returns a sentence for each problem in the catalog that stops a replica. Needs no privilege."""
-    return [each.message for each in await _found(source, "problems") if each.is_fatal]
+    """Returns a message for each fatal problem that is visible in the system catalogs. Needs no privilege."""
+    return [problem.message for problem in await _query_problems(source, "problems") if problem.is_fatal]
 
 
 async def add_problems(comparison: SchemaComparison, source: Database | Transaction) -> SchemaComparison:
-    """Returns the comparison, marked as not usable if a problem stops a replica."""
+    """Returns `comparison`, marked as unusable and with a new message if the database has a fatal problem."""
     if not comparison.usable:
         return comparison
-    stopping = await fatal_problems(source)
-    stopping = stopping or [each.message for each in await sequence_problems(source) if each.is_fatal]
-    joined = Message(*[part for each in stopping for part in ("; ", each)][1:])
-    return replace(comparison, message=joined, usable=False) if stopping else comparison
+    fatal_messages = await fatal_problems(source)
+    fatal_messages = fatal_messages or [
+        problem.message for problem in await sequence_problems(source) if problem.is_fatal
+    ]
+    joined = Message(*[part for message in fatal_messages for part in ("; ", message)][1:])
+    return replace(comparison, message=joined, usable=False) if fatal_messages else comparison
 
 
 async def raise_on_fatal_problems(comparison: SchemaComparison, database: Database) -> None:
-    """Raises SchemaError if a problem stops a replica."""
-    found = await add_problems(comparison, database)
-    if not found.usable:
-        raise SchemaError(found.message)
+    """Raises SchemaError if `comparison` is unusable or the database has a fatal problem."""
+    checked = await add_problems(comparison, database)
+    if not checked.usable:
+        raise SchemaError(checked.message)

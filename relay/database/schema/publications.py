@@ -10,7 +10,7 @@ from relay.database.statements import SQL
 from relay.text.counts import join_names
 from relay.text.escaping import printable_sql
 
-_PAGE = "docs/deploy/database.md#publications-for-all-tables"
+_DOCS = "docs/deploy/database.md#publications-for-all-tables"
 _COMMENT = re.compile(r"--.*")
 _NEW_TABLE = re.compile(r"\bCREATE TABLE outbox\.(\w+)")
 _NEW_COLUMN = re.compile(r"\bALTER TABLE outbox\.(\w+)\s[^;]*?\bADD COLUMN\b")
@@ -21,28 +21,28 @@ def publication_warning(name: str) -> str:
     return (
         f"publication {printable_sql(name)} is FOR ALL TABLES, so it includes the relay's tables, and all replication "
         "stops on a subscriber that lacks these tables or their newest columns: publish only your own tables, unless "
-        f"you intend to replicate the outbox ({_PAGE})"
+        f"you intend to replicate the outbox ({_DOCS})"
     )
 
 
 def changed_tables(pending: Sequence[Migration]) -> tuple[set[str], set[str]]:
     """Returns the tables that these migrations create, and the tables to which they add columns."""
-    text = _COMMENT.sub("", "\n".join(each.sql.decode() for each in pending))
+    text = _COMMENT.sub("", "\n".join(migration.sql.decode() for migration in pending))
     return set(_NEW_TABLE.findall(text)), set(_NEW_COLUMN.findall(text))
 
 
 async def warn_about_publications(
     connection: AsyncConnection, pending: Sequence[Migration], warn: Callable[[str], None]
 ) -> None:
-    """Warns about each publication that includes the outbox implicitly, or that the `pending` migrations affect."""
+    """Warns about FOR ALL TABLES publications, and about publications that `pending` adds tables or columns to."""
     created, extended = changed_tables(pending)
     async for name, all_tables, whole_schema, tables in await connection.execute(SQL["publications"]):
         changed = extended.intersection(tables) | (created if all_tables or whole_schema else set())
         if all_tables and (tables or changed):
             warn(publication_warning(name))
         if changed:
-            names = join_names([f"outbox.{each}" for each in sorted(changed)], 3)
+            names = join_names([f"outbox.{table}" for table in sorted(changed)], 3)
             warn(
                 f"the pending migrations add tables or columns to publication {printable_sql(name)} ({names}): add "
-                f"them to each subscriber too, or its replication stops ({_PAGE})"
+                f"them to each subscriber too, or its replication stops ({_DOCS})"
             )

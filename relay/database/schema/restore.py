@@ -1,4 +1,4 @@
-"""Completes a partial restore: a schema without the rows of outbox.migration, its grants or a trigger's mode."""
+"""Repairs a partially restored schema: missing rows of outbox.migration, missing grants, or lost trigger modes."""
 
 from collections.abc import Callable, Collection, Sequence
 
@@ -19,7 +19,7 @@ _TRIGGER_MODE_REPAIRS = {"job_route_loaded": "replica_trigger", "job_clear_error
 
 
 async def find_unrecorded_migrations(
-    worker: MigrationConnection, wanted: Sequence[Migration], recorded: Collection[int]
+    worker: MigrationConnection, migrations: Sequence[Migration], recorded: Collection[int]
 ) -> Sequence[Migration]:
     """Returns the migrations that built schema outbox but have no row in outbox.migration.
 
@@ -30,12 +30,12 @@ async def find_unrecorded_migrations(
     if recorded and len(recorded) == latest:
         return ()
     rows = await worker.fetch("catalog")
-    found = [each.message for each in diff_catalog(rows) if each.kind != "grant" and each.expected]
-    version = detect_version(rows, below=wanted[-1].version) if found else max(latest, wanted[-1].version)
+    mismatches = [diff.message for diff in diff_catalog(rows) if diff.kind != "grant" and diff.expected]
+    version = detect_version(rows, below=migrations[-1].version) if mismatches else max(latest, migrations[-1].version)
     if version and version >= latest:
-        return [each for each in wanted[:version] if each.version not in recorded]
-    more = f", and {len(found) - 1} more" if found[1:] else ""
-    difference = f"schema outbox differs from what this version's migrations build: {found[0]}{more}"
+        return [m for m in migrations[:version] if m.version not in recorded]
+    more = f", and {len(mismatches) - 1} more" if mismatches[1:] else ""
+    difference = f"schema outbox differs from what this version's migrations build: {mismatches[0]}{more}"
     remedy = "restore the rows of outbox.migration from the backup"
     if not recorded:
         raise SchemaError(f"outbox.migration has no rows, and {difference}; {remedy}")
@@ -46,38 +46,38 @@ async def find_unrecorded_migrations(
 
 
 async def record_as_applied(
-    worker: MigrationConnection, built: Sequence[Migration], tell: Callable[[str], None]
+    worker: MigrationConnection, migrations: Sequence[Migration], report: Callable[[str], None]
 ) -> None:
     """Records these migrations as applied."""
     async with worker.transaction() as connection:
-        for migration in built:
+        for migration in migrations:
             await connection.execute(record_statement(migration))
-    tell(f"recorded {', '.join(m.name for m in built)}: schema outbox matches them")
+    report(f"recorded {', '.join(m.name for m in migrations)}: schema outbox matches them")
 
 
-async def restore_grants(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
-    """Creates the missing grants of this version's schema."""
-    lost = [each.name for each in await _differences(worker) if each.is_lost_grant]
+async def restore_grants(worker: MigrationConnection, report: Callable[[str], None]) -> None:
+    """Restores any missing grants of this release's schema."""
+    lost = [diff.name for diff in await _differences(worker) if diff.is_lost_grant]
     if not lost:
         return
     async with worker.transaction() as connection:
-        found = await preflight(connection)
-        check_user_privileges(found)
-        await _grant(connection, one_login=found.one_login)
+        state = await preflight(connection)
+        check_user_privileges(state)
+        await _grant(connection, one_login=state.one_login)
         if any(map(TIMER_GRANT_PATTERN.match, lost)):
             await connection.execute(SQL["timer_grants"])
-    tell("restored the grants of schema outbox")
+    report("restored the grants of schema outbox")
 
 
-async def grant_to_roles(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
-    """Makes an installation with one login an ordinary one. It has this version's schema, and the roles exist."""
+async def grant_to_roles(worker: MigrationConnection, report: Callable[[str], None]) -> None:
+    """Converts a single-login installation to one with roles. The schema must be current, and the roles must exist."""
     async with worker.transaction() as connection:
         check_user_privileges(await preflight(connection))
         await connection.execute(b"DROP TABLE outbox.one_login")
         await _grant(connection, one_login=False)
         await connection.execute(SQL["timer_grants"])
         await connection.execute(SQL["revoke_timers"])
-    tell("granted outbox_producer, outbox_relay and outbox_reader their privileges")
+    report("granted outbox_producer, outbox_relay and outbox_reader their privileges")
 
 
 async def _grant(connection: AsyncConnection, *, one_login: bool) -> None:
@@ -86,17 +86,17 @@ async def _grant(connection: AsyncConnection, *, one_login: bool) -> None:
     await connection.execute(SQL["forwarder_grants"])
 
 
-async def restore_trigger_mode(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
-    """Repairs what `pg_restore --disable-triggers` leaves behind."""
+async def restore_trigger_mode(worker: MigrationConnection, report: Callable[[str], None]) -> None:
+    """Restores the trigger firing modes that `pg_restore --disable-triggers` resets."""
     async with worker.transaction() as connection:
-        found = await preflight(connection)
-        if not found.lost_trigger_modes:
+        state = await preflight(connection)
+        if not state.lost_trigger_modes:
             return
-        check_user_privileges(found)
-        repairs = [SQL[_TRIGGER_MODE_REPAIRS[name]] for name in found.lost_trigger_modes]
+        check_user_privileges(state)
+        repairs = [SQL[_TRIGGER_MODE_REPAIRS[name]] for name in state.lost_trigger_modes]
         await connection.execute(b";\n".join([*table_lock_statements({"job"}, set()), *repairs]))
-    for name in found.lost_trigger_modes:
-        tell(f"restored the mode of the trigger {name}")
+    for name in state.lost_trigger_modes:
+        report(f"restored the mode of the trigger {name}")
 
 
 async def _differences(worker: MigrationConnection) -> list[Difference]:

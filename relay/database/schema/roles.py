@@ -1,4 +1,4 @@
-"""The relay's roles: whether an installation has them, and who should have one."""
+"""Decides whether an installation uses the relay's roles, and reports users that should be granted one."""
 
 from collections.abc import Callable
 
@@ -21,35 +21,35 @@ EXISTING_ROLES_MESSAGE = (
 )
 
 
-def should_omit_roles(found: Preflight, *, roles: bool | None) -> bool:
-    """Whether the migrations leave the roles out. `roles` is what the user has asked for, if anything.
+def should_omit_roles(state: Preflight, *, roles: bool | None) -> bool:
+    """Whether to migrate without the relay's roles. `roles` is True for --roles, False for --no-roles, or None.
 
-    Raises DatabaseUnavailableError if roles are needed that this user cannot create, and SchemaError if the
-    installation has the roles that the user does not want.
+    Raises DatabaseUnavailableError if roles are needed but this user cannot create them, and SchemaError if the
+    installation already has roles but `roles` is False.
     """
-    if found.one_login and found.has_roles:
+    if state.one_login and state.has_roles:
         raise SchemaError(
             "outbox.one_login marks an outbox without roles, but this one has them: if that is your own object, run "
             "ALTER TABLE outbox.one_login RENAME TO own_one_login; otherwise drop it"
         )
-    cannot = bool(found.missing_roles) and not found.may_create_roles
-    if cannot and (roles or found.has_roles):
-        wanted = " ".join(f"CREATE ROLE {name} NOLOGIN;" for name in found.missing_roles)
+    cannot_create = bool(state.missing_roles) and not state.may_create_roles
+    if cannot_create and (roles or state.has_roles):
+        statements = " ".join(f"CREATE ROLE {name} NOLOGIN;" for name in state.missing_roles)
         raise DatabaseUnavailableError(
-            f"user {found.user} may not create roles: run {wanted} as a user with that privilege, then run this "
+            f"user {state.user} may not create roles: run {statements} as a user with that privilege, then run this "
             "command again"
         )
-    if roles is False and found.has_roles:
+    if roles is False and state.has_roles:
         raise SchemaError("this outbox has the relay's roles already, and logins may depend on them: omit --no-roles")
-    return found.one_login or cannot or roles is False
+    return state.one_login or cannot_create or roles is False
 
 
-async def report_direct_grants(connection: AsyncConnection, version: int, tell: Callable[[str], None]) -> None:
-    """Prints the GRANT of a role for each user that has only grants on single tables.
+async def report_direct_grants(connection: AsyncConnection, version: int, report: Callable[[str], None]) -> None:
+    """Suggests a GRANT of one of the relay's roles for each user that has only per-table grants.
 
-    It does not copy those grants to new tables, because that would widen them by a guess.
+    Per-table grants are not copied to new tables, because that would extend a user's privileges based on a guess.
     """
-    tables = [each.name for each in objects_at(version) if each.kind == "relation"]
+    tables = [obj.name for obj in objects_at(version) if obj.kind == "relation"]
     for name, role, grantee in await (await connection.execute(SQL["direct_grants"], {"tables": tables})).fetchall():
         grant = f"GRANT {role} TO {printable_sql(grantee)};"
-        tell(f"{printable_sql(name)} has direct grants, which do not cover objects that migrations add: {grant}")
+        report(f"{printable_sql(name)} has direct grants, which do not cover objects that migrations add: {grant}")

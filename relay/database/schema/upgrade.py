@@ -1,9 +1,9 @@
-"""Builds the SQL that applies migrations to a database in use: it takes their locks and runs their files.
+"""Builds the SQL that applies migrations to a live database, including the table locks that they need.
 
-A released file is never edited. So what it needs on a database with rows and producers is added here, for
-`relay migrate` and for the script of `relay migrate --sql` alike.
+A released migration file is never edited. Any extra steps that it needs on a database with existing rows and active
+producers are added here, for both `relay migrate` and the script that `relay migrate --sql` prints.
 
-Building outbox-producer runs this module without the relay's dependencies, so it must not import them.
+The build of outbox-producer runs this module without the relay's dependencies installed, so it must not import them.
 """
 
 import functools
@@ -27,16 +27,18 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
     CONSTRAINT migration_pkey PRIMARY KEY (version)
 );
 """
-#: This migration refuses infinite times, so finite_times.sql runs before it.
+#: This migration rejects infinite timestamps, so finite_times.sql replaces them first.
 FINITE_TIMES_MIGRATION = "0011_times"
-#: From this migration on, a swapped table's changes are held, and an endpoint's filter is checked only when it changes.
+#: This migration needs two extra steps. It diverts the changes of a captured table whose name another table has taken
+#: (held_captures.sql), and validates an endpoint's filter only when the filter changes (unsealed_filters.sql).
 CORRECTIONS_MIGRATION = "0052_corrections"
-_ADDS_TIMERS = "0058_timers"
-# The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
-# So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
-# it runs again in its own turn.
+_TIMERS_MIGRATION = "0058_timers"
+# Maps a migration to a later one that corrects it. 0021 rejects topics that producers on schema version 9 may use, and
+# 0033 allows them again. The correction also runs in the transaction of the original, so that no producer is rejected
+# in between. It is idempotent, and runs again at its normal position.
 _CORRECTED_BY = {"0021_events": "0033_event_topics"}
-#: The migrations that drop a documented function to create it with more parameters. create_forwarder.sql runs before each.
+#: The migrations that drop a public function and recreate it with more parameters, with the function's name.
+#: create_forwarder.sql runs before each of them.
 REPLACED_FUNCTIONS = {"0042_discard_rules": "enqueue_ordered", "0043_endpoints": "enqueue_ordered"}
 
 _SCRIPT_HEADER = b"""\
@@ -47,17 +49,19 @@ _SCRIPT_HEADER = b"""\
 -- If your configuration has the section endpoints, also run `relay migrate` with it afterwards, as the same user.
 -- Endpoints need a role and two indexes that this script lacks: no transaction can build an index concurrently."""
 
-# These migrations have the operator @? outside of quotes, where JDBC takes its question mark for a parameter.
+# These migrations use the operator @? outside of quotes, where JDBC would treat the question mark as a placeholder. The
+# script therefore wraps them in a dollar-quoted EXECUTE.
 _WITH_QUESTION_MARKS = frozenset({1, 28})
 _QUOTED = b"DO $do$ BEGIN EXECUTE $migration$\n%b\n$migration$; END $do$;"
 
 _RECORD = "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
-_NAME_TABLES = "SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}"
-_NAME_OBJECTS = "SET LOCAL outbox.objects = {}"
-_NAME_KIND = "SET LOCAL outbox.one_login = {}"
-_NAME_RANGE = "SET LOCAL outbox.after = {}; SET LOCAL outbox.last = {}"
-# A script repairs what its login may, and then goes on as the owner. The other tool gets its own role back.
-# Outside of a transaction the settings are empty, and the script goes on as its login.
+_SET_TABLES = "SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}"
+_SET_OBJECTS = "SET LOCAL outbox.objects = {}"
+_SET_ONE_LOGIN = "SET LOCAL outbox.one_login = {}"
+_SET_RANGE = "SET LOCAL outbox.after = {}; SET LOCAL outbox.last = {}"
+# The script repairs object ownership as far as its user is permitted, and then switches to the owner's role.
+# _BECOME_LOGIN restores the original role for the tool that runs the script. Outside of a transaction, the
+# transaction-local settings are empty, so the script continues as the login user.
 _BECOME_OWNER = b"""\
 DO $$
 DECLARE
@@ -75,20 +79,22 @@ BEGIN
 END
 $$"""
 _BECOME_LOGIN = b"SELECT pg_catalog.set_config('role', nullif(pg_catalog.current_setting('outbox.login'), ''), true)"
-_NAME_FUNCTION = "SET LOCAL outbox.function = {}; SET LOCAL outbox.forwarder = {}"
-# The statements that close a table to writers, and those that close it to readers too. A test compares what they find
-# with pg_locks, for each migration.
-_CLOSES_TO_WRITERS = re.compile(
+_SET_FUNCTION = "SET LOCAL outbox.function = {}; SET LOCAL outbox.forwarder = {}"
+# Match the DDL statements whose table lock blocks writers, and those whose lock also blocks readers. A test compares
+# the matches with pg_locks for each migration.
+_BLOCKS_WRITES = re.compile(
     r"\b(?:(?:CREATE|REPLACE) TRIGGER [^;]*?|CREATE (?:UNIQUE )?INDEX (?!CONCURRENTLY)\w+ )ON outbox\.(\w+)"
 )
-_CLOSES_TO_ALL = re.compile(
+_BLOCKS_READS_AND_WRITES = re.compile(
     r"\b(?:ALTER TABLE|DROP TRIGGER [^;]*?\bON) outbox\.(\w+)\b(?! VALIDATE CONSTRAINT| ENABLE )"
 )
 
 
 def _with_literals(template: str, *values: str | int) -> bytes:
-    """Fills in constants from the relay's own files, because a script cannot have parameters. Never pass user input."""
-    literals = ("'" + each.replace("'", "''") + "'" if isinstance(each, str) else str(each).lower() for each in values)
+    """Fills `template` with SQL literals, because a script cannot have parameters. Never pass user input."""
+    literals = (
+        "'" + value.replace("'", "''") + "'" if isinstance(value, str) else str(value).lower() for value in values
+    )
     return template.format(*literals).encode()
 
 
@@ -99,13 +105,13 @@ def record_statement(migration: Migration) -> bytes:
     )
 
 
-def tables_to_lock(some: Sequence[Migration]) -> tuple[set[str], set[str]]:
-    """Returns the tables that these migrations close to writers, and those among them that they close to readers too.
+def tables_to_lock(migrations: Sequence[Migration]) -> tuple[set[str], set[str]]:
+    """Returns the tables that the migrations lock against writes, and the subset that they also lock against reads.
 
     Some of the tables may not exist yet.
     """
-    exclusive = {table for each in some for table in _tables(_CLOSES_TO_ALL, each)}
-    return exclusive | {table for each in some for table in _tables(_CLOSES_TO_WRITERS, each)}, exclusive
+    exclusive = {table for m in migrations for table in _tables(_BLOCKS_READS_AND_WRITES, m)}
+    return exclusive | {table for m in migrations for table in _tables(_BLOCKS_WRITES, m)}, exclusive
 
 
 @functools.cache  # the Django app's build generates a script for every version
@@ -113,25 +119,25 @@ def _tables(pattern: re.Pattern[str], migration: Migration) -> tuple[str, ...]:
     return tuple(pattern.findall(migration.sql.decode()))
 
 
-def lock_statements(some: Sequence[Migration]) -> list[bytes]:
+def lock_statements(migrations: Sequence[Migration]) -> list[bytes]:
     """Returns the statements that take the locks of these migrations, at the start of their transaction."""
-    tables, exclusive = tables_to_lock(some)
-    # Producers read these tables inside their INSERT, so they must be kept out of outbox.job first.
+    tables, exclusive = tables_to_lock(migrations)
+    # A producer's INSERT into outbox.job reads these tables, so outbox.job must be locked first.
     if exclusive & {"destination", "endpoint"}:
         tables.add("job")
     return table_lock_statements(tables, exclusive)
 
 
 def table_lock_statements(tables: Collection[str], exclusive: Collection[str]) -> list[bytes]:
-    """Returns the statements that close these tables to writers, and the `exclusive` ones to readers too."""
+    """Returns the statements that lock `tables` against writes, and the `exclusive` tables against reads as well."""
     if not tables:
         return []
-    named = _with_literals(_NAME_TABLES, ",".join(sorted(tables)), ",".join(sorted(exclusive)))
-    return [named, SQL["lock_tables"]]
+    set_statement = _with_literals(_SET_TABLES, ",".join(sorted(tables)), ",".join(sorted(exclusive)))
+    return [set_statement, SQL["lock_tables"]]
 
 
 def statements_before(migration: Migration) -> list[bytes]:
-    """Returns the statements that run just before the file, for what a database in use may contain."""
+    """Returns the statements that prepare existing data and user objects. They run just before the migration file."""
     return [
         *_keep_dependents(migration),
         *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS_MIGRATION else []),
@@ -140,63 +146,66 @@ def statements_before(migration: Migration) -> list[bytes]:
 
 def statements_after(migration: Migration, *, one_login: bool) -> list[bytes]:
     """Returns the statements that run just after the file, in its transaction."""
-    return [SQL["revoke_timers"]] if migration.name == _ADDS_TIMERS and not one_login else []
+    return [SQL["revoke_timers"]] if migration.name == _TIMERS_MIGRATION and not one_login else []
 
 
 def _keep_dependents(migration: Migration) -> list[bytes]:
-    """Returns the statements that let a user's objects outlast the function that this migration drops, if any."""
+    """Returns the statements that preserve user objects that depend on a function that this migration drops."""
     function = REPLACED_FUNCTIONS.get(migration.name)
     if function is None:
         return []
-    named = _with_literals(_NAME_FUNCTION, function, f"{function}_before_{migration.version:04}")
-    return [named, SQL["create_forwarder"]]
+    set_statement = _with_literals(_SET_FUNCTION, function, f"{function}_before_{migration.version:04}")
+    return [set_statement, SQL["create_forwarder"]]
 
 
-def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:
-    """Returns the migrations whose files run in the transaction of `migration`, on the way to `wanted`."""
-    return [migration, *(each for each in wanted if each.name == _CORRECTED_BY.get(migration.name))]
+def with_correction(migration: Migration, pending: Sequence[Migration]) -> list[Migration]:
+    """Returns `migration`, followed by its correction if that is in `pending`. Both run in one transaction."""
+    return [migration, *(other for other in pending if other.name == _CORRECTED_BY.get(migration.name))]
 
 
 def build_script(after: int = 0, *, one_login: bool = False) -> str:
-    """Returns the migrations after number `after` as one SQL script, for another tool to run in a transaction.
+    """Returns the migrations after version `after` as one SQL script, for another tool to run in a transaction.
 
-    The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
-    there is none.
+    The script also records each migration in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError
+    if there are no later migrations.
     """
     return b"\n\n".join(script_parts(after, one_login=one_login)).decode() + "\n"
 
 
 def script_parts(after: int, *, one_login: bool) -> list[bytes]:
-    """Returns the sections of `script`. Most are the same for every `after`, so the Django app stores them once."""
+    """Returns the parts of the script. Most do not depend on `after`, so the Django app stores them only once."""
     after = max(after, 0)
-    wanted = [m for m in load_migrations() if m.version > after]
-    if not wanted:
+    pending = [m for m in load_migrations() if m.version > after]
+    if not pending:
         raise SchemaError(f"no migration after {after}: the latest in this version is {load_migrations()[-1].name}")
-    # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
+    # A role may default to standard_conforming_strings = off, which would change the meaning of backslashes in
+    # patterns.
     parts = [_SCRIPT_HEADER, b"SET LOCAL standard_conforming_strings = on;"]
     if after:
-        parts += _ended([_with_literals(_NAME_KIND, one_login), SQL["script_check_roles"], *lock_statements(wanted)])
+        parts += _terminate(
+            [_with_literals(_SET_ONE_LOGIN, one_login), SQL["script_check_roles"], *lock_statements(pending)]
+        )
     else:
-        parts += [CREATE_SCHEMA, *_ended([] if one_login else [SQL["create_roles"]])]
-    objects = _with_literals(_NAME_OBJECTS, objects_setting(after))
-    parts += _ended([objects, SQL["set_owner_setting"], _BECOME_OWNER % SQL["misowned_objects"].strip()])
+        parts += [CREATE_SCHEMA, *_terminate([] if one_login else [SQL["create_roles"]])]
+    objects = _with_literals(_SET_OBJECTS, objects_setting(after))
+    parts += _terminate([objects, SQL["set_owner_setting"], _BECOME_OWNER % SQL["misowned_objects"].strip()])
     if not after:
         parts.append(CREATE_MIGRATION_TABLE.strip())
-    parts += _ended([_with_literals(_NAME_RANGE, after, wanted[-1].version), SQL["script_check_version"]])
+    parts += _terminate([_with_literals(_SET_RANGE, after, pending[-1].version), SQL["script_check_version"]])
     if one_login and not after:
-        parts += _ended([SQL["one_login"]])
-    for migration in wanted:
+        parts += _terminate([SQL["one_login"]])
+    for migration in pending:
         parts.append(record_statement(migration) + b";")
         if after and migration.name == FINITE_TIMES_MIGRATION:
             parts.append(SQL["finite_times"].strip() + b";")
         if after:
-            parts += _ended(statements_before(migration))
+            parts += _terminate(statements_before(migration))
         statements = (strip_role_statements(migration.sql) if one_login else migration.sql).strip()
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
         if after:
-            parts += _ended(statements_after(migration, one_login=one_login))
-    return parts + _ended([_BECOME_LOGIN])
+            parts += _terminate(statements_after(migration, one_login=one_login))
+    return parts + _terminate([_BECOME_LOGIN])
 
 
-def _ended(statements: Sequence[bytes]) -> list[bytes]:
-    return [each.strip() + b";" for each in statements]
+def _terminate(statements: Sequence[bytes]) -> list[bytes]:
+    return [statement.strip() + b";" for statement in statements]

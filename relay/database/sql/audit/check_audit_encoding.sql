@@ -1,4 +1,5 @@
--- Fails as operation.sql would, if the database's encoding lacks a character of `actor` or `why`.
+-- Checks that `actor` and `why` can be stored in the audit log. Like operation.sql, it fails if they contain a
+-- character outside the database's encoding.
 --
 -- locks   none.
 SELECT num_nonnulls(%(actor)s::text, %(why)s::text) AS texts

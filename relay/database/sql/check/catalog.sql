@@ -1,10 +1,10 @@
--- Every object that the migrations create in schema outbox, one row each: kind, name and definition. Reads only the
--- catalog: no lock on the relay's tables, and no privilege on them. After the first capture, the rows also have the
--- functions and grants of the schema outbox_capture.
+-- Lists the kind, name and definition of every object in schema outbox. Reads only the system catalogs, so it needs no
+-- locks or privileges on the relay's tables. Once a table has been captured, the result also includes the functions and
+-- grants of schema outbox_capture.
 --
--- The rows are compared with relay/database/schema/catalog.txt on every version of PostgreSQL. So they leave out what
--- versions print differently: owners and their own privileges, and NOT NULL as a constraint (listed by 18). They also
--- leave out what operators may choose: storage parameters, and grants to other roles.
+-- The result is compared with relay/database/schema/catalog.txt on every PostgreSQL version. It therefore omits details
+-- that differ between versions: owners and their privileges, and NOT NULL constraints (which PostgreSQL 18 lists
+-- separately). It also omits what operators may customize: storage parameters and grants to other roles.
 WITH relation AS (
     SELECT c.oid, c.relname, c.relkind, c.relpersistence, c.relacl, c.relrowsecurity, c.relforcerowsecurity
       FROM pg_class c
@@ -39,7 +39,7 @@ acl AS (
       JOIN pg_attribute a ON a.attrelid = r.oid
      WHERE NOT a.attisdropped
      UNION ALL
-    -- NULL means the default, by which everybody may execute.
+    -- A NULL ACL means the default privileges, which let PUBLIC execute the function.
     SELECT p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner))
       FROM routine p
 )
@@ -97,11 +97,11 @@ SELECT 'index', r.relname,
        concat(pg_get_indexdef(i.indexrelid), CASE WHEN NOT i.indisvalid THEN ', half built' END)
   FROM relation r
   JOIN pg_index i ON i.indexrelid = r.oid
- -- No migration builds these; see endpoint_indexes.sql and entity_index.sql.
+ -- These indexes are optional and not created by migrations; see endpoint_indexes.sql and entity_index.sql.
  WHERE r.relname NOT IN ('job_tenant', 'job_endpoint_due', 'job_entity', 'job_dead_entity')
  UNION ALL
 SELECT 'trigger', concat(r.relname, '.', t.tgname),
-       concat(regexp_replace(pg_get_triggerdef(t.oid), chr(10) || ' *', ' ', 'g'), -- a CASE is printed in lines
+       concat(regexp_replace(pg_get_triggerdef(t.oid), chr(10) || ' *', ' ', 'g'), -- CASE prints as multiple lines
               CASE t.tgenabled WHEN 'O' THEN '' WHEN 'R' THEN ', with ENABLE REPLICA' ELSE ', not enabled for every session' END)
   FROM relation r
   JOIN pg_trigger t ON t.tgrelid = r.oid

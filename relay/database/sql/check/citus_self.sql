@@ -1,4 +1,4 @@
--- Which node of Citus this database is. `cluster` is the same on all nodes of one cluster, and group 0 is the coordinator.
+-- Identifies this Citus node. Group 0 is the coordinator. `cluster` is an identifier that all nodes of a cluster share.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 SELECT g.groupid AS "group", current_setting('citus.version') AS version,

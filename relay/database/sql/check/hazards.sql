@@ -1,8 +1,9 @@
--- Finds what can refuse, drop, misroute or slow down a producer's job, or let it bypass a policy, but stops no replica.
--- Returns the kind of problem, the table and a name, as problems.sql does.
+-- Finds non-fatal problems: anything that can reject, drop, misroute or slow down a producer's job, or let the job
+-- bypass a row-level security policy. Returns the same columns as problems.sql.
 --
--- The relay's own sessions write even if new sessions are read-only by default (settings.sql), but those of producers do
--- not. pg_settings has this user's default, which is the server's if neither the database nor a role has another.
+-- A read-only default is such a problem, because it blocks producers even though the relay overrides it for its own
+-- sessions (settings.sql). pg_settings shows the current user's default, which equals the server's default unless a
+-- database or role setting overrides it.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.
@@ -11,7 +12,8 @@ WITH relay_table AS (
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
 ),
--- The copies that REINDEX CONCURRENTLY makes. While it runs, it holds a lock on each of them.
+-- Invalid index copies made by REINDEX CONCURRENTLY. A running REINDEX holds a lock on its copies, so unlocked copies
+-- are leftovers.
 reindexed AS (
     SELECT c.oid, o.name AS on_table, i.indrelid <> o.oid AS is_toast,
            format('%%s.%%I', c.relnamespace::regnamespace, c.relname) AS name
@@ -20,8 +22,9 @@ reindexed AS (
       JOIN pg_class c ON c.oid = i.indexrelid
      WHERE NOT i.indisvalid AND c.relname ~ '_cc(new|old)[0-9]*$'
 ),
--- What a user has added to outbox.job that can drop a job. A unique index that has the id in its key is harmless. One
--- with the destination is not: ON CONFLICT does not apply to the copies, and a backfill replaces a job by an equal one.
+-- User changes to outbox.job that can lose a job. A unique index is harmless if its key includes the id. Including the
+-- destination is not enough: the producer's ON CONFLICT clause does not apply to the copies made for additional
+-- subscribers, and a backfill replaces a job with an identical row.
 addition AS (
     SELECT CASE WHEN k.oid IS NULL THEN 'unique index' ELSE 'unique constraint' END AS kind,
            quote_ident(coalesce(k.conname, c.relname)) AS name
@@ -35,7 +38,8 @@ addition AS (
                   FROM pg_attribute a
                  WHERE a.attrelid = o.oid AND a.attname = 'id' AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1]))))
      UNION ALL
-    -- The bits of tgtype are: for each row, BEFORE, INSERT. The relay's own trigger calls outbox.route.
+    -- The three low bits of tgtype mean FOR EACH ROW, BEFORE and INSERT. Skip the relay's own trigger, which calls
+    -- outbox.route.
     SELECT 'own trigger', quote_ident(t.tgname)
       FROM relay_table o
       JOIN pg_trigger t ON t.tgrelid = o.oid

@@ -1,4 +1,4 @@
--- The lowest and the highest id of the newest `jobs` jobs; null if there is no job.
+-- Returns the id range of the newest jobs, or NULLs if there are none. `jobs` is the number of jobs to include.
 --
 -- locks   none.
 -- index   job_pkey, backwards.

@@ -1,12 +1,13 @@
--- Finds what keeps the relay from seeing or changing the rows of its tables, although the schema and the privileges are
--- right. Returns the kind of problem, the table, a name, and whether the problem `stops` a replica, which would then do
--- nothing or the wrong thing. A database that wakes runs this before its first claim, so the rest is in hazards.sql.
+-- Finds conditions that prevent the relay from reading or changing its tables, even though migrations and grants are
+-- correct. Returns the kind of problem, the table, an object name, and `stops`, which is true for a fatal problem: a
+-- replica would do nothing or misbehave. This query runs before the first claim whenever a sleeping database wakes, so
+-- less urgent checks are in hazards.sql.
 --
--- Row-level security hides no row from a table's owner, from a role with BYPASSRLS, or from a user who has a policy for
--- all rows for each command that it may use, unless a restrictive policy hides some.
+-- Row-level security hides no rows from the table's owner or from a role with BYPASSRLS. It also hides none from a user
+-- who has an allow-all policy for every command that the user may run, provided that no restrictive policy applies.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
--- order   those that stop a replica first.
+-- order   fatal problems first.
 WITH relay_table AS (
     SELECT c.oid, c.relname::text AS name, c.relkind, c.relrowsecurity
       FROM pg_class c
@@ -70,7 +71,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM relay_table o
           JOIN pg_inherits i ON i.inhparent = o.oid
          UNION ALL
-        -- Citus gives this trigger to each table that it manages. Its own catalog cannot be named where it is missing.
+        -- Citus adds this trigger to every table that it manages. Querying the Citus catalogs instead would fail on
+        -- servers without Citus.
         SELECT 'distributed', o.name, '', true
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid

@@ -1,10 +1,12 @@
--- Every publication, with the tables of schema outbox whose new columns it would send to subscribers. `all_tables` and
--- `whole_schema` mean that it would also send new tables.
+-- Lists every publication, with the tables in schema outbox whose new columns it would replicate. If `all_tables` or
+-- `whole_schema` is true, the publication would also include new tables.
 --
--- A row of pg_publication_rel includes a table, or with FOR ALL TABLES excludes it. A column list keeps new columns out.
--- PostgreSQL 14 has neither column lists nor pg_publication_namespace, so both are read indirectly.
+-- A row in pg_publication_rel includes a table, except in a FOR ALL TABLES publication, where it excludes the table.
+-- New columns are not published if the table has a column list. PostgreSQL 14 has neither column lists nor
+-- pg_publication_namespace, so both are read indirectly.
 --
--- locks   none: reads the catalog only, and needs no privilege. pg_publication_tables could wait for the user's tables.
+-- locks   none: reads the catalog only, and needs no privilege. Avoids pg_publication_tables, which can block on locked
+--         application tables.
 -- order   name.
 SELECT quote_ident(p.pubname) AS name, p.puballtables AS all_tables, s.whole_schema,
        ARRAY(SELECT c.relname::text

@@ -1,8 +1,9 @@
--- The id sequences that would give an id again: the table, the next id, and the highest id used. After a switch by
--- logical replication, or a restore of some tables, a sequence may start below the ids in use.
+-- Finds sequences that would return an id that is already in use. Returns the table, the next id, and the highest id
+-- used. A sequence can fall behind after a switchover by logical replication, or after a restore of individual tables.
 --
--- An open transaction cannot cause a false alarm, since an id is drawn before its row is visible. The ids of deleted
--- jobs may remain in their attempts and operations. A backfill that has not ended will use the ids that it reserved.
+-- An open transaction cannot cause a false alarm, because the sequence advances before the row becomes visible.
+-- Attempts and audit log entries are included because they can outlive their jobs. Unfinished backfills are included
+-- because they have reserved ids.
 --
 -- locks   none.
 -- index   the last row of job_pkey, operation_pkey, attempt_pkey and operation_job; backfill_pkey.

@@ -1,5 +1,6 @@
--- Raises the error of outbox.check_job if a job from the id `first` to the id `last` breaks a rule of job.sql. Such a row
--- was written while the triggers were disabled. The destination is judged as by the trigger job_route_loaded.
+-- Validates the jobs with ids from `first` to `last`, and raises the error of outbox.check_job if one violates a rule
+-- in schema/job.sql. Such a row can only be written while triggers are disabled. The destination is validated in the
+-- same way as by the trigger job_route_loaded.
 --
 -- locks   none.
 -- index   job_pkey.

@@ -1,4 +1,4 @@
--- Which of the two indexes for endpoints are completely built.
+-- Returns the names of the endpoint indexes on outbox.job that exist and are valid.
 --
 -- locks   none: reads the catalog only.
 SELECT c.relname::text

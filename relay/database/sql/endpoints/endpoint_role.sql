@@ -1,14 +1,14 @@
--- The role of applications that manage endpoints in SQL. It can read an endpoint's settings and state, but none of its
--- credentials.
+-- Creates the role outbox_endpoints and its grants, for applications that manage endpoints in SQL. The role can read an
+-- endpoint's settings and state, but not its credentials.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 BEGIN
     IF to_regrole('outbox_endpoints') IS NULL THEN
         BEGIN
             CREATE ROLE outbox_endpoints NOLOGIN;
         EXCEPTION WHEN duplicate_object OR unique_violation THEN
-            NULL; -- Another database of this cluster is being migrated at this moment.
+            NULL; -- A concurrent migration of another database on this server created the role.
         END;
     END IF;
     GRANT USAGE ON SCHEMA outbox TO outbox_endpoints;

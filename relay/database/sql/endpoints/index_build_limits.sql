@@ -1,5 +1,5 @@
--- The settings of this session that can end or forbid the build of an index. It runs outside of a transaction, as the
--- build does, and so before the search_path is set.
+-- Returns the session settings that could abort or prevent an index build. Like the build, this runs outside of a
+-- transaction, where the relay's search_path may not be set, so all names are schema-qualified.
 --
 -- locks   none.
 -- order   name.

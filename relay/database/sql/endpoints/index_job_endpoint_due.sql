@@ -1,7 +1,7 @@
--- The pending jobs of all endpoints by their due time, for endpoint_poll.sql. Built as index_job_tenant.sql builds.
--- Behind a pooler the search_path is the application's, so the names have their schema.
+-- Builds the index of pending endpoint jobs by due time, which endpoint_poll.sql uses. See index_job_tenant.sql for how
+-- the statements run. Names are schema-qualified, because behind a pooler the application's search_path applies.
 --
--- locks   SHARE UPDATE EXCLUSIVE on outbox.job, which no producer and no replica waits for.
+-- locks   SHARE UPDATE EXCLUSIVE on outbox.job, which blocks neither producers nor replicas.
 DROP INDEX CONCURRENTLY IF EXISTS outbox.job_endpoint_due;
 CREATE INDEX CONCURRENTLY job_endpoint_due ON outbox.job (run_at)
  WHERE status OPERATOR(pg_catalog.=) 'pending' AND pg_catalog.starts_with(destination, 'ep.')

@@ -1,6 +1,6 @@
--- The jobs of a tenant, for listing and erasing. The statements run one by one, outside of a transaction. The first
--- drops what an interrupted build has left. A build waits for all older transactions, and nobody waits for it.
+-- Builds the index for listing and erasing a tenant's jobs. The statements run separately, outside of a transaction.
+-- The DROP removes any invalid index left by an interrupted build. The build waits for all older transactions.
 --
--- locks   SHARE UPDATE EXCLUSIVE on outbox.job, which no producer and no replica waits for.
+-- locks   SHARE UPDATE EXCLUSIVE on outbox.job, which blocks neither producers nor replicas.
 DROP INDEX CONCURRENTLY IF EXISTS outbox.job_tenant;
 CREATE INDEX CONCURRENTLY job_tenant ON outbox.job (tenant, id) WHERE tenant IS NOT NULL

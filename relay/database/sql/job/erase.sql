@@ -1,15 +1,16 @@
--- Erases the body, headers and entity key of finished jobs, and records the operations without them. With `discard` also
--- of jobs that wait or are dead. erase_attempts.sql follows in the same transaction.
+-- Erases the body, headers and entity key of finished jobs, and writes audit log entries that omit the erased data. If
+-- `discard` is true, waiting and dead jobs are erased too. erase_attempts.sql follows in the same transaction.
 --
--- Every erased job is `discarded` afterwards, also a delivered one. Without a `discard_reason` such a job is never
--- sent again, so no receiver gets the empty body.
+-- Every erased job gets the status `discarded`, even if it was delivered. A discarded job without a `discard_reason` is
+-- never sent again, so no receiver gets the empty body.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql.
+-- Must run between lock_lanes.sql and settle_lanes.sql in one transaction, to preserve per-entity ordering; see
+-- discard.sql.
 --
--- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
---         again. Running jobs are left alone.
+-- locks   the jobs, after lock_lanes.sql has locked the holder (head job) of each lane. If a claim has locked a job,
+--         waits and then rechecks the status. Running jobs are skipped.
 -- index   job_pkey.
--- order   id, as given: jobs without an entity key have no holder that is locked already.
+-- order   by id, as passed in. The lock order matters for jobs without an entity key, which no lane lock covers.
 WITH found AS MATERIALIZED (
     SELECT j.id, j.status
       FROM unnest(%(ids)s::bigint[], %(destinations)s::text[]) AS i (id, destination)
@@ -17,7 +18,7 @@ WITH found AS MATERIALIZED (
            SELECT k.id, k.status
              FROM outbox.job k
             WHERE k.id = i.id
-              -- A job that was routed meanwhile has a lane that is not locked.
+              -- Skip a job whose destination has changed in the meantime, because its new lane is not locked.
               AND k.destination IS NOT DISTINCT FROM i.destination
               AND (k.status IN ('done', 'discarded') OR (%(discard)s::boolean AND k.status <> 'running'))
               FOR UPDATE
@@ -28,7 +29,8 @@ erased AS (
        SET status = 'discarded',
            holds_lane = false,
            finished_at = CASE WHEN j.status IN ('done', 'discarded') THEN j.finished_at ELSE now() END,
-           -- The snapshot may have the job as running; see claim.sql.
+           -- Clear the lease, because the row version in this statement's snapshot may still be running, and must also
+           -- yield a valid row; see claim.sql.
            locked_by = NULL,
            locked_until = NULL,
            discard_reason = NULL,

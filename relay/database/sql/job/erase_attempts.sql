@@ -1,9 +1,9 @@
--- Deletes the failed attempts of erased jobs, which have the receivers' responses, and their earlier deliveries. The
--- trigger job_forget_response has already deleted their successful responses.
+-- Deletes the history of erased jobs: their failed attempts, which contain the receivers' responses, and their earlier
+-- deliveries. The trigger job_forget_response has already deleted the stored success responses.
 --
--- A statement of its own, since an attempt may have been written while erase.sql waited for the job's row.
+-- This is a separate statement so that it sees attempts that were committed while erase.sql waited for a row lock.
 --
--- locks   the rows. Nothing else changes the attempts of a finished job but retention, which skips locked rows.
+-- locks   the deleted rows. Only retention also changes the attempts of a finished job, and it skips locked rows.
 -- index   attempt_pkey; delivery_pkey.
 WITH deliveries AS (
     DELETE FROM outbox.delivery d WHERE d.job_id = ANY (%(ids)s::bigint[])

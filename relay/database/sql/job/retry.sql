@@ -1,12 +1,14 @@
--- Makes jobs that wait for a retry due at once, and records the operations. With `reset_attempts` they get a new budget
--- of attempts. A job waits for a retry until its planned attempt, even if an early try is already due.
+-- Makes jobs that are waiting for a retry due immediately, and writes audit log entries. If `reset_attempts` is true,
+-- also resets their attempt count. A job counts as waiting until its planned attempt, even if an early try (an extra
+-- retry that does not count as an attempt) is already due.
 --
--- The next request is the job's planned attempt, and no early try. Only its times and `attempts` change, so a job keeps
--- its position in its lane. The row version in the snapshot may be running; these columns are valid there too (see claim.sql).
+-- The next request counts as the planned attempt, not as an early try. Only timestamps and `attempts` change, so a job
+-- keeps its position in its entity's order. The new values are also valid if the row version in the snapshot is still
+-- running (see claim.sql).
 --
--- locks   the rows, waited for; their state is checked again.
+-- locks   the jobs. Waits for each lock, and then rechecks the job's state.
 -- index   job_pkey.
--- order   id, as given.
+-- order   by id, as passed in.
 WITH found AS MATERIALIZED (
     SELECT j.id, j.attempts
       FROM unnest(%(ids)s::bigint[]) AS i (id)

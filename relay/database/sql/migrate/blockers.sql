@@ -1,5 +1,5 @@
--- The sessions that a migration waits for: those that hold a lock which the session `pid` waits for, and the one that
--- holds the lock of migration_lock.sql, except `ours`. A prepared transaction has pid 0.
+-- Lists the sessions that block a migration: those that block backend `pid`, and the holder of the advisory lock in
+-- migration_lock.sql. The migration's own pids, passed in `ours`, are excluded. A prepared transaction has pid 0.
 --
 -- locks   none.
 -- order   pid.

@@ -1,8 +1,8 @@
--- The settings that confine a migration to one node of Citus: for the session, or with `local` for one transaction. Each
--- node has its own outbox and its own migrations.
+-- Confines a migration to one Citus node, because each node has its own outbox and migration history. The settings last
+-- for the session, or if `local` is true, for one transaction.
 --
--- With propagation, a worker would refuse to create the schema, and the coordinator would replace the functions of the
--- workers' outboxes. The other two settings would hand each new table over to Citus.
+-- With DDL propagation, a worker would reject CREATE SCHEMA, and the coordinator would overwrite the functions of the
+-- workers' outboxes. The other two settings would make Citus manage each new table.
 SELECT set_config(s.name, 'off', %(local)s)
   FROM unnest('{citus.enable_ddl_propagation,citus.use_citus_managed_tables,citus.enable_schema_based_sharding}'::text[])
        AS s (name)

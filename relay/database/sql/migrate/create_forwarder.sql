@@ -1,13 +1,14 @@
--- Keeps the objects that depend on a function which the next migration drops and creates with more parameters. Views,
--- rules, defaults and SQL-standard function bodies bind to a function's oid, so PostgreSQL would refuse the DROP. They
--- cannot be created anew here, since they may belong to another user.
+-- Preserves user objects that depend on a function that the next migration drops and recreates with more parameters.
+-- Views, rules, defaults and SQL-standard function bodies bind to the function's OID, so PostgreSQL would reject the
+-- DROP. They cannot be recreated here, because they may belong to another user.
 --
--- The function that the setting `outbox.function` names is renamed to `outbox.forwarder`, which its dependents follow.
--- From then on it only calls the function of the original name, with the caller's rights. So everybody may execute it,
--- and the grants of the current function decide. A copy takes its place, from which the migration reads the grants
--- before it drops it. Without dependents nothing changes.
+-- The function named by the setting `outbox.function` is renamed to the value of `outbox.forwarder`, and its dependents
+-- stay bound to it. It becomes a forwarder: a SECURITY INVOKER wrapper that calls the function with the original name.
+-- PUBLIC may execute the forwarder, because the grants on the called function still apply. A copy of the old function
+-- takes the original name, so that the migration can read its grants and then drop it. Does nothing if the function has
+-- no dependents.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 DECLARE
     original text := pg_catalog.current_setting('outbox.function');
@@ -42,7 +43,7 @@ BEGIN
             CASE WHEN granted.is_grantable THEN 'WITH GRANT OPTION' END);
     END LOOP;
 
-    -- A body in quotes is resolved at each call, so it binds to no function that a later migration replaces.
+    -- A quoted function body is resolved at call time, so it creates no dependency that would block a later migration.
     EXECUTE pg_catalog.format(
         'CREATE OR REPLACE FUNCTION outbox.%I(%s) RETURNS %s LANGUAGE sql SECURITY INVOKER '
         'SET search_path = pg_catalog, pg_temp AS %L',

@@ -1,6 +1,7 @@
--- Creates the roles that are missing. The login does that and not migration 5, which runs as the owner of the outbox.
+-- Creates the missing roles as the login user. Migration 5 also creates them, but it runs as the outbox owner, which
+-- may lack the privilege.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 DECLARE
     name text;
@@ -10,7 +11,7 @@ BEGIN
         BEGIN
             EXECUTE pg_catalog.format('CREATE ROLE %I NOLOGIN', name);
         EXCEPTION WHEN duplicate_object OR unique_violation THEN
-            NULL; -- Another database of this server is being migrated at this moment.
+            NULL; -- A concurrent migration of another database on this server created the role.
         END;
     END LOOP;
 END

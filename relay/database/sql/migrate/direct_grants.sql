@@ -1,5 +1,6 @@
--- The roles that have grants on the relay's tables, and lack the one of its roles that comes closest. The tables that a
--- migration adds are closed to them. `grantee` is what follows the TO of a GRANT, so that also a NOINHERIT role can use it.
+-- Lists the users that have direct grants on the relay's tables but are not members of the closest matching relay role.
+-- They cannot access tables that a migration adds. `grantee` is the SQL to put after GRANT role TO, with whatever a
+-- NOINHERIT user needs in order to inherit the role.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   name.

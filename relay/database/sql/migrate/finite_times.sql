@@ -1,8 +1,9 @@
--- Replaces the infinite times of stored jobs, which 0011_times.sql refuses, and returns the ids of these jobs. Schema 9
--- accepted them, and operators parked jobs with run_at = 'infinity'. In the year 9999 such a job stays parked.
+-- Replaces infinite timestamps in existing jobs, which 0011_times.sql rejects, and returns the ids of these jobs.
+-- Schema version 9 accepted them, and operators used run_at = 'infinity' to suspend a job. The replacement, the year
+-- 9999, has the same effect.
 --
--- locks   the rows that it changes. The constraint of 0010_new_rows.sql keeps further ones from being written.
--- index   none: reads the whole table, as the validation after it does.
+-- locks   the updated rows. The constraint from 0010_new_rows.sql prevents new infinite timestamps.
+-- index   none: scans the whole table, as does the constraint validation that follows.
 -- order   id.
 WITH changed AS (
     UPDATE outbox.job j

@@ -1,6 +1,6 @@
--- Lets everybody execute the forwarders of create_forwarder.sql again, after a restore without privileges.
+-- Grants EXECUTE on the forwarder functions (see create_forwarder.sql) to PUBLIC, after a restore without privileges.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 DECLARE
     forwarder regprocedure;

@@ -1,8 +1,8 @@
--- Grants the privileges of the migrations once more, for a database that was restored without them or without the
--- roles. tests/integration/schema/test_restore.py compares the result with a migrated database. The setting
--- `outbox.objects` has the relay's functions; a user's own keep their grants. timer_grants.sql has the rest.
+-- Reapplies the grants of all migrations, for a database that was restored without its privileges or roles. The timer
+-- grants are in timer_grants.sql. The setting `outbox.objects` lists the relay's functions, so that user-defined
+-- functions keep their grants. tests/integration/schema/test_restore.py compares the result with a migrated database.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 DECLARE
     function regprocedure;
@@ -18,7 +18,7 @@ BEGIN
 
     GRANT INSERT (topic, destination, entity_key, payload, body, content_type, headers, idempotency_key, run_at,
                   priority, max_attempts, traceparent, tracestate, expires_at, tenant),
-          -- The trigger job_route refuses every value but the default in these.
+          -- The trigger job_route rejects any value other than the default in these columns.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
                   scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since,
                   failure_kind, not_before),

@@ -1,5 +1,5 @@
--- The captured tables whose changes go to capture-fault, since another table has taken their name; see
--- outbox_capture.judge.
+-- Lists the captured tables whose name another table has taken, each with that other table. Their row changes are
+-- diverted to the destination capture-fault; see outbox_capture.judge.
 --
 -- locks   none: reads the catalog only.
 -- order   topic.

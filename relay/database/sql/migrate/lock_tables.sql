@@ -1,20 +1,20 @@
--- Takes the locks of a migration before it runs: the tables that the setting `outbox.tables` lists, if they exist.
--- It passes over a sequence or a type in that list, which LOCK cannot take.
--- Only those in `outbox.exclusive_tables` are closed to readers: a claim reads outbox.destination while it waits for
--- outbox.job, so a needless exclusive lock on both would never be granted beside a busy replica.
+-- Locks a migration's tables before it runs. The setting `outbox.tables` lists them. Names that do not exist or are not
+-- tables, such as sequences and types, are skipped. Only the tables in `outbox.exclusive_tables` are also locked
+-- against reads: a claim reads outbox.destination while it waits for outbox.job, so with a busy replica, an unnecessary
+-- exclusive lock on both would never be granted.
 --
--- A migration that takes its locks one by one deadlocks with producers and claims. And while it has outbox.destination
--- but not outbox.job, producers reach the routing, whose wait ends in an unrouted job. So outbox.job comes first: once
--- it is locked, no producer is inside the schema.
+-- A migration that acquired its locks as it went would deadlock with producers and claims. Also, while it held
+-- outbox.destination but not outbox.job, a producer's routing trigger would time out and leave the job unrouted. So
+-- outbox.job is locked first, after which no producer is using any of the relay's tables.
 --
--- Every producer waits behind a request for that lock. So a try is short, and ends before any session looks for a
--- deadlock (deadlock_timeout, 1 s). A failed try releases its locks, and the pause after it lets producers catch up.
--- The tries end after lock_timeout in all, or after a minute if there is none.
+-- All producers queue behind a pending lock request on outbox.job, so each attempt is short, and ends before deadlock
+-- detection starts (deadlock_timeout, 1 s). A failed attempt releases its locks, and the pause that follows lets
+-- producers catch up. Attempts stop after a total of lock_timeout, or after one minute if lock_timeout is not set.
 --
--- locks   first SHARE UPDATE EXCLUSIVE, which no producer and no replica waits for. Autovacuum gives way only to a
---         request that has waited for deadlock_timeout, so it would outlast every short try. Then SHARE ROW
---         EXCLUSIVE or ACCESS EXCLUSIVE: 400 ms for the first table, and 250 ms for all others together. The rest of
---         the transaction waits 250 ms.
+-- locks   first SHARE UPDATE EXCLUSIVE, which blocks neither producers nor replicas. This step cancels autovacuum,
+--         which yields only to a request that has waited for deadlock_timeout, and so would outlast every short
+--         attempt. Then SHARE ROW EXCLUSIVE or ACCESS EXCLUSIVE, waiting 400 ms for the first table and 250 ms in total
+--         for the others. The rest of the transaction has a lock timeout of 250 ms.
 -- order   outbox.job, then by name.
 DO $$
 DECLARE

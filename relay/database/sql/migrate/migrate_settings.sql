@@ -1,9 +1,10 @@
--- The settings of a migration: for the session, or with `local` for one transaction, which also works behind a pooler.
--- Returns the session's process id first.
+-- Applies the settings for a migration. They last for the session, or if `local` is true, for one transaction, which
+-- also works behind a pooler. The first result column is the backend pid.
 --
--- The statements mean the same whatever the role's settings are, and definitions are printed in one form. A lock timeout
--- is an error, and no other timeout ends a long migration or the idle session that holds the migration lock. Not every
--- version of PostgreSQL has all of these settings.
+-- These settings make statements behave, and definitions print, the same regardless of the role's defaults. A lock
+-- timeout raises an error without ending the session. All other timeouts are disabled, so that they cannot end a long
+-- migration or the idle session that holds the migration lock. They are looked up in pg_settings, because older
+-- PostgreSQL versions lack some of them.
 SELECT pg_catalog.pg_backend_pid(),
        pg_catalog.set_config('search_path', 'pg_catalog', %(local)s),
        pg_catalog.set_config('standard_conforming_strings', 'on', %(local)s),

@@ -1,12 +1,13 @@
--- The relay's objects that do not belong to the owner of the outbox, each with the statement that corrects this. A
--- function that runs as its owner has no privilege on a table of another one.
+-- Lists the relay's objects that the outbox owner does not own, each with an ALTER statement that transfers it. Mixed
+-- ownership breaks SECURITY DEFINER functions, which have no privileges on another role's tables.
 --
--- It follows set_owner_setting.sql. The setting `outbox.objects` lists the relay's objects, separated by semicolons.
--- A forwarder of create_forwarder.sql runs as its caller. In outbox_capture, objects count only if `relay migrate` can have
--- given them their owner, since a stranger may have created that schema first.
+-- Run set_owner_setting.sql first. The setting `outbox.objects` lists the relay's objects, separated by semicolons.
+-- Forwarder functions (create_forwarder.sql) are included only if they are SECURITY INVOKER. An object in
+-- outbox_capture is included only if `relay migrate` could have given it its current owner, because an untrusted user
+-- may have created that schema first.
 --
 --   relation    the name of a table or sequence; null for other objects
---   permitted   this user has the privileges of the present owner
+--   permitted   whether this user has the privileges of the object's current owner
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   the schema first, since a new owner must be allowed to create objects in it; then by statement.
@@ -23,7 +24,7 @@ object (schema, class, id, owner, relation) AS (
       JOIN pg_catalog.pg_class c
         ON c.relnamespace = o.schema AND c.relname = ANY (o.objects)
            OR c.relnamespace = pg_catalog.to_regnamespace('outbox_capture') AND c.relname IN ('event', 'last_id')
-     -- Indexes, and the sequences of identity columns, follow their tables.
+     -- Indexes and identity sequences change owner together with their tables.
      WHERE c.relowner <> o.owner AND c.relkind IN ('r', 'S', 'c') AND c.relname !~ '_id_seq$'
      UNION ALL
     SELECT p.pronamespace, p.tableoid, p.oid, p.proowner, NULL

@@ -1,4 +1,4 @@
--- Those of the roles that do not exist.
+-- Returns the names in `roles` for which no role exists.
 --
 -- locks   none.
 -- order   by name.

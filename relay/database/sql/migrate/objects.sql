@@ -1,5 +1,6 @@
--- Everything in schema outbox whose name a migration could need: its kind, its name, the table that it is a part of, and
--- a statement that renames it, up to the new name. Tables, indexes, sequences and types share their names.
+-- Lists every object in schema outbox whose name could collide with a migration. Returns its kind, its name, its parent
+-- table, and a RENAME statement that lacks only the new name. Tables, indexes, sequences and types share one namespace,
+-- so all have the kind 'relation'.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, name.
@@ -25,7 +26,7 @@ SELECT 'column', r.name || '.' || a.attname, r.name, format('ALTER TABLE outbox.
   JOIN pg_attribute a ON a.attrelid = r.oid
  WHERE r.relkind = 'r' AND a.attnum > 0 AND NOT a.attisdropped
  UNION ALL
--- Other constraints have the name of their index, or get theirs from PostgreSQL.
+-- Only check and foreign key constraints are listed. The others are named after their index, or by PostgreSQL.
 SELECT 'constraint', r.name || '.' || k.conname, r.name,
        format('ALTER TABLE outbox.%I RENAME CONSTRAINT %I TO', r.name, k.conname)
   FROM relation r

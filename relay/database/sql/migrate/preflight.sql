@@ -1,5 +1,5 @@
--- Whether the connected user can migrate this database, found before anything is changed. One row. The names of
--- the user, the database and the owner are quoted where SQL needs it, since they appear in suggested statements.
+-- Returns one row with the facts that determine whether the connected user can migrate this database. The user,
+-- database and owner names are quoted as identifiers, because they appear in suggested SQL statements.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 WITH outbox AS (
@@ -28,7 +28,8 @@ SELECT getdatabaseencoding() AS encoding, quote_ident(current_user) AS user,
               WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r) ORDER BY 1) AS missing_roles,
        (SELECT r.rolsuper OR r.rolcreaterole FROM pg_roles r WHERE r.rolname = current_user) AS may_create_roles,
        EXISTS (SELECT FROM pg_extension e WHERE e.extname = 'citus') AS is_citus,
-       -- Citus gives this trigger to each table that it manages. Its own catalog cannot be named where it is missing.
+       -- Citus adds this trigger to every table that it manages. Querying the Citus catalogs instead would fail on
+       -- servers without Citus.
        ARRAY(SELECT quote_ident(r.relname)
                FROM relation r
                JOIN pg_trigger t ON t.tgrelid = r.oid

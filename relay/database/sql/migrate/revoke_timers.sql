@@ -1,7 +1,7 @@
--- Runs in the transaction in which producers first get timers, and takes them back if the job table has row-level
--- security. A timer's job is inserted as the owner, so it would bypass the producers' policies.
+-- Revokes the producers' access to timers if outbox.job has row-level security. A timer inserts its job as the table
+-- owner, which would bypass the producers' policies. Runs in the same transaction that first grants the access.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 DO $$
 BEGIN
     IF (SELECT c.relrowsecurity FROM pg_catalog.pg_class c WHERE c.oid = 'outbox.job'::pg_catalog.regclass) THEN

@@ -1,5 +1,5 @@
--- Stops a script of `relay migrate --sql --after` that was written for the other kind of installation. The setting
--- `outbox.one_login` says for which.
+-- Aborts a script from `relay migrate --sql --after` if it was generated for an installation with roles but this one
+-- has none, or vice versa. The setting `outbox.one_login` is true if the script was generated with --no-roles.
 --
 -- locks   none.
 DO $$

@@ -1,9 +1,9 @@
--- Stops a script of `relay migrate --sql` that does not begin where the database's migrations end. The setting
--- `outbox.after` has the number before its first migration, and `outbox.last` that of its last.
+-- Aborts a script from `relay migrate --sql` unless it starts at the database's current schema version. The setting
+-- `outbox.after` is the version that the script expects, and `outbox.last` is the version that it produces.
 --
--- A restored schema without rows has no record of its migrations, so any script passes there.
+-- After a schema-only restore, outbox.migration is empty, so any script passes this check.
 --
--- locks   none that a producer or a replica waits for.
+-- locks   none that block producers or replicas.
 DO $$
 DECLARE
     applied integer := (SELECT max(m.version) FROM outbox.migration m);
@@ -14,7 +14,7 @@ BEGIN
         RAISE EXCEPTION 'this outbox has the migrations up to %, and the script has % to %: %', applied, after + 1, last,
             CASE WHEN applied >= last THEN 'mark the script as applied in your tool, without running it'
                  ELSE 'write the script with --after ' || applied END
-            -- The code of a migration that is recorded twice, which a program may expect.
+            -- Use the same SQLSTATE as recording a migration twice would raise, because callers may rely on it.
             USING ERRCODE = CASE WHEN applied > after THEN 'unique_violation' ELSE 'raise_exception' END;
     END IF;
 END

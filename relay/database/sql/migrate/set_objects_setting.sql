@@ -1,2 +1,3 @@
--- Tells misowned_objects.sql and grants.sql which tables, sequences and functions are the relay's, until the end of the transaction.
+-- Stores the names of the relay's tables, sequences and functions in the transaction-local setting `outbox.objects`,
+-- which misowned_objects.sql and grants.sql read.
 SELECT pg_catalog.set_config('outbox.objects', %(objects)s, true)

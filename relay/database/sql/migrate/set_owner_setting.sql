@@ -1,7 +1,7 @@
--- Puts the owner of the outbox into the setting `outbox.owner`, until the end of the transaction.
+-- Stores the name of the outbox owner in the transaction-local setting `outbox.owner`, and returns it.
 --
--- That is the owner of its schema. But if the owner of outbox.job lacks that role's privileges, it would lose its own, and
--- so stays the owner.
+-- The outbox owner is normally the owner of the schema. If the owner of outbox.job lacks the schema owner's privileges,
+-- the table's owner is used instead, because transferring the objects would lock that role out.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 SELECT pg_catalog.set_config('outbox.owner', coalesce((

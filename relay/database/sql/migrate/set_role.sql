@@ -1,4 +1,4 @@
--- Acts as `role`: for the session, or with `local` for one transaction.
+-- Switches to `role` for the session, or if `local` is true, for one transaction.
 --
 -- locks   none.
 SELECT pg_catalog.set_config('role', %(role)s, %(local)s)

@@ -1,4 +1,5 @@
--- Lets producers use timers. It is not in grants.sql, since an administrator may have revoked that.
+-- Lets producers use timers. This is separate from grants.sql, because an administrator may have revoked the grant
+-- deliberately.
 --
--- locks   none that anybody waits for.
+-- locks   none that block other sessions.
 GRANT EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule TO outbox_producer

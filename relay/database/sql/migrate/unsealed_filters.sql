@@ -1,7 +1,8 @@
--- Runs before 0052_corrections. From then on, `unsealed` says whether a change has set the filter, and a replica checks
--- only the values that it names. An earlier change that no replica has sealed yet may have set the filter too.
+-- Runs before 0052_corrections. The column `unsealed` holds endpoint changes that were made in SQL and that no replica
+-- has validated and encrypted yet. After that migration, replicas validate a filter only if `unsealed` has the key
+-- "filter". Changes that are already pending may have set the filter too, so this statement adds the key to them.
 --
--- locks   those rows.
+-- locks   the updated rows.
 -- index   none: outbox.endpoint is scanned once.
 UPDATE outbox.endpoint e
    SET unsealed = e.unsealed || '{"filter": true}'

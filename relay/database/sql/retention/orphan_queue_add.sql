@@ -1,5 +1,5 @@
--- Queues the deleted jobs in `ids`, whose responses are locked. A concurrent statement may add a duplicate, which is
--- harmless.
+-- Queues the deleted jobs in `ids` for later cleanup, because their stored responses are locked. A concurrent statement
+-- may add a duplicate, which is harmless.
 --
 -- locks   none.
 -- index   orphan_queue_pkey.

@@ -1,4 +1,4 @@
--- Removes the jobs in `ids`, which have no response left, from the queue.
+-- Removes the jobs in `ids` from the cleanup queue after their responses have been cleared.
 --
 -- locks   the rows. It waits only for the same statement in another session.
 -- index   orphan_queue_pkey.

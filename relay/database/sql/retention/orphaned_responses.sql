@@ -1,5 +1,5 @@
--- Scans `limit` attempts after the position (`job_id`, `claim`). Returns the `ids` of deleted jobs that still have a
--- response body among them, and the position of the last attempt scanned. Returns no row if no attempt is left.
+-- Scans `limit` attempts after the keyset cursor (`job_id`, `claim`) for response bodies whose job has been deleted.
+-- Returns the `ids` of those jobs and the cursor of the last attempt scanned, or no row if no attempts remain.
 --
 -- locks   none; clear_responses.sql checks again.
 -- index   attempt_pkey; job_pkey, once per job that has a response body.

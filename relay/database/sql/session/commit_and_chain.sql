@@ -1,5 +1,5 @@
--- Commits, and begins the next transaction in the same round trip. Settings that were made for one transaction end here,
--- so Database.transact makes them again.
+-- Commits, and begins the next transaction in the same round trip. Transaction-local settings are reset here, so
+-- Database.transact applies them again.
 --
 -- locks   none.
 COMMIT AND CHAIN

@@ -1,5 +1,6 @@
--- Keeps the role's idle_session_timeout from ending a session that only waits. It changes nothing behind a pooler, which
--- gives its clients another process id, and may lend the session to others.
+-- Disables idle_session_timeout for a session that only listens for notifications. Does nothing behind a pooler, where
+-- the session may be shared. A pooler is detected because `pid`, as reported to the client, is not the real backend
+-- pid.
 --
 -- locks   none.
 SELECT pg_catalog.set_config('idle_session_timeout', '0', false)

@@ -1,6 +1,6 @@
--- Listens for the NOTIFY of notify_probe.sql. Returns the session's process id from the same transaction, since the next
--- may get another session from a pooler.
+-- Listens for the test NOTIFY of notify_probe.sql. Returns the backend pid in the same transaction, because a pooler
+-- may run the next transaction in a different session.
 --
--- locks   none that lasts.
+-- locks   only brief ones.
 LISTEN outbox_probe;
 SELECT pg_catalog.pg_backend_pid()

@@ -1,4 +1,4 @@
--- Sets how long the following statements of this transaction wait for a lock. Returns the earlier value.
+-- Sets lock_timeout for the rest of the transaction, and returns its previous value.
 --
 -- locks   none.
 SELECT b.timeout AS earlier, set_config('lock_timeout', %(timeout)s::text, true) AS later

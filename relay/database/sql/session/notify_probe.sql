@@ -1,4 +1,4 @@
--- Sends the NOTIFY by which a new connection for LISTEN finds out whether it hears producers.
+-- Sends a test NOTIFY, to check whether a new LISTEN connection receives notifications from producers.
 --
--- locks   none that lasts.
+-- locks   only brief ones.
 SELECT pg_catalog.pg_notify('outbox_probe', '')

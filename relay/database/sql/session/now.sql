@@ -1,4 +1,4 @@
--- The database's time. The ages that an operator gives are counted back from it.
+-- Returns the database's time, which is the reference point for relative times that operators specify.
 --
 -- locks   none.
 SELECT now()

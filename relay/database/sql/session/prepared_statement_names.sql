@@ -1,8 +1,9 @@
--- The session's prepared statements whose names tell how a pooler treats them. This one is prepared itself.
+-- Lists the session's prepared statements whose names reveal how a pooler handles them. This statement is itself
+-- prepared, as a test.
 --
--- A name that the relay gave means that no pooler manages them, since such a pooler gives names of its own. PgCat and
--- Supavisor do, but they answer a Parse out of turn if the session has the statement, which libpq cannot follow in a
--- pipeline.
+-- A pooler that tracks prepared statements renames them, so a `relay_` name means that they are not tracked. PgCat and
+-- Supavisor track them, but are also unusable: if the session already has the statement, they respond to Parse out of
+-- order, which breaks libpq's pipeline mode.
 --
 -- locks   none.
 SELECT s.name, s.name OPERATOR(pg_catalog.~) '^relay_' AS is_own

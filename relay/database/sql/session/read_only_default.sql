@@ -1,10 +1,11 @@
--- An expression: whether default_transaction_read_only is on for this database or the server, which is how a planned
--- switchover fences the old primary. A default of one role or of the connection string does not count.
+-- SQL fragment: whether default_transaction_read_only is on for this database or the server, which is how a planned
+-- switchover fences the old primary. A value set for a single role or in the connection string is ignored.
 --
--- ALTER DATABASE and ALTER ROLE ALL do not affect open sessions, so their values come from the catalog. The server's
--- value is hidden by settings.sql. set_config with NULL reveals the value and its source until the transaction ends,
--- without making the transaction read-only. pg_settings builds a row for every setting, so it is read only if needed.
--- Names are schema-qualified, because the listener keeps the role's search_path.
+-- ALTER DATABASE and ALTER ROLE ALL do not affect open sessions, so their values are read from the catalog. The
+-- server-level value is masked by the override in settings.sql. Calling set_config with NULL removes the override until
+-- the transaction ends, which reveals the value and its source without making the transaction read-only. pg_settings is
+-- expensive, so it is read only if needed. Names are schema-qualified, because the LISTEN connection keeps the role's
+-- search_path.
 --
 -- locks   none.
 -- index   pg_db_role_setting_databaseid_rol_index; pg_database_datname_index.

@@ -1,25 +1,26 @@
--- Makes the relay's settings, whatever the role's defaults are: for the session, or with `local` for one transaction,
--- which also works behind a transaction pooler.
+-- Applies the relay's settings, overriding the role's defaults. They last for the session, or if `local` is true, for
+-- one transaction, which also works behind a pooler in transaction mode.
 --
--- The default isolation level is for statements outside of BEGIN, which states its own level.
+-- The default isolation level applies to statements that run without BEGIN. The relay's BEGIN sets the level
+-- explicitly.
 --
--- Every statement is prepared and has one good plan (force_generic_plan). By default PostgreSQL would plan almost every
--- claim and settle anew, since arrays of another length change the estimated cost. That takes longer than the statement
--- itself.
+-- Generic plans are forced, because every statement is prepared and has one good plan. By default, PostgreSQL would
+-- replan almost every claim and settle statement, because array lengths change the estimated cost. Planning takes
+-- longer than executing these statements.
 --
--- The plan may only use index scans. A plan that was made while the table was empty outlives the first burst: with a
--- sequential scan in it, every claim would read the whole table. A bitmap scan reads all matching rows before it
--- returns the first, whatever the LIMIT. JIT compilation costs more than any statement here. No statement needs the
--- search_path, so it is only pg_catalog.
+-- Only index scans are allowed. A plan that was cached while the table was empty stays in use after the table grows, so
+-- with a sequential scan, every claim would read the whole table. A bitmap scan reads all matching index entries before
+-- it returns the first row, regardless of LIMIT. JIT compilation costs more than any of the relay's statements. No
+-- statement relies on the search_path, so it contains only pg_catalog.
 --
--- From PostgreSQL 17 on, transaction_timeout ends the transaction of a client that has fallen silent and releases its
--- row locks. Neither statement_timeout nor idle_in_transaction_session_timeout applies between two messages of a
--- pipeline. Without transaction_timeout the rows would stay locked until the server notices that the client is gone,
--- which takes two hours with the usual keepalives. It is set to 0 first, because no other value changes a timer that
--- the role's default has already started. The pool closes idle sessions itself.
+-- On PostgreSQL 17 and later, transaction_timeout ends the transaction of an unresponsive client and releases its row
+-- locks. Neither statement_timeout nor idle_in_transaction_session_timeout applies between two messages of a pipeline,
+-- so the rows would otherwise stay locked until TCP keepalive detects the dead client, typically after two hours. The
+-- timeout is set to 0 first, because only that resets a timer that the role's default has already started.
+-- idle_session_timeout is disabled, because the pool closes idle sessions itself.
 --
--- With array_nulls a NULL in an array is a NULL, and without exit_on_error a lock timeout does not end the session. All
--- names here have their schema, since the role's search_path applies until this statement has run.
+-- array_nulls = on makes NULL in an array literal a null value. exit_on_error = off keeps a lock timeout from ending
+-- the session. All names are schema-qualified, because the role's search_path applies until this statement has run.
 SELECT pg_catalog.set_config('default_transaction_isolation', 'read committed', %(local)s),
        pg_catalog.set_config('default_transaction_read_only', 'off', %(local)s),
        pg_catalog.set_config('default_transaction_deferrable', 'off', %(local)s),

@@ -1,5 +1,5 @@
--- Undoes listen_probe.sql, if it runs in the same session. Returns the process id, by which the caller can tell.
+-- Undoes listen_probe.sql. Returns the backend pid, so that the caller can check that both ran in the same session.
 --
--- locks   none that lasts.
+-- locks   only brief ones.
 UNLISTEN outbox_probe;
 SELECT pg_catalog.pg_backend_pid()
