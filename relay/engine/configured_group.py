@@ -1,4 +1,4 @@
-"""The destination group for the destinations in the configuration: their claims, polls and heartbeat at one source."""
+"""Sets up the claim, poll and heartbeat loops for one database's configured destinations (as opposed to endpoints)."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -20,14 +20,14 @@ from relay.model.loop import LoopName
 
 
 class DispatcherPort(CapacityProvider, Protocol):
-    """The dispatcher as one source sees it: claims ask the intake for free capacity, and hand their jobs to it.
+    """One database's interface to the dispatcher: reports free capacity and accepts claimed jobs.
 
-    A `Dispatcher` can be the intake of its only source. If several sources share a dispatcher, each needs an intake of
-    its own that makes the sources take turns.
+    With a single database, the `Dispatcher` itself implements this protocol. If several databases share a dispatcher,
+    each database needs its own port, which shares the capacity among them in round-robin order.
     """
 
     def accept(self, jobs: Sequence[Job]) -> None:
-        """Takes claimed jobs; see `Dispatcher.accept`."""
+        """Queues claimed jobs for delivery. See `Dispatcher.accept`."""
 
 
 def _usage(dispatcher: Dispatcher[Any], name: str) -> Usage:
@@ -36,10 +36,12 @@ def _usage(dispatcher: Dispatcher[Any], name: str) -> Usage:
 
 
 class ConfiguredGroup:
-    """The `DestinationGroup` of `engine.destinations`. It adds its loops to the engine, and a source to `dispatcher`.
+    """The `DestinationGroup` for the destinations in the configuration.
 
-    `check_superseded` becomes `JobSource.check_superseded`, and `fingerprint_after_s` is passed to the heartbeat. If the replica
-    serves the source only `briefly`, so do the others, and it leaves no job to them.
+    The constructor adds the group's loops to `engine` and registers the database's `JobSource` with `dispatcher`.
+    `check_superseded` is passed to the `JobSource`, and `fingerprint_after_s` to the heartbeat. `short_lived` means
+    that replicas connect to this database only briefly. It disables rotation, so no job is left to a replica that may
+    have disconnected.
     """
 
     warns_on_dead_letter = True
@@ -49,7 +51,7 @@ class ConfiguredGroup:
         self,
         engine: Engine,
         dispatcher: Dispatcher[Any],
-        intake: DispatcherPort,
+        port: DispatcherPort,
         *,
         send: Send,
         check_superseded: Callable[[Job, Destination], None],
@@ -60,7 +62,7 @@ class ConfiguredGroup:
         unremovable_rows = engine.host.unremovable_rows
         self._loops = loops
         self._flag = flag
-        self._intake = intake
+        self._port = port
         dispatcher.sources[engine.database_name] = JobSource(
             deliver=engine.make_deliver(send),
             settle=engine.settle,
@@ -69,7 +71,8 @@ class ConfiguredGroup:
         )
         rotation = Rotation(
             engine.destinations,
-            # While vacuum is held back, only a replica that finds jobs learns where the dead index entries end.
+            # Rotation is disabled while vacuum is blocked, because a replica has to claim jobs to keep its scan
+            # position past the dead index entries.
             enabled=lambda: flag.detects_traffic and not short_lived and not unremovable_rows(),
             is_polling=lambda: flag.is_notify_suspended,
             usage=partial(_usage, dispatcher),
@@ -78,7 +81,7 @@ class ConfiguredGroup:
         self._policy = policy = ClaimPolicy(
             engine.destinations,
             context.replica,
-            dispatcher=intake,
+            dispatcher=port,
             flag=flag,
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
             clock=time.monotonic,
@@ -98,10 +101,14 @@ class ConfiguredGroup:
             database_name=engine.database_name,
             fingerprint_after_s=fingerprint_after_s,
         )
-        marked_poll = WatermarkPoll(engine.database, engine.destinations)
-        on_retrying = engine.retries.on_retries_found
+        watermark_poll = WatermarkPoll(engine.database, engine.destinations)
+        on_retries_found = engine.retries.on_retries_found
         poller = Poller(
-            store, policy, watermark_poll=marked_poll, unremovable_rows=unremovable_rows, on_retries_found=on_retrying
+            store,
+            policy,
+            watermark_poll=watermark_poll,
+            unremovable_rows=unremovable_rows,
+            on_retries_found=on_retries_found,
         )
         loops.add(LoopName.CLAIM, engine.make_claim_step(policy, dispatcher.payloads))
         loops.add(LoopName.POLL, poller.step)
@@ -112,33 +119,33 @@ class ConfiguredGroup:
         loops.add(LoopName.HEARTBEAT, self.heartbeat.step)
 
     def serves(self, name: str) -> bool:  # noqa: ARG002
-        """Always true: this group gets every name that no other group serves, and ignores the unknown ones."""
+        """Returns True: this is the fallback group for names that no other group serves. It ignores unknown names."""
         return True
 
     def wake(self, name: str) -> None:
-        """Claims for a destination at once, since a job may be due."""
+        """Triggers an immediate claim for the destination, because a job may be due."""
         self._policy.wake(name)
 
     def on_notify(self, name: str) -> None:
-        """Claims for a destination: at once, unless another replica is first."""
+        """Triggers a claim for the destination, immediately unless another replica leads the rotation."""
         self._policy.on_notify(name)
 
     def poll_in(self, wait_s: float) -> None:  # noqa: ARG002
-        """Polls as soon as the policy allows it. That poll learns when the next job is due."""
+        """Polls as soon as the policy allows. `wait_s` is unused, because the poll returns the next due time."""
         self._loops.wake(LoopName.POLL)
 
     def on_missed_notify(self) -> None:
-        """Polls, which finds every due job of these destinations."""
+        """Triggers a poll, which finds every due job of the configured destinations."""
         self.poll_in(0.0)
 
     def accept(self, jobs: Sequence[Job]) -> None:
         """Hands leased jobs to the dispatcher."""
-        self._intake.accept(jobs)
+        self._port.accept(jobs)
 
     def health_statements(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:  # noqa: ARG002
-        """Adds nothing to a settle, since the heartbeat reports which of these destinations fail."""
+        """Returns no statements, because the heartbeat reports the health of configured destinations."""
         return ()
 
     async def leave_fleet(self) -> None:
-        """Tells the other replicas that this one starts no more jobs."""
+        """Records in the database that this replica has stopped claiming jobs, for the other replicas to read."""
         await self._fleet.leave(idle=self._flag.is_set)

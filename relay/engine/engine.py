@@ -1,6 +1,6 @@
-"""Connects the stages for one source of jobs, and hands each job from one stage to the next.
+"""Connects the delivery stages for one database, and passes each job from one stage to the next.
 
-The stages do not call each other directly: each gets what it needs of another as a function or a protocol.
+The stages do not call each other directly. Each stage receives its dependencies as callbacks or protocols.
 """
 
 import random
@@ -40,72 +40,73 @@ from relay.model.served import ServedDestinations
 from relay.telemetry.counters import Counters
 
 if TYPE_CHECKING:
-    # Imported where spans are made; see relay.telemetry.otlp.
+    # At run time, this module is imported only if tracing is used. See relay.telemetry.otlp.
     from relay.telemetry.traces import Traces
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineContext:
-    """What the engines of one process share."""
+    """The settings and state shared by all engines in a process. There is one engine per database."""
 
-    #: Names the replica in leases; unique to this process.
+    #: The replica's name in leases. It is unique to this process.
     replica_name: str
     replica: ReplicaSection
-    #: Returns the section `retention`, which a reload may change.
+    #: Returns the current `retention` settings, which a configuration reload can change.
     retention: Callable[[], RetentionSection]
     rng: random.Random
     traces: "Traces | None"
-    #: The databases of one server share a lock for NOTIFY, so their producers are counted together.
+    #: The load on each PostgreSQL server's NOTIFY lock. All databases on a server contend for the same lock.
     notify_locks: NotifyLocks
-    #: Sees each outcome before it is written.
+    #: Called with each delivery outcome before it is written to the database.
     on_outcome: Callable[[Settlement], None]
-    #: What the process knows for the rules of retries.
+    #: Recent delivery results, which the retry scheduler uses to decide when to retry a job early.
     retry_history: RetryHistory = field(default_factory=RetryHistory)
     #: Whether the process exits when no job is due.
     until_idle: bool = False
 
 
 class DestinationGroup(Protocol):
-    """Destinations that have a claim policy and a dispatcher of their own, and so cannot delay those of another group.
+    """A set of destinations with their own claim policy and dispatcher, so that they cannot delay other groups.
 
-    `relay.engine.configured_group` has the group of the configuration's destinations. A feature may add another.
+    `relay.engine.configured_group` implements the group for configured destinations. A feature, such as endpoints, can
+    add another group.
     """
 
-    #: Whether a dead letter is a warning for the operator, and not only a line in the log.
+    #: Whether dead letters are logged at WARNING level rather than INFO.
     warns_on_dead_letter: bool
-    #: Templates for the group's destinations that are not in `Engine.destinations`. A template's name is a prefix of
-    #: their names, and the sweep takes their retry policy from it.
+    #: Default settings for the group's destinations that are not in `Engine.destinations`. Each template applies to the
+    #: destinations whose names start with the template's name. The lease sweep uses its retry policy.
     prefix_templates: Sequence[Destination]
 
     def serves(self, name: str) -> bool:
-        """Whether the destination of this name belongs to the group. The group that was added last is asked first."""
+        """Whether the named destination belongs to this group. If several groups match, the last one added wins."""
 
     def wake(self, name: str) -> None:
-        """Claims for one of its destinations at once, since a job may be due."""
+        """Triggers an immediate claim for the destination, because a job may be due."""
 
     def on_notify(self, name: str) -> None:
-        """Claims for one of its destinations, whose job was announced to all replicas."""
+        """Handles a NOTIFY about a new job for the destination. Every replica receives the same NOTIFY."""
 
     def poll_in(self, wait_s: float) -> None:
-        """Polls for due jobs after `wait_s` seconds at the latest."""
+        """Schedules a poll for due jobs within `wait_s` seconds."""
 
     def on_missed_notify(self) -> None:
-        """Looks for the jobs whose NOTIFY may have been missed."""
+        """Triggers a search for due jobs, because a NOTIFY may have been missed."""
 
     def accept(self, jobs: Sequence[Job]) -> None:
-        """Takes leased jobs of its destinations, and calls `Engine.settle` for each of them sooner or later."""
+        """Accepts leased jobs for delivery. The group must eventually call `Engine.settle` for every job."""
 
     def health_statements(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:
-        """Returns the statements that the group adds to the transaction of a settle; see `SettleStore`."""
+        """Returns statements that record destination health in the settle transaction. See `SettleStore`."""
 
 
 class Engine:
-    """The part of the engine that all destinations of one source share: statements, leases, settles and the sweep.
+    """The components shared by all destinations of one database: the stores, lease renewal, settling and the sweep.
 
-    Add a `ConfiguredGroup` to `groups`, and then start `loops`.
+    To run an engine, append a `ConfiguredGroup` to `groups` and then start `loops`.
 
-    `source` is the name of the database, or empty if the replica has only one. `sleeps` says that the replica
-    disconnects while the source has no work.
+    `database_name` is empty if the replica serves only one database. `can_sleep` means that the replica disconnects
+    from the database while it has no work.
     """
 
     def __init__(
@@ -126,14 +127,14 @@ class Engine:
         self.host = host
         self.database_name = database_name
         self.groups: list[DestinationGroup] = []
-        #: The database's clock, which dates signatures. Compare it before the first claim.
+        #: The database's clock, used for the timestamps in request signatures. Synchronize it before the first claim.
         self.clock = DatabaseClock()
         self.loops = loops = Loops(context.rng)
-        self._tally = counters
+        self._counters = counters
         self._traces = context.traces
 
         owner = LeaseOwner(
-            database, context.replica_name, float(context.replica.lease_s), database_name, self._on_unread
+            database, context.replica_name, float(context.replica.lease_s), database_name, self._on_unacked_claim
         )
         self.claim_store, lease_store = ClaimStore(owner), LeaseStore(owner)
         self.retries = RetryScheduler(
@@ -142,7 +143,7 @@ class Engine:
             database_name=database_name,
             can_sleep=can_sleep,
             until_idle=context.until_idle,
-            get_destination=self._settings_of,
+            get_destination=self._destination_settings,
             wake_loop=lambda: loops.wake(LoopName.RECOVER),
             on_due=self._on_retries_due,
         )
@@ -150,13 +151,13 @@ class Engine:
             owner,
             keep_done=context.retention().done_s > 0,
             health_statements=lambda batch: [
-                statement for each in self.groups for statement in each.health_statements(batch)
+                statement for group in self.groups for statement in group.health_statements(batch)
             ],
         )
         self.settler = Settler(
             self.settle_store,
             on_settled=self._on_settled,
-            warns_on_dead_letter=lambda name: self._group_of(name).warns_on_dead_letter,
+            warns_on_dead_letter=lambda name: self._group_for(name).warns_on_dead_letter,
         )
         self.leases = LeaseKeeper(lease_store, owner.lease_s, self.settler.settling_tokens, self.clock.last_jump_s)
         self.sweeper = Sweeper(lease_store, destinations, context.retention, engine=self, host=host, rng=context.rng)
@@ -176,13 +177,13 @@ class Engine:
             LoopName.FLAG, IdleFlagWriter(self.claim_store, self.idle_flag, on_cleared=self.on_missed_notify).step
         )
 
-    # What a group builds its stages from
+    # Factories used by destination groups
 
     def make_claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget) -> Step:
-        """Returns the step of a loop that claims as `policy` asks.
+        """Returns the step function for a claim loop that runs the claims planned by `policy`.
 
-        The step first waits while too many outcomes are unwritten. If this machine's time has jumped, it also reads the
-        database's clock again, since the claimed jobs will be signed with it.
+        The step first waits while too many outcomes are waiting to be written. If the system clock has jumped, the step
+        also resynchronizes with the database's clock, which provides the timestamps for signing the claimed jobs.
         """
         claim = payloads.track_claims(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
 
@@ -194,7 +195,7 @@ class Engine:
         return self.settler.apply_backpressure(step)
 
     def make_deliver(self, send: Send) -> Deliver:
-        """Returns the function that makes one attempt through `send`."""
+        """Returns a function that makes one delivery attempt, using `send` for the HTTP request."""
         deliverer = Deliverer(
             send,
             self.context.rng,
@@ -202,18 +203,18 @@ class Engine:
             clock=self.clock,
             leases=self.leases,
             retries=self.retries,
-            counters=self._tally,
+            counters=self._counters,
         )
         return deliverer.deliver
 
-    # What makes a group claim or poll
+    # Events that trigger a claim or a poll
 
     def wake(self, name: str) -> None:
-        """Claims for a destination at once, since a job may be due."""
-        self._group_of(name).wake(name)
+        """Triggers an immediate claim for the destination, because a job may be due."""
+        self._group_for(name).wake(name)
 
     def on_notify(self, payload: str) -> None:
-        """Passes on a NOTIFY, whose payload is a `NotifyCommand` or the name of a destination that has a new job."""
+        """Handles a NOTIFY. The payload is a `NotifyCommand` or the name of a destination that has a new job."""
         match payload:
             case NotifyCommand.RESUME:
                 self.loops.wake(LoopName.HEARTBEAT)
@@ -222,41 +223,41 @@ class Engine:
             case NotifyCommand.POLL:
                 self._poll()
             case _:
-                self._group_of(payload).on_notify(payload)
+                self._group_for(payload).on_notify(payload)
 
     def on_missed_notify(self) -> None:
-        """Looks for the jobs whose NOTIFY may have been missed."""
-        for each in self.groups:
-            each.on_missed_notify()
+        """Triggers a search for due jobs, because a NOTIFY may have been missed."""
+        for group in self.groups:
+            group.on_missed_notify()
 
     def _poll(self) -> None:
-        for each in self.groups:
-            each.poll_in(0.0)
+        for group in self.groups:
+            group.poll_in(0.0)
 
     def _on_retries_due(self, name: str) -> None:
         self.wake(name)
-        self._group_of(name).poll_in(0.0)  # some may become due only in a few seconds
+        self._group_for(name).poll_in(0.0)  # some of the retries may only become due a few seconds from now
 
-    def _settings_of(self, name: str) -> Destination | None:
-        return self.destinations.get(name) or next(iter(self._group_of(name).prefix_templates), None)
+    def _destination_settings(self, name: str) -> Destination | None:
+        return self.destinations.get(name) or next(iter(self._group_for(name).prefix_templates), None)
 
     def prefix_templates(self) -> Sequence[Destination]:
-        """Returns the `prefixes` of all groups."""
-        return [prefix for each in self.groups for prefix in each.prefix_templates]
+        """Returns the destination templates of all groups. See `DestinationGroup.prefix_templates`."""
+        return [template for group in self.groups for template in group.prefix_templates]
 
-    def _group_of(self, name: str) -> DestinationGroup:
-        return next(each for each in reversed(self.groups) if each.serves(name))
+    def _group_for(self, name: str) -> DestinationGroup:
+        return next(group for group in reversed(self.groups) if group.serves(name))
 
-    # The way of a job, from its claim to its settle
+    # Job flow from claim to settle
 
     def _on_claimed(self, jobs: Sequence[Job], sent_s: float) -> None:
-        self._tally.record_claim(jobs, sent_s)
+        self._counters.record_claim(jobs, sent_s)
         if self._traces is not None:
             self._traces.record_claim(len(jobs), sent_s)
         self._dispatch(jobs, sent_s)
 
     def _dispatch(self, jobs: Sequence[Job], sent_s: float) -> None:
-        """Records the leases of the jobs that a statement has started, and hands each job to its group."""
+        """Starts tracking the leases of newly claimed jobs, and passes each job to its destination group."""
         self.leases.add(jobs, sent_s)
         configured, *added = self.groups
         for group in reversed(added):
@@ -265,14 +266,14 @@ class Engine:
         configured.accept(jobs)
 
     def settle(self, settlement: Settlement) -> None:
-        """Queues the outcome of a claimed job, which the loop "settle" writes with the next batch."""
-        self._tally.record_attempt(settlement)
+        """Queues a claimed job's outcome. The settle loop writes it to the database with the next batch."""
+        self._counters.record_attempt(settlement)
         self.context.on_outcome(settlement)
         if self.settler.put(settlement):
             self.loops.wake(LoopName.SETTLE)
 
     def _on_settled(self, batch: Sequence[Settlement], settled: SettleResult, sent_s: float) -> None:
-        self._tally.record_settle(batch, settled, sent_s)
+        self._counters.record_settle(batch, settled, sent_s)
         if self._traces is not None:
             self._traces.record_settle(len(batch), sent_s)
         self.on_discarded(settled.discarded)
@@ -282,23 +283,25 @@ class Engine:
             self.wake(name)
         self.retries.on_settled(batch, settled.recovered_s)
         if any(
-            each.status == "pending" and (each.counts_as_attempt or each.throttled or each.job.early) for each in batch
+            settlement.status == "pending"
+            and (settlement.counts_as_attempt or settlement.throttled or settlement.job.early)
+            for settlement in batch
         ):
-            self._poll()  # a poll learns when the retries are due
+            self._poll()  # the poll finds the new retries' due time and schedules the next poll
         if settled.probe_in_s is not None:
-            name = next(each.job.destination for each in batch if each.health)
-            self._group_of(name).poll_in(settled.probe_in_s)
+            name = next(settlement.job.destination for settlement in batch if settlement.health)
+            self._group_for(name).poll_in(settled.probe_in_s)
 
-    def _on_unread(self, locked_by: str) -> None:
+    def _on_unacked_claim(self, locked_by: str) -> None:
         self.settler.put_unacked_claim(locked_by)
         self.loops.wake(LoopName.SETTLE)
 
     def on_reclaimed(self, jobs: Sequence[ReclaimedJob]) -> None:
         """Counts the jobs that were reclaimed after their leases expired."""
-        self._tally.record_reclaimed(jobs)
+        self._counters.record_reclaimed(jobs)
 
     def on_discarded(self, jobs: Sequence[DiscardedJob]) -> None:
-        """Counts and traces the jobs that a committed transaction has discarded by a rule."""
-        self._tally.record_discarded(jobs)
+        """Records metrics and traces for jobs discarded by a rule. Called after the transaction has committed."""
+        self._counters.record_discarded(jobs)
         if self._traces is not None:
             self._traces.record_discarded(jobs)

@@ -13,7 +13,7 @@ class Host(Protocol):
         """Whether this replica currently receives NOTIFYs."""
 
     def unremovable_rows(self) -> float | None:
-        """Returns the number of dead rows that vacuum cannot remove, or None before the first sample."""
+        """Returns the number of dead tuples that vacuum cannot remove, or None if it has not been measured yet."""
 
     async def list_unfinished(self, older_than_s: float) -> UnfinishedListing | None:
         """Lists unfinished jobs without reading dead index entries. Returns None unless vacuum is blocked.
@@ -22,7 +22,7 @@ class Host(Protocol):
         """
 
     def rules_out_stranded(self) -> bool:
-        """Whether the latest full count shows that no lane is stranded."""
+        """Whether the latest backlog count found no stranded lane (first job blocked, but no job running)."""
 
     def heartbeat_state(self) -> Mapping[str, object]:
         """Returns additional entries for `outbox.replica.state`, under keys that cannot be destination names."""

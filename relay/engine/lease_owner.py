@@ -1,4 +1,4 @@
-"""A replica as the owner of leases. The claim, the settle and the renewal all act in its name."""
+"""The identity under which a replica claims, renews and settles jobs, and helpers for leased job rows."""
 
 import contextlib
 import itertools
@@ -13,31 +13,32 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.model.delivery import FencingToken, Job, RetryState
 
-# One series for the process, since a source that is removed and added again gets a new owner.
+# The counter is process-wide so that serial numbers stay unique when a database is removed and added again, which
+# creates a new `LeaseOwner`.
 _SERIALS = itertools.count(1)
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseOwner:
-    """This replica at one source of jobs."""
+    """This replica as the owner of job leases in one database."""
 
     database: Database
-    #: The name of this replica, which no other process may ever use.
+    #: This replica's name. It must be unique across all processes, including past and future ones.
     replica: str
-    #: How long a claim is valid.
+    #: How long a lease lasts unless it is renewed.
     lease_s: float
-    #: The name of the source; empty if the replica has only one.
+    #: Empty if the replica serves only one database.
     database_name: str = ""
-    #: Is called with the `locked_by` of a statement that may have started jobs, if the replica ran out of memory while
-    #: it read the result.
+    #: Called with a statement's `locked_by` if the replica runs out of memory while reading the result. The statement
+    #: may have started jobs, which then have to be released.
     on_unacked_claim: Callable[[str], None] = lambda _locked_by: None
 
     @contextlib.contextmanager
     def new_lease(self) -> Iterator[str]:
-        """Yields the value of the column `locked_by` for one statement that starts jobs.
+        """Yields a unique `locked_by` value for one execution of a statement that starts jobs.
 
-        It is the replica's name, a space, and a serial number that is new each time a statement is sent. So no two
-        leases are equal, even if a crash of the database loses one.
+        The value is the replica's name, a space and a serial number. It is never reused, so leases stay distinguishable
+        even if a database crash loses a claim.
         """
         locked_by = f"{self.replica} {next(_SERIALS):x}"
         try:
@@ -49,8 +50,9 @@ class LeaseOwner:
 
 
 def job_from_row(row: Row, locked_by: str, sent_s: float, database_name: str, chained: int = 0) -> Job:
-    """Returns the job in a row with the columns of started_job.sql, whose statement was sent at `sent_s`."""
-    # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
+    """Builds a `Job` from the columns of started_job.sql. `sent_s` is when the statement was sent (monotonic)."""
+    # Positional arguments are deliberate. This runs for every job, and `Row.into` or keyword arguments would take
+    # several times as long.
     return Job(
         row.id,
         row.destination,
@@ -80,20 +82,20 @@ def job_from_row(row: Row, locked_by: str, sent_s: float, database_name: str, ch
 
 
 def _parse_retry_state(state: Sequence[Any], sent_s: float) -> RetryState:
-    """Converts the result of outbox.failure_state, whose times are in seconds from the statement's start."""
-    planned_in_s, since_s, kind, is_brought_along, delivered_s = state
+    """Builds a `RetryState` from outbox.failure_state, whose times are seconds relative to the statement's start."""
+    planned_in_s, since_s, kind, is_expedited, delivered_s = state
     return RetryState(
         sent_s + planned_in_s,
         planned_in_s > 0,
         sent_s + (since_s or 0.0),
         None if since_s is None else kind,
-        is_brought_along,
+        is_expedited,
         -math.inf if delivered_s is None else sent_s + delivered_s,
     )
 
 
 def token_parameters(tokens: Sequence[FencingToken]) -> Parameters:
-    """Returns fencing tokens as parameters. A statement changes a job only if its row still has that token."""
+    """Converts fencing tokens to SQL array parameters. Statements change a job only if its token still matches."""
     return {
         "ids": [id_ for id_, _, _ in tokens],
         "claims": [claims for _, claims, _ in tokens],

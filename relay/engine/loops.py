@@ -1,4 +1,4 @@
-"""A loop calls a step, waits, and calls it again, until it is stopped. No failure of a step ends it."""
+"""Background loops. A loop repeatedly calls a *step* function and sleeps, until stopped. It survives any step error."""
 
 import asyncio
 import logging
@@ -24,25 +24,25 @@ from relay.rules.backoff import next_backoff_s
 from relay.telemetry import event, exhaustion
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
-_LONGEST_PAUSE_S = 5.0
-# A transient lock conflict, or a step that does not hang, ends sooner than this.
-_LASTING_S = 10.0
-_CLAIMS = frozenset({LoopName.CLAIM, LoopName.ENDPOINT_CLAIM})
+_MAX_BACKOFF_S = 5.0
+# A lock conflict that lasts this long counts as a failure, and a step that runs this long counts as hung.
+_STUCK_AFTER_S = 10.0
+_CLAIM_LOOPS = frozenset({LoopName.CLAIM, LoopName.ENDPOINT_CLAIM})
 
 Step = Callable[[], Awaitable[float]]
 LoopError = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
 
 
 class Loop:
-    """Calls `step`, which returns the seconds until its next call; `wake` makes that call earlier."""
+    """Calls `step` repeatedly. `step` returns the seconds to sleep until the next call, and `wake` ends that sleep."""
 
     def __init__(self, name: str, step: Step, rng: random.Random) -> None:
         self.name = name
         #: When a step last succeeded, on the monotonic clock.
         self.last_success_s = -math.inf
-        #: Why the loop cannot use the database; None after a success. A lock or a bug does not change it.
+        #: Why the database is unusable, or None after a successful step. Lock conflicts and bugs leave it unchanged.
         self.database_error: LoopError | None = None
-        #: Since when all steps have failed, for whatever reason, and the last message; None after a success.
+        #: When the current run of failed steps began, and the latest error message. None after a successful step.
         self.failure: tuple[float, str] | None = None
         self._is_conflict = False
         self._step_began_s = math.inf
@@ -51,47 +51,46 @@ class Loop:
         self._woken = asyncio.Event()
         self._stopping = False
         self._pause_s = 0.0
-        #: For how long the loop has chosen to wait; 0 during a step and before the first.
+        #: The length of the current sleep. It is 0 during a step and before the first step.
         self.planned_wait_s = 0.0
-        # When the next step should begin, and when the next successful step should begin. The two times differ
-        # only after a step has failed.
+        # When the next step is due, and when the next successful step is due. A failed step advances only `_next_s`.
         self._next_s = self._next_success_s = time.monotonic()
 
     @property
     def success_overdue_s(self) -> float:
-        """For how many seconds a successful step has been overdue; 0 while the loop waits as planned or is stopped."""
+        """Seconds since a successful step was due. It is 0 during a planned sleep and once the loop is stopped."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_success_s)
 
     @property
     def step_overdue_s(self) -> float:
-        """For how many seconds a step has been overdue or running, whether it succeeds or not."""
+        """Seconds since the current or next step was due. Unlike `success_overdue_s`, a failed step also resets it."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_s)
 
     @property
     def failure_reason(self) -> str | None:
-        """Why the loop cannot do its work, also after it has ended; None unless its last step failed or hangs."""
+        """An error message if the last step failed or is hung, otherwise None. Still valid after the loop stops."""
         now_s = time.monotonic()
-        # This decides the exit code of `relay run --until-idle`. Maintenance can wait for the next such run, but one in
-        # which no claim has succeeded has done nothing.
-        may_pass = self._is_conflict and (self.last_success_s > -math.inf or self.name not in _CLAIMS)
-        if self.failure is not None and not (may_pass and now_s - self.failure[0] < _LASTING_S):
+        # This decides the exit code of `relay run --until-idle`. A brief lock conflict is ignored, because the work can
+        # wait for the next run. The exception is a claim loop that has never succeeded: that run delivered nothing.
+        is_tolerated = self._is_conflict and (self.last_success_s > -math.inf or self.name not in _CLAIM_LOOPS)
+        if self.failure is not None and not (is_tolerated and now_s - self.failure[0] < _STUCK_AFTER_S):
             return self.failure[1]
-        return "its last step did not end" if now_s - self._step_began_s >= _LASTING_S else None
+        return "its last step did not end" if now_s - self._step_began_s >= _STUCK_AFTER_S else None
 
     def wake(self) -> None:
-        """Ends the wait before the next step."""
+        """Makes the next step run immediately, or as soon as the current step ends."""
         if not self._woken.is_set():
             self._woken.set()
             self._next_s = min(self._next_s, time.monotonic())
             self._next_success_s = min(self._next_success_s, self._next_s)
 
     def stop(self) -> None:
-        """Ends the loop. The current step may finish, since the outcome of a statement that is cut off is unknown."""
+        """Stops the loop after the current step, because cancelling a statement would leave its outcome unknown."""
         self._stopping = True
         self._woken.set()
 
     async def run(self, after_s: float = 0.0) -> None:
-        """Runs until `stop`. The first step begins after `after_s`, or at `wake`."""
+        """Runs until `stop` is called. The first step is delayed by `after_s` seconds, unless `wake` is called."""
         if after_s:
             await self._wait(after_s)
             self._woken.clear()
@@ -121,63 +120,63 @@ class Loop:
         try:
             pause_s = await self._step()
         except CONFLICT_ERRORS as conflict:
-            self._note_failure(conflict)
+            self._record_failure(conflict)
             event(logging.INFO, "conflict", loop=self.name, why=_first_line(conflict))
             return self._rng.uniform(0.05, 0.15)
-        except Exception as error:  # noqa: BLE001 - a bug in one loop must not end the replica
-            return self._failed(error)
+        except Exception as error:  # noqa: BLE001 - a bug in one loop must not crash the replica
+            return self._handle_error(error)
         if self.database_error is not None:
             event(logging.INFO, "database_back", loop=self.name, after=self.database_error)
             self.database_error = None
         self.last_success_s, self.failure = time.monotonic(), None
         return pause_s
 
-    def _note_failure(self, error: Exception) -> bool:
+    def _record_failure(self, error: Exception) -> bool:
         """Records a failed step. Returns False if the previous step failed with the same message."""
-        before, why = self.failure, _first_line(error)
-        self.failure = before[0] if before else time.monotonic(), why
+        previous, message = self.failure, _first_line(error)
+        self.failure = previous[0] if previous else time.monotonic(), message
         self._is_conflict = isinstance(error, CONFLICT_ERRORS)
-        return before is None or before[1] != why
+        return previous is None or previous[1] != message
 
-    def _failed(self, error: Exception) -> float:
-        """Logs why a step failed; returns the seconds until the next try."""
-        why, differs = _first_line(error), self._note_failure(error)
-        if lack := ShortageError("memory") if is_out_of_memory(error) else as_exhaustion_error(error):
-            exhaustion.report(lack)
+    def _handle_error(self, error: Exception) -> float:
+        """Logs a step's error and returns the seconds to wait before retrying."""
+        message, is_new_message = _first_line(error), self._record_failure(error)
+        if shortage := ShortageError("memory") if is_out_of_memory(error) else as_exhaustion_error(error):
+            exhaustion.report(shortage)
             return _SHORTAGE_PAUSE_S
         if isinstance(error, LOGIN_ERRORS):
-            if self._is_new("login_refused"):
+            if self._set_database_error("login_refused"):
                 advice = "correct this database's password or dsn, or database.identity; a file is read again each time"
-                event(logging.ERROR, "login_refused", loop=self.name, why=why, advice=advice)
+                event(logging.ERROR, "login_refused", loop=self.name, why=message, advice=advice)
         elif isinstance(error, UNAVAILABLE_ERRORS):
-            if self._is_new("database_away"):
-                event(logging.WARNING, "database_away", loop=self.name, why=why)
+            if self._set_database_error("database_away"):
+                event(logging.WARNING, "database_away", loop=self.name, why=message)
         elif isinstance(error, SCHEMA_ERRORS):
-            if self._is_new("schema_missing"):
+            if self._set_database_error("schema_missing"):
                 advice = "run `relay check --schema`, then `relay migrate`"
-                event(logging.ERROR, "schema_missing", loop=self.name, why=why, advice=advice)
+                event(logging.ERROR, "schema_missing", loop=self.name, why=message, advice=advice)
         elif isinstance(error, PRIVILEGE_ERRORS):
-            if self._is_new("privilege_missing"):
-                event(logging.ERROR, "privilege_missing", loop=self.name, why=why, advice=grant_advice(error))
+            if self._set_database_error("privilege_missing"):
+                event(logging.ERROR, "privilege_missing", loop=self.name, why=message, advice=grant_advice(error))
         else:
-            return self._crashed(error, logs=differs)
-        return self._next_pause_s()
+            return self._handle_crash(error, should_log=is_new_message)
+        return self._next_retry_delay_s()
 
-    def _crashed(self, error: Exception, *, logs: bool) -> float:
-        if logs:
+    def _handle_crash(self, error: Exception, *, should_log: bool) -> float:
+        if should_log:
             event(logging.ERROR, "loop_crashed", loop=self.name, exc_info=error)
         return _BUG_PAUSE_S
 
-    def _is_new(self, fault: LoopError) -> bool:
-        """Records a fault, and returns whether it is new since the last step. Only a new fault is logged."""
-        is_new, self.database_error = self.database_error != fault, fault
+    def _set_database_error(self, kind: LoopError) -> bool:
+        """Sets `database_error` and returns whether it changed, so that a repeated error is logged only once."""
+        is_new, self.database_error = self.database_error != kind, kind
         if is_new:
             self._pause_s = 0.0
         return is_new
 
-    def _next_pause_s(self) -> float:
-        """Returns the seconds until the next try: twice the last pause, with jitter."""
-        self._pause_s = next_backoff_s(self._pause_s, 0.1, _LONGEST_PAUSE_S)
+    def _next_retry_delay_s(self) -> float:
+        """Returns the next retry delay, using exponential backoff with jitter."""
+        self._pause_s = next_backoff_s(self._pause_s, 0.1, _MAX_BACKOFF_S)
         return self._pause_s * self._rng.uniform(0.5, 1.5)
 
 
@@ -186,7 +185,7 @@ def _first_line(error: BaseException) -> str:
 
 
 class Loops:
-    """The loops of the process, or those of an outbox. Any thread may iterate over them, also while one is added."""
+    """The named loops of the process or of one database. Any thread may iterate, even while a loop is being added."""
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
@@ -202,7 +201,7 @@ class Loops:
         self._by_name[name] = Loop(name.value, step, self._rng)
 
     def wake(self, name: LoopName) -> None:
-        """Ends the wait before the next step of a loop."""
+        """Makes the named loop run its next step immediately."""
         self._by_name[name].wake()
 
     def start(
@@ -212,13 +211,13 @@ class Loops:
         exclude: Collection[LoopName] = (),
         after_s: Mapping[str, float] | None = None,
     ) -> list[asyncio.Task[None]]:
-        """Runs each loop in a task of `group`, and returns the tasks. `after_s` delays the first step of some."""
+        """Starts a task in `group` for each loop, and returns the tasks. `after_s` maps loop names to start delays."""
         delays_s = after_s or {}
-        started = [each for each in self if each.name not in exclude]
-        return [group.create_task(each.run(delays_s.get(each.name, 0.0)), name=each.name) for each in started]
+        started = [loop for loop in self if loop.name not in exclude]
+        return [group.create_task(loop.run(delays_s.get(loop.name, 0.0)), name=loop.name) for loop in started]
 
     def stop(self, *, exclude: Collection[LoopName] = ()) -> None:
-        """Lets each loop end after its current step."""
-        for each in self:
-            if each.name not in exclude:
-                each.stop()
+        """Stops each loop after its current step."""
+        for loop in self:
+            if loop.name not in exclude:
+                loop.stop()

@@ -1,10 +1,11 @@
--- The RETURNING list of every statement that starts a job `j`; `owner.job_from_row` reads it. This is no statement of its
--- own: `relay.database.statements` puts it where another file includes it.
+-- The RETURNING list shared by all statements that start a job, aliased `j`. `lease_owner.job_from_row` converts the
+-- row. This file is a fragment: `relay.database.statements` inlines it into the files that include it.
 j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.headers, j.tenant, j.priority,
 j.attempts, j.claims, j.max_attempts, j.redrive, j.revived IS TRUE AS revived,
 coalesce(j.content_type, 'application/json') AS content_type,
 CASE j.status WHEN 'running' THEN coalesce(convert_to(j.payload::text, 'UTF8'), j.body) END AS body,
--- Producers may write trace context of any length, outside the byte limits. No valid value is longer.
+-- Drop oversized trace context. Producers can store any length here, and it does not count toward the payload limits.
+-- Valid values never exceed these lengths.
 CASE WHEN octet_length(j.traceparent) > 512 THEN '' ELSE j.traceparent END AS traceparent,
 CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate,
 date_part('epoch', now() - coalesce(j.scheduled_at, j.created_at)) AS waited_s,

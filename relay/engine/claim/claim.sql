@@ -1,46 +1,49 @@
--- Claims due jobs for the free slots of each destination. Of each lane it starts at most one job, the lane's holder.
+-- Claims due jobs up to each destination's free capacity, starting at most one job per lane.
 --
--- A lane is (destination, entity_key). Its holder is its running job, otherwise the lowest id with `holds_lane`, which
--- is true for unfinished jobs and for dead ones that block their lane.
+-- A *lane* is the jobs with the same (destination, entity_key). Only the lane's *holder* may run. The holder is the
+-- running job if there is one, and otherwise the lowest id with `holds_lane`. That column is true for unfinished jobs
+-- and for dead jobs that block their lane. A *range* is the part of the job_due index for one destination, one
+-- priority, and either first attempts or retries.
 --
--- Step by step:
---   due            locks the due rows in the given ranges.
---   holder         finds the holder of each lane that has a due row.
---   locked_holder  locks the holders and reads them again.
---   candidate      has the jobs that may start: due jobs without an entity key, and holders that are due.
---   ranked         says which of them fit into the free slots and bytes.
---   picked         has the jobs to start. If all candidates fit together, `ranked` is not executed.
---   started        makes these jobs running.
---   blocked        sets the due rows behind a holder to `blocked`, so that they leave the due index.
---   unblocked      makes the holders due anew that found no slot, if they were blocked or inherit a priority.
---   inherited      changes only the priority of a holder that runs, is dead or is not due.
+-- Steps:
+--   due            Locks the due rows in the given ranges.
+--   holder         Finds the holder of each lane that has a due row.
+--   locked_holder  Locks the holders and rereads them.
+--   candidate      Lists the jobs that may start: due jobs without an entity key, and due holders.
+--   ranked         Determines which candidates fit within the slot and payload limits.
+--   picked         Lists the jobs to start. If all candidates fit, `ranked` is not executed.
+--   started        Marks the picked jobs as running.
+--   blocked        Marks due rows that wait behind a holder as `blocked`, which removes them from job_due.
+--   unblocked      Requeues runnable holders that were not picked, if they were blocked or inherit a priority.
+--   inherited      Raises the priority of holders that cannot start because they are running, dead or not due.
 --
--- A holder inherits the priority of a more urgent job that is blocked here. That job leaves the due index, so its lane
--- would otherwise wait behind all jobs of the holder's priority: now, or after a release or a failed attempt.
+-- Priority inheritance: when this statement blocks a job that is more urgent than its holder, the holder takes that
+-- job's priority. The blocked job leaves job_due, so it would otherwise wait behind all jobs of the holder's priority,
+-- either now or after the holder is released or fails.
 --
--- The holder's row lock is the lane's mutex. A settle takes it by updating the job that ran, a claim by SKIP LOCKED. If
--- the claim is first, the settle waits for its commit, and then the settle's second statement sees the jobs blocked
--- here. If the settle is first, the claim changes nothing in the lane, and the lane's due rows stay in the due index
--- for the next claim. So no job is stranded, which means left `blocked` with no holder whose settle would unblock it.
+-- The holder's row lock is the lane's mutex. A settle takes the lock by updating the job that ran, and a claim takes it
+-- with SKIP LOCKED. If the claim locks first, the settle waits for the claim to commit, and settle_lanes.sql then sees
+-- the jobs blocked here. If the settle locks first, the claim leaves the lane unchanged, and the lane's due rows stay
+-- in job_due for the next claim. Either way, no job is *stranded*: left `blocked` with no holder to unblock it.
 --
--- locks   due rows and holders, FOR UPDATE SKIP LOCKED, so a claim waits for no row. It can only wait for the unique
---         index job_running, if a lower id of the lane was committed late and another claim is starting the lane's
---         other job. lock_timeout ends that wait, and the caller tries again.
--- index   job_due, one range for each destination, priority, and first attempts or retries; job_running and job_lane to
---         find holders; then job_pkey by arrays. A join with the CTEs themselves would be planned as a scan of the
---         table, since the planner expects a LIMIT with a parameter to return a tenth of the rows.
--- order   run_at, id within a range; ranges in the order given. At most `retries_free` of the jobs started for a
---         destination are retries.
--- commit  waits for the disk if a job was started. That also writes the producer's commit, which may not have waited,
---         so no receiver sees an event that a crash then loses. And after a lost claim, the lane's next job could start
---         while the first request is still open.
+-- locks   Due rows and holders, FOR UPDATE SKIP LOCKED, so a claim never waits for a row lock. It can wait on the
+--         unique index job_running, if a lower id in the lane committed late and another claim is starting a different
+--         job of that lane. lock_timeout ends that wait, and the caller retries.
+-- index   job_due, once per range. job_running and job_lane to find holders. job_pkey, through arrays of ids. Joining
+--         the CTEs directly would be planned as a sequential scan, because the planner assumes that a parameterized
+--         LIMIT returns a tenth of the rows.
+-- order   Ranges as given, and (run_at, id) within a range. At most `retries_free` retries start per destination.
+-- commit  Synchronous if a job was started, for two reasons. The WAL flush includes the producer's commit, which may
+--         have been asynchronous, so no receiver sees an event that a crash then loses. Also, if a crash lost the
+--         claim, the lane's next job could start while the first request is still in flight.
 --
--- Each UPDATE of a status writes every state column, though most have the right value already. PostgreSQL first applies
--- the update to the row version in the snapshot, which may be finished or running, and only then notices a newer one.
--- With these columns the first result is a valid row too, for a CHECK or a BEFORE trigger that a user has added.
+-- Every UPDATE that changes a status sets all state columns, even those that already have the right value. PostgreSQL
+-- first applies an update to the row version in the snapshot, which may be finished or running, and only then detects a
+-- newer version. Setting all columns keeps that intermediate row valid for any CHECK constraint or BEFORE trigger that
+-- a user has added.
 --
--- Returns a row for each started job, and a row with a null id for each range that had due rows: the number of rows
--- `scanned`, and the last of them, after which the next claim can continue.
+-- Returns one row per started job, plus one row with a null id per range that had due rows. A range's row contains the
+-- number of rows `scanned` and the position of the last row, from which the next claim can continue.
 WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'off', true)
 ),
@@ -81,13 +84,13 @@ lane AS MATERIALIZED (
      GROUP BY d.destination, d.entity_key
 ),
 holder AS MATERIALIZED (
-    -- While vacuum is held back, a look-up passes a dead entry for each earlier job of the lane, unless it starts at
-    -- the lane's end and finds a row there. So the look-ups `sole` and `r` read backwards, and each look-up runs only
-    -- if it is needed.
+    -- While vacuum is blocked, a forward lookup reads one dead index entry per finished job of the lane. A backward
+    -- lookup avoids those entries if it finds a live row at the lane's end. The lookups `sole` and `r` therefore scan
+    -- backward, and each lookup runs only when needed.
     --
-    -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey, and any planner would
-    -- ignore the direction of the ORDER BY. Without both bounds, PostgreSQL would compare every further entry of the
-    -- index page.
+    -- BETWEEN is deliberate. With `=`, a bad row estimate could make the planner scan job_pkey, and the planner would
+    -- ignore the ORDER BY direction. With only one bound, PostgreSQL would compare every remaining entry on the index
+    -- page.
     SELECT l.*, r.id IS NOT NULL AS was_running,
            coalesce(sole.id, r.id,
                     (SELECT j.id
@@ -98,7 +101,8 @@ holder AS MATERIALIZED (
                       LIMIT 1)) AS id
       FROM lane l
       LEFT JOIN LATERAL (
-           -- The due row, if the lane has no other job. With AND instead of CASE, the look-up would come first.
+           -- The due row is the holder if it is the lane's only job. CASE forces the cheap test to run first. With AND,
+           -- the subquery would run first.
            SELECT l.due_id AS id
             WHERE CASE WHEN l.due_rows > 1 THEN false
                        ELSE (SELECT j.id
@@ -120,8 +124,8 @@ holder AS MATERIALIZED (
            ) r ON true
 ),
 locked_holder AS MATERIALIZED (
-    -- The lock returns the row as it is now, not as it is in the snapshot. A job that was the holder because it ran is
-    -- the holder only while it runs: a lower id may have been committed since.
+    -- FOR UPDATE returns the latest row version rather than the snapshot's. A job chosen as holder because it was
+    -- running must still be running. Otherwise, a lower id that has committed since could be the holder.
     SELECT h.ordinal, h.free, h.retries_free, h.max_bytes, j.*,
            j.status <> 'running' AND j.status <> 'dead' AND j.run_at <= now() AS can_run,
            CASE WHEN h.priority < j.priority THEN h.priority END AS inherits
@@ -150,14 +154,14 @@ candidate AS MATERIALIZED (
               FROM locked_holder h
              WHERE h.can_run
            ) c
-     -- A job whose payload was removed by hand cannot be sent. It stays due.
+     -- A job whose payload was manually set to null cannot be sent, so it is skipped and stays pending.
      WHERE c.bytes IS NOT NULL
 ),
 ranked AS (
     SELECT c.id,
            c.allowed
            AND c.rank <= c.free
-           -- One limit for each destination and one for all, so that no destination uses up the bytes of another.
+           -- Limit payload bytes both per destination and in total, so that one destination cannot use another's share.
            AND sum(c.bytes) FILTER (WHERE c.allowed AND c.rank <= c.free)
                    OVER (PARTITION BY c.destination ORDER BY c.ordinal, c.run_at, c.id) <= c.max_bytes
            AND sum(c.bytes) FILTER (WHERE c.allowed AND c.rank <= c.free)
@@ -185,16 +189,18 @@ batch AS MATERIALIZED (
                    FROM due d
                    JOIN locked_holder h ON h.destination = d.destination AND h.entity_key = d.entity_key
                   WHERE d.id <> h.id) AS block_ids,
-           -- A blocked holder that finds no slot must become due: the jobs behind it are blocked here, so nothing else
-           -- would bring its lane back into the due index. One that inherits enters another range. Both get a new
-           -- `run_at`, since a reader that continues from a mark (relay/engine/vacuum) would miss an earlier one.
+           -- A blocked holder that was not picked must become pending. This statement blocks the jobs behind it, so
+           -- nothing else would put the lane back into job_due. A holder that inherits a priority moves to another
+           -- index range. Both get a new `run_at`, because a scan that resumes from a watermark (relay/engine/vacuum)
+           -- would miss the old `run_at`.
            ARRAY(SELECT h.id
                    FROM locked_holder h
                   WHERE (h.status = 'blocked' OR h.inherits IS NOT NULL) AND h.can_run
                     AND h.id <> ALL (p.ids)) AS unblock_ids,
            i.inherit_ids, i.priorities
       FROM picked p,
-           -- The priorities by id. A look-up in an array or a CTE would read all of them for each row.
+           -- The inherited priorities, as a jsonb map keyed by job id. An array or a CTE would need a linear search for
+           -- each updated row.
            (SELECT array_agg(h.id) FILTER (WHERE NOT h.can_run) AS inherit_ids,
                    jsonb_object_agg(h.id, h.inherits) AS priorities
               FROM locked_holder h
@@ -215,7 +221,8 @@ started AS (
     RETURNING \ir started_job.sql
 ),
 durable AS MATERIALIZED (
-    -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
+    -- Commit synchronously if a job was started. The final SELECT must read this CTE, or PostgreSQL would not execute
+    -- it.
     SELECT set_config('synchronous_commit', 'on', true) AS setting
      WHERE EXISTS (SELECT FROM started)
 ),
@@ -239,7 +246,8 @@ inherited AS (
      WHERE j.id = ANY (b.inherit_ids)
 )
 SELECT s.*, NULL::text AS range_destination, NULL::smallint AS range_priority, NULL::boolean AS retries,
-       NULL::integer AS scanned, NULL::timestamptz AS last_run_at, NULL::bigint AS last_id, NULL::text AS synchronous_commit
+       NULL::integer AS scanned, NULL::timestamptz AS last_run_at, NULL::bigint AS last_id,
+       NULL::text AS synchronous_commit
   FROM started s
  UNION ALL
 SELECT no_job.*, r.destination, r.priority, r.retries, seen.scanned, seen.last_run_at, seen.last_id,

@@ -1,23 +1,23 @@
--- Claims the few jobs of one destination that became due on an idle system: the common case of claim.sql. It starts
--- due jobs without an entity key and due holders of lanes, at most `batch_size` in each of the destination's eight ranges
--- (four priorities, each with first attempts and retries), and changes no other row. The caller has a free slot for
--- each of them.
+-- Fast path of claim.sql for an idle system, where only a few jobs of one destination are due. Starts due jobs that
+-- have no entity key or are first in their lane (the lane's holder), and changes no other row. It reads at most
+-- `batch_size` rows from each of the destination's eight index ranges: first attempts and retries for each of four
+-- priorities. The caller must have a free slot for every job that could start.
 --
--- This second copy of the claim exists for the latency from commit to receiver, and is worth keeping only while it
--- saves a tenth of that. docs/design/scheduler.md has the measurement.
+-- This statement duplicates part of claim.sql to reduce the latency from commit to delivery. It is worth keeping only
+-- while it saves at least 10 percent. docs/design/scheduler.md has the measurement.
 --
--- If there are more `due` rows than started jobs, or at least `batch_size`, claim.sql has to follow. A job behind the holder
--- of its lane stays due, as it does in claim.sql while another session has locked the holder. So the lane protocol is
--- the one described there.
+-- The caller must follow up with claim.sql if `due` exceeds the number of started jobs or reaches `batch_size`. A job
+-- behind its lane's holder stays pending, as it does in claim.sql when another session has locked the holder, so the
+-- lane protocol described there still applies.
 --
--- locks   due rows, FOR UPDATE SKIP LOCKED. A holder that may start is one of them. It can only wait for the unique
---         index job_running, as claim.sql can.
--- index   job_due, one range for each priority, and first attempts or retries; job_running and job_lane to find
---         holders; then job_pkey by an array.
--- order   none, since all of them start.
--- commit  waits for the disk if a job was started; see claim.sql.
+-- locks   Due rows, FOR UPDATE SKIP LOCKED. These include every holder that can start. Like claim.sql, the statement
+--         can wait only on the unique index job_running.
+-- index   job_due, once per range. job_running and job_lane to find holders. job_pkey, through an array of ids.
+-- order   None, because every eligible job starts.
+-- commit  Synchronous if a job was started. See claim.sql.
 --
--- Returns a row for each started job, or one with a null id, each with the number of `due` rows.
+-- Returns one row per started job, or a single row with a null id. Every row includes `due`, the number of due rows
+-- read.
 WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'off', true)
 ),

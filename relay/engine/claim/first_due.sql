@@ -1,15 +1,18 @@
--- The first due row of each range that has one, and a last row that only has the seconds until the next job becomes
--- due, and the destinations that have retries. A range is a destination that is not paused, a priority, and first
--- attempts or retries. The cost is one index step for each range with pending rows, however many other destinations
--- exist. One step skips all endpoints.
+-- The poll query. Returns the first due row of each range of job_due, where a range is one destination, one priority,
+-- and either first attempts or retries. Paused destinations and endpoints are omitted. A final summary row contains the
+-- seconds until the next job becomes due, and the destinations that have retries.
 --
--- A range whose first row is due may have later ones, which only the next query finds. The due rows of the
--- destinations in `known` are left out: thousands of rows would stop the replica's event loop for tens of milliseconds.
+-- This is a loose index scan. It costs one index lookup per range with pending rows, regardless of the number of other
+-- destinations, and skips all endpoints in one lookup. It reads only the first row of each range, so if that row is
+-- due, the range's scheduled jobs are found only by a later poll.
 --
--- locks   none. Rows that a claim has locked are returned too.
--- index   job_due, in steps from the first row of one range to the first row of the next. Each step has to pass the
---         dead rows before its row that vacuum could not remove yet.
--- order   that of the index; the row without a destination comes last.
+-- The due rows of the destinations in `known` are omitted, because processing thousands of rows would block the
+-- replica's event loop for tens of milliseconds.
+--
+-- locks   None. Rows locked by a claim are returned too.
+-- index   job_due, jumping from the first row of one range to the first row of the next. Each lookup has to read past
+--         any dead tuples that vacuum has not removed yet.
+-- order   Index order, with the summary row last.
 WITH RECURSIVE front AS (
     (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at, j.id
        FROM outbox.job j
@@ -26,7 +29,8 @@ WITH RECURSIVE front AS (
               AND (j.destination, j.priority, (j.attempts > 0))
                   > (CASE WHEN starts_with(f.destination, 'ep.')
                           THEN least(\ir endpoints_end.sql,
-                                     (SELECT d.name FROM outbox.destination d WHERE d.name > f.destination ORDER BY 1 LIMIT 1))
+                                     (SELECT d.name FROM outbox.destination d
+                                       WHERE d.name > f.destination ORDER BY 1 LIMIT 1))
                           ELSE f.destination END,
                      CASE WHEN starts_with(f.destination, 'ep.') THEN -1 ELSE f.priority END::smallint, f.retries)
             ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id

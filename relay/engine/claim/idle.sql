@@ -1,14 +1,14 @@
--- Raises or lowers the idle flag, which tells the producers' trigger whether a replica waits for a NOTIFY.
+-- Sets or clears the idle flag. While the flag is set, the insert trigger sends a NOTIFY for new jobs.
 --
--- The flag is the sequence outbox.idle. While it is raised, its value is the time in seconds at which a replica last
--- refreshed it, and it is valid for 15 s. So the flag of a killed replica expires on its own. The lowered flag is 0.
--- Whoever lowers a raised flag tells the other replicas, which would otherwise wait for NOTIFYs that do not come.
+-- The flag is stored in the sequence outbox.idle. Its value is 0 when cleared, and otherwise the Unix time at which a
+-- replica last refreshed it. That value is valid for 15 s, so the flag expires if all replicas are killed. Clearing a
+-- set flag notifies the other replicas, which would otherwise keep waiting for NOTIFYs.
 --
--- The commit does not wait for the disk, so it holds the lock for NOTIFY only for a moment. If a crash loses the value,
--- the replicas write it again.
+-- The commit is asynchronous, so it holds the NOTIFY lock only briefly. If a crash loses the value, the replicas write
+-- it again.
 --
--- locks   the lock for NOTIFY, during the commit. A sequence is written outside of the transaction, so everyone sees
---         its value at once, even while the commit waits for that lock.
+-- locks   The server's NOTIFY lock, during commit. Sequences are not transactional, so other sessions see the new value
+--         immediately, even while the commit waits for that lock.
 SELECT set_config('synchronous_commit', 'off', true),
        setval('outbox.idle', flag.value),
        CASE WHEN flag.value = 0 AND flag.before > 0 THEN pg_notify('outbox', 'flag lowered') END

@@ -1,4 +1,4 @@
-"""The loops that send the claims and the polls which `policy.ClaimPolicy` asks for, and tell it their results."""
+"""The loops that run the claims and polls planned by `policy.ClaimPolicy`, and report the results back to it."""
 
 import math
 import time
@@ -16,7 +16,7 @@ from relay.model.watermarks import FirstPending, Watermark
 
 
 class Claimer:
-    """The loop "claim". `on_claimed` gets the jobs of each claim, and when the claim was sent (monotonic)."""
+    """The claim loop. `on_claimed` is called with each claim's jobs and the monotonic time when the claim began."""
 
     def __init__(
         self, store: ClaimStore, policy: ClaimPolicy, *, on_claimed: Callable[[Sequence[Job], float], None]
@@ -26,7 +26,7 @@ class Claimer:
         self._on_claimed = on_claimed
 
     async def step(self) -> float:
-        """Sends the claims that are due; returns the seconds until the next one."""
+        """Runs the claims that are due, and returns the seconds until the next claim."""
         for claim in self._policy.due_claims():
             await self._send(claim)
         return self._policy.next_claim_in_s()
@@ -34,16 +34,18 @@ class Claimer:
     async def _send(self, claim: FastClaim | BatchClaim) -> None:
         """Runs one claim.
 
-        The dispatcher must get the jobs before the policy gets the result, because the policy then gives back the slots
-        that were reserved for these jobs.
+        The jobs must reach the dispatcher before the result reaches the policy, because handling the result releases
+        the slots that were reserved for these jobs.
         """
         if isinstance(claim, FastClaim):
-            jobs, more = await self._store.claim_fast(claim.candidate.name, batch_size=claim.batch_size)
+            jobs, has_more = await self._store.claim_fast(claim.candidate.name, batch_size=claim.batch_size)
             self._on_claimed(jobs, claim.began_s)
-            self._policy.on_fast_claim(claim, jobs, has_more=more)
+            self._policy.on_fast_claim(claim, jobs, has_more=has_more)
             return
-        wanted = {turn.name: turn.capacity for turn in claim.candidates if turn.capacity.newest_within_s}
-        newest = await self._store.newest_due_jobs(wanted) if wanted else []
+        capacities = {
+            candidate.name: candidate.capacity for candidate in claim.candidates if candidate.capacity.newest_within_s
+        }
+        newest = await self._store.newest_due_jobs(capacities) if capacities else []
         ranges = prepend_newest_ranges(claim.ranges, newest)
         if claim.fleet_limits:
             claimed = await self._store.claim_within_limits(
@@ -55,56 +57,62 @@ class Claimer:
         self._policy.on_batch_claim(claim, drop_newest_ranges(claimed, newest))
 
 
-# A poll from marks makes eight index steps for each destination. They cost as much as passing this many dead rows.
-_DEAD_ROWS_OF_EACH = 200
-# A transaction's now() is fixed shortly before other sessions can see that it is open.
+# A watermark poll does eight index lookups per destination, which cost about as much as reading this many dead tuples.
+_DEAD_TUPLES_PER_DESTINATION = 200
+# Resume this much before the watermark, because a transaction's now() is set shortly before other sessions can see that
+# the transaction is open.
 _MARGIN_S = 0.25
 
 
 class WatermarkPoll:
-    """The poll while vacuum is held back. It skips dead rows by starting from a mark; see `relay.engine.vacuum`.
+    """The poll used while vacuum is blocked. It skips dead tuples by resuming from a watermark (a saved scan position).
 
-    It remembers the first pending row of each range of the `served` destinations, and where new rows can appear.
+    It stores the first pending row of each index range of the `served` destinations, and the earliest position at which
+    new rows can appear. See `relay.engine.vacuum`.
     """
 
     def __init__(self, database: Database, served: Collection[str]) -> None:
         self._database = database
         self._served = served
-        self._full_passes = FullScanSchedule()
-        self._mark: Watermark | None = None
+        self._full_scans = FullScanSchedule()
+        self._watermark: Watermark | None = None
         self._polled: frozenset[str] = frozenset()
         self._found: Sequence[FirstPending] = ()
 
-    def is_worthwhile(self, dead_rows: float) -> bool:
-        """Whether a poll from marks costs less than an ordinary poll, which reads past this many dead rows."""
-        return dead_rows >= max(MIN_DEAD_TUPLES, _DEAD_ROWS_OF_EACH * len(self._served))
+    def is_worthwhile(self, dead_tuples: float) -> bool:
+        """Whether a watermark poll is cheaper than an ordinary poll, which would have to read past `dead_tuples`."""
+        return dead_tuples >= max(MIN_DEAD_TUPLES, _DEAD_TUPLES_PER_DESTINATION * len(self._served))
 
     async def first_due(self) -> PollResult:
-        """Polls, with the same result as `ClaimStore.first_due`."""
+        """Polls from the watermark, or with a full scan if needed. The result is the same as `ClaimStore.first_due`."""
         served, began_s = frozenset(self._served), time.monotonic()
         async with self._database.transaction() as transaction:
             sessions = await watermarks.read_sessions(transaction)
-            since_s = resume_position(self._mark, sessions)
-            if since_s is None or not served <= self._polled or self._full_passes.is_due(began_s):
+            since_s = resume_position(self._watermark, sessions)
+            if since_s is None or not served <= self._polled or self._full_scans.is_due(began_s):
                 try:
                     found = await watermarks.first_pending(transaction, sorted(served), None, ())
                 finally:
-                    self._full_passes.record(time.monotonic(), took_s=time.monotonic() - began_s)
+                    self._full_scans.record(time.monotonic(), took_s=time.monotonic() - began_s)
             else:
-                earlier = [each.row for each in self._found if each.row.destination in served]
+                earlier = [pending.row for pending in self._found if pending.row.destination in served]
                 found = await watermarks.first_pending(transaction, sorted(served), since_s - _MARGIN_S, earlier)
-        self._mark, self._polled, self._found = advance_watermark(self._mark, sessions, sessions.at_s), served, found
-        sending = [each for each in found if not each.paused]
-        next_due_s = min((each.due_in_s for each in sending if each.due_in_s > 0), default=math.inf)
-        retrying = {each.row.destination for each in sending if each.row.retries}
-        return PollResult([each.row for each in sending if each.due_in_s <= 0], next_due_s, retrying)
+        self._watermark, self._polled, self._found = (
+            advance_watermark(self._watermark, sessions, sessions.at_s),
+            served,
+            found,
+        )
+        unpaused = [pending for pending in found if not pending.paused]
+        next_due_s = min((pending.due_in_s for pending in unpaused if pending.due_in_s > 0), default=math.inf)
+        retrying = {pending.row.destination for pending in unpaused if pending.row.retries}
+        return PollResult([pending.row for pending in unpaused if pending.due_in_s <= 0], next_due_s, retrying)
 
 
 class Poller:
-    """The poller (the loop "scout"): it polls the due index when the policy allows, and reports what it found.
+    """The poll loop (labeled "scout"). It polls for due jobs when the policy allows, and reports them to the policy.
 
-    `unremovable_rows` returns how many dead rows vacuum is kept from removing. If they are many, the poller uses
-    `marked_poll`. `on_retrying` gets the destinations in which a poll has found retries.
+    `unremovable_rows` returns the number of dead tuples that vacuum cannot remove. If there are many, the poller uses
+    `watermark_poll`. `on_retries_found` is called after each poll with the destinations that have pending retries.
     """
 
     def __init__(
@@ -116,37 +124,38 @@ class Poller:
         unremovable_rows: Callable[[], float | None],
         on_retries_found: Callable[[set[str]], None] = lambda _names: None,
     ) -> None:
-        self._on_retrying = on_retries_found
+        self._on_retries_found = on_retries_found
         self._store = store
         self._policy = policy
-        self._marked_poll = watermark_poll
+        self._watermark_poll = watermark_poll
         self._unremovable_rows = unremovable_rows
 
     async def step(self) -> float:
-        """Polls once, unless it was woken too soon after the last poll; returns the seconds until the next one."""
+        """Polls once, unless the previous poll was too recent. Returns the seconds until the next poll."""
         if wait_s := self._policy.poll_allowed_in_s():
             return wait_s
-        began_s, marked = time.monotonic(), self._marked_poll.is_worthwhile(self._unremovable_rows() or 0.0)
-        if marked:
-            first_due, next_due_s, retrying = await self._marked_poll.first_due()
+        began_s, use_watermark = time.monotonic(), self._watermark_poll.is_worthwhile(self._unremovable_rows() or 0.0)
+        if use_watermark:
+            first_due, next_due_s, retrying = await self._watermark_poll.first_due()
         else:
             first_due, next_due_s, retrying = await self._store.first_due(self._policy.known_backlogs())
         took_s = time.monotonic() - began_s
-        self._on_retrying(retrying)
-        return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, used_watermark=marked)
+        self._on_retries_found(retrying)
+        return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, used_watermark=use_watermark)
 
 
-# At up to 20,000 jobs a second, `RecentPoller` sees every job that is not committed late. `Poller` finds the others.
-_EVERY_S, _JOBS = 0.025, 500
-_UNCROWDED_S = 0.5
+# Reading the newest 500 jobs every 25 ms keeps up with 20,000 jobs per second. `Poller` finds any jobs that
+# `RecentPoller` misses, such as those that commit late.
+_RECENT_POLL_INTERVAL_S, _RECENT_POLL_LIMIT = 0.025, 500
+_MASS_FAILURE_CHECK_S = 0.5
 
 
 class RecentPoller:
-    """The poll for recent jobs (the loop "glance"). It reads the newest rows of the table.
+    """The loop that polls only the newest rows of the job table (labeled "glance").
 
-    The query of `Poller` takes an index step for each destination with a backlog, so with thousands of them it runs
-    only about once a second. This poll fills the gap while many destinations fail (`crowded`) and jobs may arrive
-    without a NOTIFY.
+    `Poller` does one index lookup per destination with a backlog, so with thousands of backlogs it runs only about once
+    a second. This cheaper poll keeps latency low in that case. It runs only while many destinations are failing
+    (`is_mass_failure`) and jobs can arrive without a NOTIFY.
     """
 
     def __init__(self, store: ClaimStore, policy: ClaimPolicy, *, is_mass_failure: Callable[[], bool]) -> None:
@@ -155,9 +164,9 @@ class RecentPoller:
         self._is_mass_failure = is_mass_failure
 
     async def step(self) -> float:
-        """Reads the newest jobs if that is needed; returns the seconds until the next step."""
+        """Polls the newest jobs if needed, and returns the seconds until the next step."""
         if not self._is_mass_failure():
-            return _UNCROWDED_S
+            return _MASS_FAILURE_CHECK_S
         if not self._policy.notifies_all_jobs:
-            self._policy.on_recent_polled(await self._store.poll_recent(limit=_JOBS))
-        return _EVERY_S
+            self._policy.on_recent_polled(await self._store.poll_recent(limit=_RECENT_POLL_LIMIT))
+        return _RECENT_POLL_INTERVAL_S

@@ -1,14 +1,16 @@
--- The newest due job of each of these destinations, if it has become due within the last `within_s` seconds. Only first
--- attempts count, unless `retries` is set. Returns its range, and the position before it.
+-- Finds each destination's newest due job, if it became due within the last `within_s` seconds. Retries are considered
+-- only if `retries` is true. Returns the job's job_due range and the cursor position just before the job.
 --
--- A job that is released, or whose probe has failed, moves to the end of its range. So the newest job is the one with
--- the highest id among the last 512 of each range. With default settings, a replica releases at most 256.
+-- The last row of a range need not be the newest job, because released jobs and failed probes also move to the end. The
+-- statement therefore takes the highest id among the last 512 rows of each range. With default settings, a replica
+-- releases at most 256 jobs at a time.
 --
--- locks   none.
--- index   job_due, backwards from now in each range.
--- order   none.
+-- locks   None.
+-- index   job_due, backward from now() in each range.
+-- order   None.
 SELECT n.destination, j.priority, j.retries, j.run_at, j.id - 1 AS id
-  FROM unnest(%(destinations)s::text[], %(retries)s::boolean[], %(within_s)s::float8[]) AS n (destination, retries, within_s)
+  FROM unnest(%(destinations)s::text[], %(retries)s::boolean[], %(within_s)s::float8[])
+       AS n (destination, retries, within_s)
  CROSS JOIN LATERAL (
        SELECT p.priority, k.retries, d.run_at, d.id
          FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)

@@ -1,4 +1,4 @@
-"""Listens for NOTIFYs, and writes the idle flag. A NOTIFY only saves time: polls find every job without it."""
+"""Listens for NOTIFY and writes the idle flag. NOTIFY only reduces latency, because polling finds every job anyway."""
 
 import asyncio
 import logging
@@ -52,20 +52,20 @@ class Listener:
         self._dsn = dsn
         self._send_probe = send_probe
         self._handler = handler
-        # Expiring this deadline ends the current connection.
+        # The timeout around the current LISTEN connection. `reconnect` expires it to close the connection.
         self._deadline: asyncio.Timeout | None = None
         self._connect_timeout_s = connect_timeout_s
         self._connection_max_age_s = connection_max_age_s
         self._name = name
         self._rng = rng
-        #: Whether NOTIFYs arrive now. While they do not, polling alone finds new jobs.
+        #: Whether NOTIFYs currently arrive. While they do not, new jobs are found only by polling.
         self.is_listening = False
-        #: Connections for LISTEN that failed or were lost, since the start.
+        #: The total number of LISTEN connections that failed to open or were lost.
         self.failures = 0
         self._loss_reported = False
 
     async def run(self, after_s: float = 0.0) -> None:
-        """Listens from `after_s` on until it is cancelled, and connects again whenever the connection is lost."""
+        """Waits `after_s` seconds, then listens until cancelled. Reconnects whenever the connection is lost."""
         await asyncio.sleep(after_s)
         while True:
             try:
@@ -103,9 +103,9 @@ class Listener:
         finally:
             self._deadline = None
 
-    def _on_connected(self, arrives: bool) -> None:  # noqa: FBT001 - the only argument
-        self.is_listening = arrives
-        if not arrives:
+    def _on_connected(self, receives_notify: bool) -> None:  # noqa: FBT001 - a callback that is called positionally
+        self.is_listening = receives_notify
+        if not receives_notify:
             advice = "point listen_dsn (base_listen_dsn for a listed database) at this database, bypassing poolers"
             event(logging.WARNING, "listen_hears_nothing", advice=advice)
         if self._loss_reported:
@@ -119,35 +119,35 @@ class Listener:
         self._handler.on_disconnected()
         if not self._loss_reported:
             self._loss_reported = True
-            why = " ".join(str(error).split()) or type(error).__name__
+            reason = " ".join(str(error).split()) or type(error).__name__
             advice = "until LISTEN works again, polling finds new jobs; `relay check` names the setting to correct"
-            event(logging.WARNING, "listen_away", why=why, advice=advice)
+            event(logging.WARNING, "listen_away", why=reason, advice=advice)
 
 
 _CHECK_EVERY_S = 1.0
 
 
 class IdleFlagWriter:
-    """The loop "flag": it writes the idle flag as `IdleFlag` decides, and sends nothing while every job is announced.
+    """The loop that writes the idle flag as `IdleFlag` decides. It runs no queries while every new job sends a NOTIFY.
 
-    It is a loop apart from the claims, since producers go on while a receiver is down and nothing is claimed.
-    `on_cleared` is called when jobs begin to arrive unannounced.
+    It is separate from the claim loop, because producers keep inserting while a receiver is down and no claims run.
+    `on_cleared` is called when this replica clears the flag, after which jobs arrive without a NOTIFY.
     """
 
     def __init__(self, store: ClaimStore, flag: IdleFlag, *, on_cleared: Callable[[], None]) -> None:
         self._store = store
         self._flag = flag
-        self._on_lowered = on_cleared
+        self._on_cleared = on_cleared
 
     async def step(self) -> float:
-        """Writes the flag or reads how busy the producers are, if needed; returns the seconds until the next step."""
+        """Writes the flag or samples producer activity, if needed. Returns the seconds until the next step."""
         flag = self._flag
         idle = flag.pending_write(time.monotonic())
         if idle is not None:
             await self._write(idle=idle)
         elif flag.needs_producer_activity:
-            producers = await self._store.producer_activity(after_id=flag.last_job_id)
-            flag.on_producer_activity(time.monotonic(), producers)
+            activity = await self._store.producer_activity(after_id=flag.last_job_id)
+            flag.on_producer_activity(time.monotonic(), activity)
             if flag.pending_write(time.monotonic()) is not None:
                 return 0.0
         return _CHECK_EVERY_S if flag.needs_producer_activity else math.inf
@@ -155,6 +155,6 @@ class IdleFlagWriter:
     async def _write(self, *, idle: bool) -> None:
         if self._flag.is_set and not idle:
             self._flag.begin_clear()
-            self._on_lowered()
+            self._on_cleared()
         await self._store.set_idle_flag(idle=idle)
         self._flag.on_written(idle=idle)

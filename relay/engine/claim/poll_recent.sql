@@ -1,9 +1,9 @@
--- The destinations that are not paused and have a due job among the newest `limit` jobs. Unlike that of first_due.sql,
--- its cost does not depend on how many destinations have a backlog.
+-- Returns the unpaused destinations that have a due job among the newest `limit` jobs. Unlike first_due.sql, this query
+-- costs the same however many destinations have a backlog.
 --
--- locks   none.
--- index   job_pkey, backwards from its end.
--- order   none.
+-- locks   None.
+-- index   job_pkey, backward from the highest id.
+-- order   None.
 SELECT n.destination
   FROM (SELECT j.destination, j.status, j.run_at FROM outbox.job j ORDER BY j.id DESC LIMIT %(limit)s) n
  WHERE n.status = 'pending' AND n.run_at <= now()

@@ -1,11 +1,11 @@
--- How busy the producers are while they send no NOTIFY: about how many transactions have inserted jobs above
--- `after_id`, the highest id by now, and the ids of the oldest open transaction and of the next one.
+-- Measures producer activity while NOTIFY is off. Returns the estimated number of transactions that inserted jobs with
+-- an id above `after_id`, the current highest job id, the oldest open transaction id and the next transaction id.
 --
--- The jobs of one transaction have the same created_at, so the newest hundred show how many jobs a transaction inserts.
--- If none of them can be seen, each job counts as a transaction. Without `after_id`, the transactions among those
--- hundred count that have begun within the last second.
+-- Jobs inserted by one transaction share a created_at, so the newest 100 jobs give the average number of jobs per
+-- transaction. If none of them is visible, the estimate assumes one job per transaction. If `after_id` is null, the
+-- statement counts the transactions among those 100 jobs that began in the last second.
 --
--- locks   none.
+-- locks   None.
 -- index   job_pkey, for at most 100 ids.
 SELECT CASE WHEN %(after_id)s::bigint IS NULL THEN newest.recent
             ELSE greatest(s.last_value - %(after_id)s::bigint, 0) * newest.commits_per_job

@@ -10,16 +10,18 @@ from relay.model.claim import FirstDue
 from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
-_SHORTEST_PAUSE_S = 0.005
-# Every poll reports the due jobs of a parked destination again. Such a report causes a turn only this often.
-_PARKED_S = 60.0
+_MIN_BACKOFF_S = 0.005
+# Every poll reports the due jobs of a parked destination (one that waits for capacity) again. These repeated reports
+# trigger a capacity check at most this often.
+_PARKED_RECHECK_S = 60.0
 
 
 class ClaimSchedule:
-    """The time of a destination's next claim, and every event that moves it. The first claim is due at once.
+    """Tracks when a destination's next claim is due. The first claim is due immediately.
 
-    A turn begins with `begin_claim`, and ends with `skip_claim`, `park`, `continue_at`, `wait_for_capacity`, `pause` or
-    `become_dormant`. If its claim fails, the turn does not end, so the claim stays due.
+    Each claim cycle starts with `begin_claim` and ends with `skip_claim`, `park`, `continue_at`, `wait_for_capacity`,
+    `back_off` or `become_dormant`. If the claim fails, none of these is called, so the claim stays due.
+    `relay.engine.claim.policy` defines the *dormant* and *parked* states.
     """
 
     __slots__ = (
@@ -39,26 +41,26 @@ class ClaimSchedule:
     )
 
     def __init__(self, poll_s: float) -> None:
-        #: Where the next claim searches.
+        #: The index ranges and positions that the next claim scans.
         self.search = RangeSearch()
-        #: When it was last woken, or when due jobs were first found.
+        #: When the destination was last woken, or when a poll first found its due jobs.
         self.requested_s = 0.0
-        #: How many claims in a row have used up the capacity.
+        #: The number of consecutive claims that used all the free capacity.
         self.full_claims = 0
-        #: Whether the next claim is planned only because a job may have arrived.
+        #: Whether the next claim is scheduled only in case a job has arrived, with no job known to be due.
         self.is_speculative = False
-        #: Whether no turn has ended yet.
+        #: True until the destination's first claim has completed or been skipped.
         self.is_new = True
         self._next_claim_s = 0.0
         self._pause_s = poll_s
         # Whether the destination has no free capacity. The dispatcher wakes it when a slot is free.
         self._full = False
-        # Whether it was woken after its last turn began.
+        # Whether `wake` has been called since the last `begin_claim`.
         self._woken = False
         self._is_dormant = self._was_dormant = False
-        # While the destination is parked: the time from which a poll causes a turn again.
+        # Poll results trigger no claim before this time. None unless the destination is parked (waiting for capacity).
         self._parked_until_s: float | None = None
-        # Whether the poller has found due jobs since it was last dormant.
+        # Whether a poll has found due jobs since the destination was last dormant.
         self._found_by_poll = False
 
     @property
@@ -68,42 +70,42 @@ class ClaimSchedule:
 
     @property
     def is_parked(self) -> bool:
-        """Whether the destination's last turn ended with `park`."""
+        """Whether the destination has no claim scheduled because it waits for the dispatcher to have capacity."""
         return self._parked_until_s is not None
 
     @property
     def was_dormant(self) -> bool:
-        """Whether it was dormant until a single wake-up, as on an idle system. Then few jobs are likely to be due."""
+        """Whether the destination was idle until a single wake-up, which suggests that only a few jobs are due."""
         return self._was_dormant
 
     @property
     def has_backlog(self) -> bool:
-        """Whether the last two claims have both used up the capacity. A few new jobs may fill a single one."""
+        """Whether the last two claims both used all the free capacity. One full claim could be just a small burst."""
         return self.full_claims > 1
 
     def ignores_polls(self, now_s: float) -> bool:
-        """Whether the destination is still parked, so that the poller's report of due jobs would not cause a turn."""
+        """Whether the destination is parked (waiting for capacity), and poll results should not trigger a claim yet."""
         return self._parked_until_s is not None and now_s < self._parked_until_s
 
     def is_due(self, now_s: float) -> bool:
-        """Whether to claim now. A claim may come early by half its pause, to share the statement with others."""
+        """Whether to claim now. A claim may run up to half its backoff early, to be batched with other destinations."""
         return self._next_claim_s - now_s <= (0.0 if self._is_dormant else self._pause_s / 2)
 
     def wake(self, now_s: float) -> None:
-        """Makes the next claim due at once, since a job may be due."""
+        """Makes the next claim due immediately, because a job may be due."""
         self.requested_s = now_s
         self._was_dormant = self._is_dormant and self._next_claim_s > now_s
         self._next_claim_s = 0.0
-        self._pause_s = _SHORTEST_PAUSE_S
+        self._pause_s = _MIN_BACKOFF_S
         self._woken, self.is_speculative = True, False
 
     def on_polled(self, due: FirstDue, now_s: float) -> bool:
-        """Like `on_jobs_found`, and also makes the next claim search from this row."""
+        """Like `on_jobs_found`, but also makes the next claim start scanning no later than the row that was found."""
         self.search.on_polled(due, now_s)
         return self.on_jobs_found(now_s)
 
     def on_jobs_found(self, now_s: float) -> bool:
-        """Makes the next claim due at once, unless no capacity is free. Returns whether that moved the claim."""
+        """Makes the next claim due immediately, unless no capacity is free. Returns whether the schedule changed."""
         if not self._found_by_poll:
             self.requested_s = now_s
         self._was_dormant, self._found_by_poll, self.is_speculative = False, True, False
@@ -113,75 +115,75 @@ class ClaimSchedule:
         return True
 
     def begin_claim(self) -> None:
-        """Records that the destination's claim is about to be planned."""
+        """Starts a claim cycle by clearing the wake-up and waiting states."""
         self._woken = self._full = self._is_dormant = self.is_speculative = False
         self._parked_until_s = None
 
     def clear_was_dormant(self) -> None:
-        """Makes the next claim an ordinary one, although it was dormant before this one."""
+        """Clears `was_dormant`, so that the next claim is a batch claim rather than a fast claim."""
         self._was_dormant = False
 
     def skip_claim(self, until_s: float) -> None:
-        """Ends a turn without a claim, because no capacity is free."""
+        """Skips this claim because no capacity is free, and schedules the next claim for `until_s`."""
         self._full = True
-        self._end_turn(until_s)
+        self._end_cycle(until_s)
 
     def park(self, now_s: float) -> None:
-        """Ends a turn without a claim, and plans none: the dispatcher wakes the destination when it has capacity.
+        """Skips this claim and schedules no other. The dispatcher wakes the destination when capacity is free.
 
-        The first poll that finds a due job still causes a turn, in which the destination asks for a slot again. That
-        puts a new job ahead of the backlogs that have waited since the replica started, because the destination that
-        asked last may be served first (`relay.engine.flow.fair_slots`).
+        The first poll that finds a due job still makes the destination request a slot again. The most recent request
+        may be served first (`relay.engine.flow.fair_slots`), so a new job gets ahead of backlogs that have been waiting
+        since the replica started.
         """
-        self._parked_until_s = now_s + _PARKED_S if self._found_by_poll else now_s
-        self._end_turn(math.inf)
+        self._parked_until_s = now_s + _PARKED_RECHECK_S if self._found_by_poll else now_s
+        self._end_cycle(math.inf)
 
     def continue_at(self, next_claim_s: float) -> None:
-        """Ends a turn whose claim may have left due jobs for which capacity is free."""
+        """Schedules the next claim for `next_claim_s`, because due jobs and free capacity may both remain."""
         self.is_speculative = False
-        self._end_turn(next_claim_s)
+        self._end_cycle(next_claim_s)
 
     def wait_for_capacity(self, until_s: float) -> None:
-        """Ends a turn whose claim used up the capacity. A wake-up ends the wait earlier, but the poller does not."""
+        """Delays the next claim until `until_s` for lack of capacity. `wake` ends the delay early, but polls do not."""
         self._full = True
-        self._pause_s = _SHORTEST_PAUSE_S
-        self._end_turn(until_s)
+        self._pause_s = _MIN_BACKOFF_S
+        self._end_cycle(until_s)
 
     def back_off(self, now_s: float, *, found: bool, skipped: bool, max_delay_s: float, rng: random.Random) -> None:
-        """Ends a turn whose claim left capacity free, while jobs may arrive without a wake-up.
+        """Schedules another claim after a backoff, because jobs may arrive without a wake-up.
 
-        The pause is 5 ms if the claim `found` jobs, and otherwise twice the last one. If the claim after the longest
-        pause finds nothing, the destination becomes dormant. If the claim has `skipped` a due row, the next one is no
-        guess.
+        The backoff is 5 ms if `found` is true, and otherwise doubles. If a claim finds nothing after a backoff of
+        `max_delay_s`, the destination becomes dormant. `skipped` means that the claim left a due row behind, so the
+        next claim is not speculative.
         """
         if not found and self._pause_s >= max_delay_s:
             self.become_dormant()
             return
-        self._pause_s = _SHORTEST_PAUSE_S if found else next_backoff_s(self._pause_s, _SHORTEST_PAUSE_S, max_delay_s)
+        self._pause_s = _MIN_BACKOFF_S if found else next_backoff_s(self._pause_s, _MIN_BACKOFF_S, max_delay_s)
         self.is_speculative = not (skipped or self._woken)
-        self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
+        self._end_cycle(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
     def become_dormant(self, until_s: float = math.inf) -> None:
-        """Ends a turn, and plans no claim before `until_s`, unless a wake-up comes or the poller finds a due job."""
+        """Schedules no claim before `until_s`, unless the destination is woken or a poll finds a due job."""
         self._found_by_poll, self._is_dormant = False, True
-        self._end_turn(until_s)
+        self._end_cycle(until_s)
 
-    def _end_turn(self, next_claim_s: float) -> None:
+    def _end_cycle(self, next_claim_s: float) -> None:
         self.is_new = False
-        # A claim may have begun before the commit that woke the destination, so another one has to follow at once.
+        # After a wake-up during the claim, claim again immediately: the claim's snapshot may predate the new job.
         self._next_claim_s = 0.0 if self._woken else next_claim_s
 
 
-_SHORTEST_POLL_PAUSE_S = 0.05
-# A poll from marks reads pg_locks, which briefly stops the server's lock manager.
-_SHORTEST_MARKED_PAUSE_S = 0.25
+_MIN_POLL_INTERVAL_S = 0.05
+# Watermark polls run less often because they read pg_locks, which briefly blocks the server's lock manager.
+_MIN_WATERMARK_POLL_INTERVAL_S = 0.25
 
 
 class PollSchedule:
-    """Sets the poller's pauses, which begin at 50 ms and double with each poll.
+    """Computes the poll interval, which starts at 50 ms and doubles after each poll.
 
-    The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every new job. The pause returns to 50 ms
-    when a poll finds different due jobs from the previous poll. It is cut short when a scheduled job becomes due.
+    The maximum is `poll_s`, or `idle_poll_s` while every new job sends a NOTIFY. The interval resets to 50 ms when a
+    poll finds different due jobs than the previous poll, and is shortened if a scheduled job becomes due sooner.
     """
 
     def __init__(self, flag: IdleFlag, *, poll_s: float, idle_poll_s: float, rng: random.Random) -> None:
@@ -196,11 +198,11 @@ class PollSchedule:
         self._slow_since_s = 0.0
 
     def allowed_in_s(self, now_s: float) -> float:
-        """The seconds that must pass before the next poll, however often the poller is woken."""
+        """Returns the seconds until the next poll is allowed. This limit applies even if the poller is woken."""
         return max(0.0, self._earliest_s - now_s)
 
     def reset_backoff(self) -> None:
-        """Makes the next pause the shortest, because claims find the unannounced jobs before a poll can see them."""
+        """Resets the poll interval to its minimum, for when claims take new jobs before any poll can see them."""
         self._pause_s = 0.0
 
     def record(
@@ -213,30 +215,31 @@ class PollSchedule:
         used_watermark: bool,
         reset_on_new_jobs: bool = True,
     ) -> float:
-        """Records a poll that has just returned; returns the seconds until the next one.
+        """Records a completed poll, and returns the seconds until the next poll.
 
-        While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. The same limit applies
-        while jobs stay due, since their rows may be locked. Without `hurry`, new due jobs do not shorten the pause.
+        If `used_watermark` is true, the interval is capped at `poll_s`, because only polls then find jobs that commit
+        late. The same cap applies while jobs remain due, because their rows may be locked. If `reset_on_new_jobs` is
+        false, new due jobs do not reset the interval.
         """
         if reset_on_new_jobs and first_due and first_due != self._first_due:
             self._pause_s = 0.0
         self._first_due = first_due
-        longest_s = (
+        max_interval_s = (
             self._poll_s if used_watermark or first_due or not self._flag.notifies_all_jobs else self._idle_poll_s
         )
-        self._pause_s = next_backoff_s(self._pause_s, _SHORTEST_POLL_PAUSE_S, longest_s)
-        shortest_s = max(
-            _SHORTEST_MARKED_PAUSE_S if used_watermark else _SHORTEST_POLL_PAUSE_S, self._cooldown_s(now_s, took_s)
+        self._pause_s = next_backoff_s(self._pause_s, _MIN_POLL_INTERVAL_S, max_interval_s)
+        min_interval_s = max(
+            _MIN_WATERMARK_POLL_INTERVAL_S if used_watermark else _MIN_POLL_INTERVAL_S, self._cooldown_s(now_s, took_s)
         )
-        self._earliest_s = now_s + shortest_s
-        return max(shortest_s, min(next_due_s, longest_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
+        self._earliest_s = now_s + min_interval_s
+        return max(min_interval_s, min(next_due_s, max_interval_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
 
     def _cooldown_s(self, now_s: float, took_s: float) -> float:
-        """The pause after slow polls.
+        """Returns the minimum delay after slow polls, which limits their load on the database.
 
-        It is at most the time since polls became slow, so that a short stall stays short.
+        The delay is capped at the time since polls became slow, so that a brief stall does not cause a long delay.
         """
         pause_s = self._cooldown.pause_s(took_s)
-        if pause_s <= _SHORTEST_POLL_PAUSE_S:
+        if pause_s <= _MIN_POLL_INTERVAL_S:
             self._slow_since_s = now_s - took_s
         return min(pause_s, now_s - self._slow_since_s)

@@ -1,12 +1,13 @@
-"""Where a claim searches for the due jobs of one destination: which ranges of the due index, from which row. No I/O.
+"""Decides which ranges of the job_due index a destination's claim scans, and from which position. No I/O.
 
-The due index, job_due, has the pending jobs in the order of `run_at`. For each destination, it keeps the first attempts
-and the retries of each priority in a range of their own.
+job_due contains the pending jobs. A *range* is the part of the index for one destination, one priority, and either
+first attempts or retries. Each range is ordered by `run_at`.
 
-A search that begins where the last one ended would miss jobs: `run_at` is the start of the producer's transaction,
-which may commit after later ones. So searches overlap. The rows in the overlap are read twice, so most searches use a
-short overlap, and only a few use a long one. A job may commit too late even for that. So a search *restarts* at the
-front of each range when no poll has reported the first rows of its destination for a while.
+A scan that resumed exactly where the previous scan ended would miss jobs, because `run_at` is the start time of the
+producer's transaction, which can commit after later transactions. Consecutive scans therefore *overlap*. Rows in the
+overlap are read twice, so most scans use a short overlap and only a few use a long one. A job can commit too late even
+for the long overlap. If no poll has reported a destination's first rows for a while, the scan therefore *restarts* from
+the beginning of each range.
 """
 
 import math
@@ -18,13 +19,13 @@ from typing import NamedTuple
 from relay.model.claim import START, Capacity, ClaimRange, ClaimResult, Cursor, FirstDue, ScannedRange
 from relay.text.times import EARLIEST
 
-_SHORT_S, _LONG_S = 0.1, 2.0
+_SHORT_OVERLAP_S, _LONG_OVERLAP_S = 0.1, 2.0
 
 
 class LookbackWindow(NamedTuple):
-    """How far back one search reads. The search begins at `began_s`, and must cover the time from `since_s` on.
+    """How far back a scan that runs at `began_s` must read to catch late commits: all rows from `since_s` onward.
 
-    `since_s` is `overlap_s` before the previous search began. If this search `is_long`, the previous long one counts.
+    `since_s` is `overlap_s` before the previous scan or, if `is_long` is true, before the previous long scan.
     """
 
     began_s: float
@@ -34,7 +35,7 @@ class LookbackWindow(NamedTuple):
 
 
 class Lookback:
-    """Chooses the long overlap once in `long_every_s` seconds, from `now_s` on. All times are monotonic seconds."""
+    """Chooses how far each scan overlaps the previous one: normally 0.1 s, and 2 s every `long_every_s` seconds."""
 
     __slots__ = ("_last_long_s", "_last_s", "_long_every_s")
 
@@ -43,46 +44,47 @@ class Lookback:
         self._last_s = self._last_long_s = now_s
 
     def next_window(self, now_s: float, *, force_long: bool = False) -> LookbackWindow:
-        """Returns the overlap for a search that begins now."""
+        """Returns the lookback window for a scan that starts at `now_s` (monotonic)."""
         is_long = force_long or now_s - self._last_long_s >= self._long_every_s
-        last_s, overlap_s = (self._last_long_s, _LONG_S) if is_long else (self._last_s, _SHORT_S)
+        last_s, overlap_s = (self._last_long_s, _LONG_OVERLAP_S) if is_long else (self._last_s, _SHORT_OVERLAP_S)
         return LookbackWindow(now_s, is_long, overlap_s, last_s - overlap_s)
 
-    def record(self, reach: LookbackWindow) -> None:
-        """Counts a search. The next one also covers the time of a search that is not recorded."""
-        self._last_s = reach.began_s
-        if reach.is_long:
-            self._last_long_s = reach.began_s
+    def record(self, window: LookbackWindow) -> None:
+        """Records a scan. If a scan is not recorded, the next window covers its time span too."""
+        self._last_s = window.began_s
+        if window.is_long:
+            self._last_long_s = window.began_s
 
 
 PRIORITIES = (0, 1, 2, 3)
 RANGE_COUNT = 2 * len(PRIORITIES)
 MAX_BATCH_SIZE = 4_096
-# Every eighth claim begins with the ranges that have waited longest, so that none starves.
+# Every eighth claim scans the least recently served index ranges first, so that low priorities do not starve.
 _FAIRNESS_INTERVAL = 8
-# Every third claim searches retries before first attempts, so that they share the rate tokens where those, not slots,
-# are scarce.
-_RETRY_TURNS = 3
-# While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
-# entries in front.
+# Every third claim scans retries before first attempts. Otherwise, first attempts could use all the capacity of a
+# destination that is constrained by a rate limit rather than by concurrency.
+_RETRIES_FIRST_INTERVAL = 3
+# While vacuum is blocked, a claim skips dead index entries by starting shortly before the last row previously read.
+# This often, a claim starts further back, to catch transactions that committed late.
 _LONG_OVERLAP_EVERY_S = 0.25
-# Claims from a backlog start at the first due row that the poller found, but only if they follow each other this
-# closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
-_FREQUENT_S = 0.1
-# A restart passes the dead entries that vacuum cannot remove, so it comes a second later for each so many of them.
-_DEAD_ROWS_A_SECOND = 50_000
-_SOONEST_RESTART_S, _LATEST_RESTART_S = 1.0, 30.0
+# During a backlog, claims start at the first due row found by the poller, but only if they run at most this far apart.
+# Less frequent claims would save little, and a job that they missed would wait a long time for the next claim.
+_MAX_BACKLOG_CLAIM_GAP_S = 0.1
+# A rescan from the start of a range reads every dead tuple that vacuum cannot remove, so the interval between rescans
+# grows by 1 s for each multiple of this number.
+_DEAD_TUPLES_PER_RESTART_S = 50_000
+_MIN_RESTART_S, _MAX_RESTART_S = 1.0, 30.0
 
 
 def restart_after_s(unremovable_rows: float | None) -> float:
-    """For how long claims may skip the front of a range that nothing has read, beside so many dead rows."""
+    """Returns how long claims may skip the start of a range before rescanning it. More dead tuples mean longer."""
     if unremovable_rows is None:
-        return _LATEST_RESTART_S
-    return min(_SOONEST_RESTART_S + unremovable_rows / _DEAD_ROWS_A_SECOND, _LATEST_RESTART_S)
+        return _MAX_RESTART_S
+    return min(_MIN_RESTART_S + unremovable_rows / _DEAD_TUPLES_PER_RESTART_S, _MAX_RESTART_S)
 
 
 class _RangeKey(NamedTuple):
-    """Which range: the retries or the first attempts of a priority."""
+    """Identifies one of a destination's eight index ranges: a priority, and either first attempts or retries."""
 
     priority: int
     retries: bool
@@ -94,7 +96,7 @@ _RETRIES_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for re
 
 
 class RangeSearch:
-    """Says where the next claim searches, and records how far claims have come."""
+    """Tracks one destination's scan positions in the job_due index, and chooses the ranges for its next claim."""
 
     __slots__ = (
         "_backlog",
@@ -114,127 +116,140 @@ class RangeSearch:
     )
 
     def __init__(self) -> None:
-        #: Whether the next claim may leave out all ranges but the first attempts of the default priority.
+        #: Whether the next claim may scan only first attempts at the default priority.
         self.default_range_only = False
-        #: Whether each range in which the last claim found rows has led a claim.
+        #: Whether every range in which the last claim found rows has had first pick of the capacity in some claim.
         self.has_served_all_ranges = False
+        # The rows to read per range while a scan continues over several claims. It is 0 at other times.
         self._width = 0
+        # The sequence number of the current claim.
         self._turn = 0
-        # The last turn in which each range was the first one with due rows, and so could take all the capacity.
+        # For each range, the number of the last claim in which it was the first range with due rows, and so had first
+        # pick of the capacity.
         self._last_served: dict[_RangeKey, int] = {}
-        # When a poll or a restart last read the front of the ranges.
+        # When a poll or a claim last read the ranges from their start.
         self._front_read_s = 0.0
         self._restart_s = math.inf
         self._began_s = 0.0
         self._overlap = Lookback(long_every_s=_LONG_OVERLAP_EVERY_S)
-        # While a search goes on over several claims: the last row read in each range that has more.
+        # Keyset cursors for a scan that continues over several claims: the last row read in each unfinished range.
         self._continue_after: dict[_RangeKey, Cursor] = {}
-        # The `run_at` of the last row that the latest claim read.
+        # For each range, the `run_at` of the last row that a claim read.
         self._read_up_to: dict[_RangeKey, datetime] = {}
-        # Where the latest claim started in each range, if vacuum was held back.
+        # For each range, where the latest claim started. Empty unless that claim skipped dead tuples.
         self._starts: dict[_RangeKey, Cursor] = {}
-        # The latest position at which the next such claim may start, as before the first due row that a poll found.
+        # For each range, a position that the next claim must not skip when it skips dead tuples, such as the first due
+        # row found by a poll.
         self._first_due: dict[_RangeKey, Cursor] = {}
-        # The ranges that have more rows than claims can take, each with the row at which claims start. Once the poller
-        # has found the first due row, they start there, which skips the dead entries of all jobs since the last vacuum.
+        # The start position for each range that has more due rows than a claim can take. A poll moves the position to
+        # the first due row, so that claims skip the dead index entries of all jobs finished since the last vacuum.
         self._backlog: dict[_RangeKey, Cursor] = {}
 
     def begin(self, now_s: float, *, restart_s: float) -> None:
-        """Records that a claim begins. It restarts if nothing has read the front for `restart_s` seconds."""
+        """Prepares a claim. It scans from the start of each range if that has not been read for `restart_s` seconds."""
         if now_s >= self._front_read_s + restart_s:
             self._front_read_s, self._backlog = now_s, {}
             self._first_due = dict.fromkeys(self._read_up_to, START)
-        if now_s - self._began_s > _FREQUENT_S:
+        if now_s - self._began_s > _MAX_BACKLOG_CLAIM_GAP_S:
             self._backlog = {}
         self._began_s, self._restart_s = now_s, restart_s
 
     def restart_due_s(self) -> float:
-        """When a claim has to read what the latest one skipped while vacuum was held back; infinite if nothing."""
+        """Returns when to rescan the index entries that the latest claim skipped, or infinity if it skipped none."""
         return self._front_read_s + self._restart_s if {*self._starts.values()} - {START} else math.inf
 
     def next_ranges(
         self, name: str, capacity: Capacity, payload_bytes: int, *, skip_dead_tuples: bool, was_dormant: bool = False
     ) -> list[ClaimRange]:
-        """Returns the ranges for the next claim; with `skips_dead`, they start behind the dead entries.
+        """Returns the index ranges for the next claim. If `skip_dead_tuples` is true, they start past the dead tuples.
 
-        If it `was_dormant`, no claim was planned until a NOTIFY came. Such claims are rare and take the long overlap.
+        `was_dormant` means that a NOTIFY woke an idle destination. Such claims are infrequent, so they always use the
+        long overlap.
         """
         self._turn += 1
-        reach = self._overlap.next_window(self._began_s, force_long=was_dormant)
-        self._overlap.record(reach)
-        overlap = timedelta(seconds=reach.overlap_s)
+        window = self._overlap.next_window(self._began_s, force_long=was_dormant)
+        self._overlap.record(window)
+        overlap = timedelta(seconds=window.overlap_s)
         if not self._continue_after:
             self._starts = {}
-        ranges, only_usual, self.default_range_only = [], self.default_range_only and not self._continue_after, False
-        for key in [_DEFAULT_RANGE] if only_usual else self._range_keys():
-            width = self._rows(capacity, retries=key.retries)
-            if width:
+        ranges, default_only, self.default_range_only = [], self.default_range_only and not self._continue_after, False
+        for key in [_DEFAULT_RANGE] if default_only else self._range_keys():
+            batch_size = self._rows_to_read(capacity, retries=key.retries)
+            if batch_size:
                 after = self._continue_after.get(key)
                 if after is None and skip_dead_tuples:
-                    after = self._starts[key] = self._start(key, overlap)
+                    after = self._starts[key] = self._start_cursor(key, overlap)
                 elif after is None:
                     after = self._backlog.get(key, START)
                 ranges.append(
                     ClaimRange(
-                        name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries
+                        name,
+                        key.priority,
+                        capacity.jobs,
+                        batch_size,
+                        after,
+                        payload_bytes,
+                        key.retries,
+                        capacity.retries,
                     )
                 )
         return ranges
 
     def record(self, scanned: Sequence[ScannedRange], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
-        """Records the rows that a claim read. Returns True in the two cases where the next one must follow at once.
+        """Records the rows that a claim scanned. Returns True if another claim must follow immediately, in two cases:
 
-        In the first case, the claim left capacity free although a range has more rows. The rows that it read then
-        belong to a few lanes, or to locked ones. The next claim continues behind them and reads twice as many.
+        - The claim left free capacity although a range has more rows, so the scanned rows belonged to a few lanes or to
+          locked lanes. The next claim continues after those rows, with twice the batch size.
+        - A backlog has ended. Its claims started at the row found by the poller, so they may have missed a job that
+          committed late with an earlier position.
 
-        In the second case, a backlog has ended. Its claims started at the poller's row, so they may have missed a job
-        that was committed in front of that row.
-
-        `full` means that the claim left no capacity, `retries_full` that it left none for retries.
+        `full` means that the claim used all the capacity, and `retries_full` that it used all the capacity for retries.
         """
-        found = {_RangeKey(each.priority, each.retries) for each in scanned}
+        found = {_RangeKey(scan.priority, scan.retries) for scan in scanned}
         if first := next(filter(found.__contains__, self._range_keys()), None):
             self._last_served[first] = self._turn
         self.has_served_all_ranges = self._last_served.keys() >= found
         for key, start in self._starts.items():
-            # Other ranges may have taken the capacity, so the rows that were read here may still be due.
+            # Earlier ranges may have used up the capacity and left this range's rows unclaimed, so scan them again.
             if key in found and key != first and (full or (key.retries and retries_full)):
                 self._first_due.setdefault(key, start)
         self._read_up_to |= {
-            _RangeKey(each.priority, each.retries): each.last.run_at for each in scanned if each.last.run_at
+            _RangeKey(scan.priority, scan.retries): scan.last.run_at for scan in scanned if scan.last.run_at
         }
-        more = {
-            _RangeKey(each.priority, each.retries): each.last
-            for each in scanned
-            # Further retries are left alone while none may start.
-            if each.rows >= self._rows(capacity, retries=each.retries) and not (each.retries and retries_full)
+        unfinished = {
+            _RangeKey(scan.priority, scan.retries): scan.last
+            for scan in scanned
+            # Stop scanning a range of retries once there is no capacity for retries.
+            if scan.rows >= self._rows_to_read(capacity, retries=scan.retries) and not (scan.retries and retries_full)
         }
         backlog_ended = not full and any(start != START for start in self._backlog.values())
-        self._backlog = {key: self._backlog.get(key, START) for key in more} if full else {}
-        if full or backlog_ended or not more:
+        self._backlog = {key: self._backlog.get(key, START) for key in unfinished} if full else {}
+        if full or backlog_ended or not unfinished:
             self._continue_after, self._width = {}, 0
             return backlog_ended
-        self._continue_after, self._width = more, min(MAX_BATCH_SIZE, 2 * max(self._width, capacity.jobs))
+        self._continue_after, self._width = unfinished, min(MAX_BATCH_SIZE, 2 * max(self._width, capacity.jobs))
         return True
 
     def on_polled(self, due: FirstDue, now_s: float) -> None:
-        """Makes the next search of a range start no later than at its first due row, as the poller found it."""
+        """Makes the next scan of a range start at or before the first due row that a poll found."""
         key = _RangeKey(due.priority, due.retries)
         self._first_due[key], self._front_read_s = due.before, now_s
         if key in self._backlog:
             self._backlog[key] = due.before
 
     def _range_keys(self) -> Sequence[_RangeKey]:
-        """The ranges in the order in which the claim of this turn searches them."""
-        keys = _FIRST_ATTEMPTS_FIRST if self._turn % _RETRY_TURNS else _RETRIES_FIRST
+        """Returns the ranges in the order in which the current claim scans them."""
+        keys = _FIRST_ATTEMPTS_FIRST if self._turn % _RETRIES_FIRST_INTERVAL else _RETRIES_FIRST
         if self._turn % _FAIRNESS_INTERVAL == 0:
-            # The ranges that have led since the last such turn keep their usual order.
+            # Least recently served first. Ranges served since the previous fairness claim tie, so they keep their
+            # normal order.
             since = self._turn - _FAIRNESS_INTERVAL + 1
             return sorted(keys, key=lambda key: min(self._last_served.get(key, 0), since))
         return [key for key in keys if key in self._continue_after] if self._continue_after else keys
 
-    def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
-        # Not merged into `_read_up_to`: a claim under way, which does not know of this row, would overwrite it.
+    def _start_cursor(self, key: _RangeKey, overlap: timedelta) -> Cursor:
+        # Polled positions are stored apart from `_read_up_to`, where the result of a concurrent claim could overwrite
+        # them.
         first_due = self._first_due.pop(key, None)
         if (read_up_to := self._read_up_to.get(key)) is None:
             return first_due or START
@@ -242,28 +257,29 @@ class RangeSearch:
             return START
         start = Cursor(read_up_to - overlap)
         start = min(first_due or start, start)
-        # The jobs of a backlog may all have one `run_at`, so that the overlap would include every dead entry.
+        # Never start before the backlog's first due row. All jobs in a backlog can have the same `run_at`, and the
+        # overlap would then include all of their dead index entries.
         front = self._backlog.get(key, START)
         return start if front == START else max(front, start)
 
-    def _rows(self, capacity: Capacity, *, retries: bool) -> int:
-        """How many rows of a range to read: none of retries if no retry may start."""
+    def _rows_to_read(self, capacity: Capacity, *, retries: bool) -> int:
+        """Returns how many rows to read from a range. It is 0 for a range of retries if no retry may start."""
         wanted = capacity.retries if retries else capacity.jobs
         return wanted and min(MAX_BATCH_SIZE, max(self._width, wanted))
 
 
 def prepend_newest_ranges(ranges: Sequence[ClaimRange], newest: Sequence[FirstDue]) -> Sequence[ClaimRange]:
-    """Returns the ranges, behind a range of one row for each of the `newest` jobs."""
+    """Prepends a single-row range for each job in `newest`, so that the claim takes these jobs first."""
     if not newest:
         return ranges
-    before = {(each.destination, each.priority, each.retries): each.before for each in newest}
-    keyed = ((each, (each.destination, each.priority, each.retries)) for each in ranges)
-    return [*(replace(each, after=before[key], batch_size=1) for each, key in keyed if key in before), *ranges]
+    before = {(job.destination, job.priority, job.retries): job.before for job in newest}
+    keyed = ((range_, (range_.destination, range_.priority, range_.retries)) for range_ in ranges)
+    return [*(replace(range_, after=before[key], batch_size=1) for range_, key in keyed if key in before), *ranges]
 
 
 def drop_newest_ranges(claimed: ClaimResult, newest: Sequence[FirstDue]) -> ClaimResult:
-    """Leaves the ranges of `prepend_newest_ranges` out of what was scanned, since no search must continue behind them."""
+    """Removes the ranges added by `prepend_newest_ranges` from the result, so that no scan resumes from them."""
     if not newest:
         return claimed
-    ids = {each.before.id + 1 for each in newest}
-    return replace(claimed, scanned=[each for each in claimed.scanned if each.rows > 1 or each.last.id not in ids])
+    ids = {job.before.id + 1 for job in newest}
+    return replace(claimed, scanned=[scan for scan in claimed.scanned if scan.rows > 1 or scan.last.id not in ids])

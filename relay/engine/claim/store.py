@@ -1,4 +1,4 @@
-"""The statements that find and claim due jobs, and those of the idle flag. Arguments and results are values."""
+"""Runs the SQL statements that poll for and claim due jobs, and those that maintain the idle flag."""
 
 import math
 import time
@@ -17,50 +17,55 @@ _CLAIM_TRIES = 4
 
 
 class ClaimStore:
-    """Starts jobs under leases of `owner`."""
+    """Finds due jobs and marks them as running, under leases held by `owner`."""
 
     def __init__(self, owner: LeaseOwner) -> None:
         self._owner = owner
         self._database = owner.database
 
     async def claim(self, ranges: Sequence[ClaimRange], *, payload_bytes: int) -> ClaimResult:
-        """Starts due jobs of `ranges`, up to each destination's free capacity and `payload_bytes` of payloads in all.
+        """Claims due jobs from `ranges`, up to each destination's free capacity and `payload_bytes` in total.
 
-        Another claim may be starting a job of the same lane, if a lower id was committed late. After such a conflict
-        this tries again. The last tries read only one row of each range. Raises one of CONFLICTS if all tries fail.
+        If a lower id commits late, two claims can conflict by starting different jobs of the same lane. This method
+        then retries, and its last two tries read only one row per range. Raises one of `CONFLICT_ERRORS` if every try
+        fails.
         """
 
-        async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
-            parameters = {**claim_parameters(ranges, single_row=narrow), **lease}
-            [found] = await self._database.transact(("claim", parameters))
-            return found
+        async def execute(lease: Parameters, *, single_row: bool) -> list[Row]:
+            parameters = {**claim_parameters(ranges, single_row=single_row), **lease}
+            [rows] = await self._database.transact(("claim", parameters))
+            return rows
 
         return await self._claim(execute, payload_bytes)
 
     async def claim_within_limits(
-        self, totals: Mapping[str, int], ranges: Sequence[ClaimRange], *, payload_bytes: int
+        self, fleet_limits: Mapping[str, int], ranges: Sequence[ClaimRange], *, payload_bytes: int
     ) -> ClaimResult:
-        """Starts due jobs as `claim` does, for destinations that have a limit for the whole fleet.
+        """Like `claim`, but also enforces concurrency limits across all replicas.
 
-        `totals` says for each destination how many jobs all replicas together may run.
+        `fleet_limits` maps each destination to its `max_in_flight_total`.
         """
-        left: dict[str, int | None] = {}
+        fleet_slots: dict[str, int | None] = {}
 
-        async def execute(lease: Parameters, *, narrow: bool) -> list[Row]:
+        async def execute(lease: Parameters, *, single_row: bool) -> list[Row]:
             async with self._database.transaction(wait_for_locks=False) as transaction:
-                names = [name for (name,) in await transaction.fetch("total_locks", {"names": list(totals)})]
-                limits = {"names": names, "totals": [totals[name] for name in names]}
-                left.update({**dict.fromkeys(totals), **dict(await transaction.fetch("total_left", limits))})
-                some = [replace(r, free=min(r.free, free)) for r in ranges if (free := left[r.destination])]
-                parameters = {**claim_parameters(some, single_row=narrow), **lease}
-                return await transaction.fetch("claim", parameters) if some else []
+                names = [name for (name,) in await transaction.fetch("total_locks", {"names": list(fleet_limits)})]
+                limits = {"names": names, "totals": [fleet_limits[name] for name in names]}
+                fleet_slots.update(
+                    {**dict.fromkeys(fleet_limits), **dict(await transaction.fetch("total_left", limits))}
+                )
+                capped_ranges = [
+                    replace(r, free=min(r.free, free)) for r in ranges if (free := fleet_slots[r.destination])
+                ]
+                parameters = {**claim_parameters(capped_ranges, single_row=single_row), **lease}
+                return await transaction.fetch("claim", parameters) if capped_ranges else []
 
-        return replace(await self._claim(execute, payload_bytes), fleet_slots=left)
+        return replace(await self._claim(execute, payload_bytes), fleet_slots=fleet_slots)
 
     async def claim_fast(self, name: str, *, batch_size: int) -> tuple[list[Job], bool]:
-        """Starts due jobs of a destination, at most `width` in each of its eight ranges.
+        """Claims a destination's due jobs, at most `batch_size` from each of its eight index ranges.
 
-        Also returns whether `claim` may find more. Raises one of CONFLICTS at the first conflict.
+        Returns the jobs, and whether `claim` might find more. Raises one of `CONFLICT_ERRORS` without retrying.
         """
         with self._owner.new_lease() as locked_by:
             sent_s = time.monotonic()
@@ -70,8 +75,8 @@ class ClaimStore:
                 "locked_by": locked_by,
                 "lease_s": self._owner.lease_s,
             }
-            [found] = await self._database.transact(("claim_fast", claim))
-            return _claimed_few(found, locked_by, sent_s, self._owner.database_name, width=batch_size)
+            [rows] = await self._database.transact(("claim_fast", claim))
+            return _parse_fast_claim(rows, locked_by, sent_s, self._owner.database_name, batch_size=batch_size)
 
     async def _claim(self, execute: Callable[..., Awaitable[Sequence[Row]]], payload_bytes: int) -> ClaimResult:
         """Executes claim.sql with a new lease, and tries again after a conflict."""
@@ -81,8 +86,8 @@ class ClaimStore:
                 with self._owner.new_lease() as locked_by:
                     sent_s = time.monotonic()
                     lease = {"locked_by": locked_by, "lease_s": self._owner.lease_s, "payload_bytes": payload_bytes}
-                    return _claimed(
-                        await execute(lease, narrow=tries > 2), locked_by, sent_s, self._owner.database_name
+                    return _parse_claim(
+                        await execute(lease, single_row=tries > 2), locked_by, sent_s, self._owner.database_name
                     )
             except CONFLICT_ERRORS:
                 if tries == _CLAIM_TRIES:
@@ -90,37 +95,37 @@ class ClaimStore:
             tries += 1
 
     async def first_due(self, known: Sequence[str] = ()) -> PollResult:
-        """Polls. Paused destinations are left out, as are the due rows of the `known` ones."""
-        [found] = await self._database.transact(("first_due", {"known": list(known)}))
-        return _first_due(found)
+        """Returns each index range's first due row, except for paused destinations and the destinations in `known`."""
+        [rows] = await self._database.transact(("first_due", {"known": list(known)}))
+        return _parse_poll(rows)
 
     async def newest_due_jobs(self, capacities: Mapping[str, Capacity]) -> list[FirstDue]:
-        """Returns the position before the newest due job that each of these capacities asks for."""
+        """Returns the cursor just before each destination's newest job, if it became due within `newest_within_s`."""
         parameters = {
             "destinations": list(capacities),
-            "retries": [each.retries > 0 for each in capacities.values()],
-            "within_s": [each.newest_within_s for each in capacities.values()],
+            "retries": [capacity.retries > 0 for capacity in capacities.values()],
+            "within_s": [capacity.newest_within_s for capacity in capacities.values()],
         }
-        [found] = await self._database.transact(("newest_due_jobs", parameters))
-        return [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id)) for row in found]
+        [rows] = await self._database.transact(("newest_due_jobs", parameters))
+        return [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id)) for row in rows]
 
     async def poll_recent(self, *, limit: int) -> list[str]:
         """Returns the destinations that have a due job among the newest `limit` jobs, unless they are paused."""
-        [found] = await self._database.transact(("poll_recent", {"limit": limit}))
-        return [name for (name,) in found]
+        [rows] = await self._database.transact(("poll_recent", {"limit": limit}))
+        return [name for (name,) in rows]
 
     async def set_idle_flag(self, *, idle: bool) -> None:
-        """Raises or lowers the idle flag. While it is raised, producers send a NOTIFY for each new job."""
+        """Sets or clears the idle flag. While the flag is set, producers send a NOTIFY for new jobs."""
         await self._database.transact(("idle", {"idle": idle}))
 
     async def producer_activity(self, *, after_id: int | None) -> ProducerActivity:
-        """Returns what producers have done since the highest job id was `after_id`, or else in the last second."""
+        """Estimates the producer commits since job `after_id` was inserted, or in the last second if it is None."""
         [row] = await self._database.fetch("producer_activity", {"after_id": after_id})
         return row.into(ProducerActivity)
 
 
 def claim_parameters(ranges: Sequence[ClaimRange], *, single_row: bool) -> Parameters:
-    """Returns the ranges as parameters of claim.sql. With `narrow`, the claim reads only one row of each range."""
+    """Converts `ranges` to array parameters for claim.sql. If `single_row` is true, it reads one row per range."""
     return {
         "destinations": [r.destination for r in ranges],
         "priorities": [r.priority for r in ranges],
@@ -134,10 +139,10 @@ def claim_parameters(ranges: Sequence[ClaimRange], *, single_row: bool) -> Param
     }
 
 
-def _claimed(rows: Sequence[Row], locked_by: str, sent_s: float, source: str) -> ClaimResult:
-    """Converts the rows of claim.sql, which was sent as `locked_by` at `sent_s` (monotonic).
+def _parse_claim(rows: Sequence[Row], locked_by: str, sent_s: float, database_name: str) -> ClaimResult:
+    """Converts the result of claim.sql. Rows with an id are started jobs, and the other rows describe scanned ranges.
 
-    Rows with an id are started jobs, the others are scanned ranges.
+    `sent_s` is the monotonic time at which the statement was sent.
     """
     jobs, scanned = list[Job](), list[ScannedRange]()
     for row in rows:
@@ -145,21 +150,21 @@ def _claimed(rows: Sequence[Row], locked_by: str, sent_s: float, source: str) ->
             last = Cursor(row.last_run_at, row.last_id)
             scanned.append(ScannedRange(row.range_destination, row.range_priority, row.scanned, last, row.retries))
         else:
-            jobs.append(job_from_row(row, locked_by, sent_s, source))
+            jobs.append(job_from_row(row, locked_by, sent_s, database_name))
     return ClaimResult(jobs, scanned)
 
 
-def _claimed_few(
-    rows: Sequence[Row], locked_by: str, sent_s: float, source: str, *, width: int
+def _parse_fast_claim(
+    rows: Sequence[Row], locked_by: str, sent_s: float, database_name: str, *, batch_size: int
 ) -> tuple[list[Job], bool]:
-    """Converts the rows of claim_fast.sql to the started jobs, and whether others may be due."""
-    jobs = [job_from_row(row, locked_by, sent_s, source) for row in rows if row.id is not None]
+    """Converts the result of claim_fast.sql to the started jobs and whether more jobs may be due."""
+    jobs = [job_from_row(row, locked_by, sent_s, database_name) for row in rows if row.id is not None]
     due = rows[0].due
-    return jobs, due >= width or due > len(jobs)
+    return jobs, due >= batch_size or due > len(jobs)
 
 
-def _first_due(rows: Sequence[Row]) -> PollResult:
-    """Converts the rows of first_due.sql. Its last row has what concerns all ranges."""
+def _parse_poll(rows: Sequence[Row]) -> PollResult:
+    """Converts the result of first_due.sql. The last row is a summary with the next due time and the retries."""
     *due, last = rows
     found = [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id - 1)) for row in due]
     return PollResult(found, math.inf if last.next_due_s is None else last.next_due_s, set(last.retrying or ()))

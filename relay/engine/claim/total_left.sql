@@ -1,11 +1,11 @@
--- How many more jobs may start at each destination within its limit for the whole fleet. Every running row counts,
--- including those of replicas that were killed or are frozen, until they are reclaimed.
+-- Returns how many more jobs each destination may start under `max_in_flight_total`, its concurrency limit across all
+-- replicas. Every running job counts, including the jobs of killed or frozen replicas until they are reclaimed.
 --
--- Runs after total_locks.sql and before claim.sql, in one transaction.
+-- Runs after total_locks.sql and before claim.sql, in the same transaction.
 --
--- locks   none.
--- index   job_running, in full for each destination: one row for each job in flight.
--- order   none needed.
+-- locks   None.
+-- index   job_running, reading all of each destination's entries: one per job in flight.
+-- order   None.
 SELECT d.name,
        greatest(0, d.total - (SELECT count(*) FROM outbox.job j WHERE j.status = 'running' AND j.destination = d.name)
                )::integer AS jobs

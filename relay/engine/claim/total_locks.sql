@@ -1,15 +1,15 @@
--- Locks destinations that have a limit for the whole fleet, so that only one replica at a time claims for each. Returns
--- those that no other replica is claiming for.
+-- Locks destinations that have a `max_in_flight_total`, so that only one replica at a time claims for each destination.
+-- Returns the destinations that it locked, and skips those locked by another replica.
 --
--- A statement of its own: the next one needs a snapshot that is newer than the lock, and then sees all that the
--- previous owner of the lock has started.
+-- This must be a separate statement. total_left.sql needs a snapshot taken after the lock, so that it counts every job
+-- started by the lock's previous owner.
 --
--- locks   each destination's row of outbox.mutex, SKIP LOCKED. Only the first claims ever wait, for the one that
---         inserts the row. Compatibility: replicas before schema 45 take an advisory lock instead, so this takes that
---         too.
+-- locks   Each destination's row in outbox.mutex, SKIP LOCKED. A claim waits only while another claim is inserting that
+--         row for the first time. Compatibility: replicas before schema 45 use an advisory lock instead, so this
+--         statement takes the advisory lock too.
 -- index   mutex_pkey.
--- order   new rows by name, so that two claims cannot deadlock.
--- commit  does not wait for the disk because of these locks; claim.sql decides.
+-- order   New rows are inserted by name, so that two claims cannot deadlock.
+-- commit  Asynchronous, unless claim.sql starts a job later in the transaction.
 WITH named AS MATERIALIZED (
     SELECT d.name, set_config('synchronous_commit', 'off', true) FROM unnest(%(names)s::text[]) AS d (name)
 ),

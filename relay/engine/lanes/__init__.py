@@ -1,7 +1,8 @@
-"""Lanes keep jobs in order. A lane is the jobs of one destination and entity key, and only its *holder* may run.
+"""Per-entity ordering. A *lane* is the jobs with the same destination and entity key, and only its *holder* may run.
 
-The holder is the lane's running job, or else its first unfinished one; the header of claim.sql explains how its row
-lock serves as the lane's mutex. settle_lanes.sql advances a lane after its holder has finished. locking.py locks lanes
-for transactions other than claims and settles, and repair.py advances the *stranded* lanes, whose first job is blocked
-although no job runs.
+The holder is the lane's running job if there is one, and otherwise its first unfinished job. The holder's row lock is
+the lane's mutex, as the header of claim.sql explains.
+
+settle_lanes.sql advances a lane after its holder has finished. locking.py locks lanes for transactions other than
+claims and settles. repair.py unblocks *stranded* lanes, whose first job is blocked although no job is running.
 """

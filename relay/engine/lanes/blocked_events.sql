@@ -1,13 +1,14 @@
--- Writes one event for each destination whose dead jobs have held back others for `blocked_after_s`. The event has the
--- number of these jobs and at most 100 ids. `reported_at` keeps a job from being reported again, unless it dies again.
+-- Writes one `relay.entity.blocked` event per destination whose dead jobs have blocked later jobs for
+-- `blocked_after_s`. The event contains the number of such dead jobs and up to 100 of their ids. `reported_at` prevents
+-- a job from being reported twice, unless it is redriven and dies again.
 --
--- Scans the dead jobs that block their lane, `limit` at a time, from where the last scan stopped, and only while a
--- destination subscribes to the event. Returns the last job scanned, if there may be more.
+-- Scans up to `limit` dead jobs that block their lane, using keyset pagination from (`after_destination`, `after_id`).
+-- Scans nothing if no destination subscribes to the event. Returns the last job scanned if more may follow.
 --
--- locks   the dead jobs to report, SKIP LOCKED: the next scan tries again. Nothing that the lane protocol reads
---         changes.
--- index   job_standing; job_lane for the next job of the lane; job_pkey.
--- order   destination, id.
+-- locks   The dead jobs to report, SKIP LOCKED. The next scan picks up skipped jobs. No column that affects ordering is
+--         changed, so the lanes need no lock.
+-- index   job_standing for the dead jobs, job_lane for each lane's next job, and job_pkey.
+-- order   By (destination, id).
 WITH policy AS MATERIALIZED (
     SELECT p.destination, now() - p.blocked_after_s * interval '1 s' AS blocked_before
       FROM unnest(%(destinations)s::text[], %(blocked_after_s)s::float8[]) AS p (destination, blocked_after_s)
@@ -26,8 +27,8 @@ blocking AS MATERIALIZED (
       FROM scanned s
       JOIN policy p ON p.destination = s.destination AND s.finished_at <= p.blocked_before
      CROSS JOIN LATERAL (
-           -- "The first row from here on" can only be read from job_lane. With equalities, a planner might walk
-           -- job_pkey.
+           -- Find the lane's next job. Only job_lane can satisfy this row comparison, whereas equality conditions could
+           -- make the planner scan job_pkey.
            SELECT j.destination, j.entity_key, j.created_at
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL

@@ -1,6 +1,6 @@
--- Dead jobs that block their lane, at most `limit`, of destinations whose policy is now `skip`.
+-- Returns up to `limit` dead jobs that still block their lane. The caller passes destinations with `on_dead: skip`.
 --
--- locks   none; skip_dead_holders.sql checks again.
+-- locks   None. skip_dead_holders.sql rechecks the rows.
 -- index   job_standing.
 SELECT j.id, j.destination, j.entity_key
   FROM outbox.job j

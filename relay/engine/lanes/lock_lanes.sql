@@ -1,14 +1,15 @@
--- Locks lanes for an operator's transaction: finds the holders as a claim does, and waits for their row locks.
+-- Locks lanes for a transaction other than a claim or settle, such as an operator command. Finds each lane's holder
+-- (its running or first unfinished job) as claim.sql does, and waits for the holder's row lock.
 --
--- Returns each lane's holder, and whether it is locked and still holds the lane. Another job may become the holder
--- during the wait. So the caller runs this statement again until every holder found is the one that it locked the time
--- before. Lanes without a holder are not returned.
+-- Returns each lane's holder, and whether that job was locked and still has `holds_lane`. Lanes without a holder are
+-- omitted. The holder can change during the wait, so the caller repeats this statement until every holder returned is
+-- the job that the previous run locked.
 --
--- locks   the holders. It waits for them until lock_timeout: a claim keeps such a lock for one statement, a settle for
---         one transaction. Once the holder is locked, no claim changes a row of the lane, and no settle of the holder
---         gets as far as looking for the next one.
+-- locks   The holders, waiting up to lock_timeout. A claim holds such a lock for one statement, and a settle for one
+--         transaction. While the holder is locked, claims cannot change the lane, and the holder's settle waits before
+--         it looks up the next job.
 -- index   job_running and job_lane, then job_pkey.
--- order   id, as in settles.
+-- order   By id, the same lock order as settle.sql.
 WITH holder AS MATERIALIZED (
     SELECT l.destination, l.entity_key, coalesce(r.id, h.id) AS id
       FROM unnest(%(destinations)s::text[], %(entity_keys)s::text[]) AS l (destination, entity_key)
@@ -19,7 +20,7 @@ WITH holder AS MATERIALIZED (
             LIMIT 1
            ) r ON true
       LEFT JOIN LATERAL (
-           -- BETWEEN can only be read from job_lane; see claim.sql.
+           -- BETWEEN instead of `=` makes the planner use job_lane. See claim.sql.
            SELECT j.id
              FROM outbox.job j
             WHERE j.holds_lane AND j.destination = l.destination AND j.entity_key BETWEEN l.entity_key AND l.entity_key

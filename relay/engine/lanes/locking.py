@@ -1,4 +1,4 @@
-"""Locks and unblocks lanes for every transaction that changes a job in a lane, other than claims and settles."""
+"""Lane locking for transactions that change ordered jobs, such as operator commands. Claims and settles lock in SQL."""
 
 import contextlib
 from collections.abc import AsyncIterator, Collection, Mapping
@@ -19,23 +19,23 @@ _TRIES = 10
 async def lock(
     database: Database, lanes: Collection[Lane], *, wait_for_locks: bool = True
 ) -> AsyncIterator[Transaction]:
-    """Opens a transaction that may change any job of these lanes, holder or not.
+    """Opens a transaction in which the caller can safely change any job in `lanes`.
 
-    The transaction first locks every lane, and at its end unblocks the next job of each. If it is `wait_for_locks`, it waits
-    longer for a row lock. Raises LaneContentionError.
+    The transaction locks every lane first, and unblocks each lane's next job before it commits. If `wait_for_locks` is
+    true, it uses the long lock timeout. Raises `LaneContentionError` if the lanes change too quickly to be locked.
 
-    After the commit, a second transaction locks and unblocks the lanes once more and changes nothing else. It covers a
-    job with a lower id that is committed after the first transaction has locked the lane. Nobody has locked that job's
-    row, so a claim can start it. While it runs, the first transaction finds nothing to unblock. Its settle may still
-    see the lane as it was before the first commit, and then unblocks nothing either. The second transaction waits for
-    that settle and sees its result. The sweep repairs the lane if the process dies between the two transactions, or if
-    another session keeps the lane's next job locked.
+    After the commit, a second, otherwise empty transaction locks and unblocks the lanes again. It handles this race: a
+    job with a lower id commits after the lane was locked, and a claim starts that job because its row is unlocked. The
+    first transaction sees a running job and unblocks nothing. The job's settle may not see the first transaction's
+    changes, and then unblocks nothing either. The second transaction waits for that settle and sees both results. If
+    the process dies between the two transactions, or another session keeps the next job locked, the sweep repairs the
+    lane.
     """
     async with _locked(database, lanes, wait_for_locks=wait_for_locks) as transaction:
         yield transaction
     if lanes:
-        # The change is committed, so the caller must not see a failure of the second transaction. That transaction
-        # is always patient, because it may wait for a settle that itself waits up to 0.5 s for a row lock.
+        # The caller's change is already committed, so errors in the second transaction are suppressed. It always uses
+        # the long lock timeout, because it may wait for a settle that itself waits up to 0.5 s for a row lock.
         with contextlib.suppress(*CONFLICT_ERRORS, *UNAVAILABLE_ERRORS, LaneContentionError):
             async with _locked(database, lanes, wait_for_locks=True):
                 pass
@@ -51,29 +51,29 @@ async def _locked(database: Database, lanes: Collection[Lane], *, wait_for_locks
 
 
 async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
-    """Locks every lane until the transaction ends, by locking the row of its holder.
+    """Locks each lane until the transaction ends, by locking its holder (the running or first unfinished job).
 
-    Locking only the changed job is not enough: a settle and this transaction could each see the other's job unfinished,
-    and neither would unblock the next one.
+    Locking only the job to be changed is not enough. A concurrent settle and this transaction could each see the
+    other's job as unfinished, and neither would unblock the lane's next job.
     """
     if not lanes:
         return
     parameters = lane_parameters(dict.fromkeys(lanes, False))
     locked: dict[Lane, int] = {}
     for _ in range(_TRIES):
-        found = await transaction.fetch("lock_lanes", parameters)
-        # Another job may become the holder while this waits for the lock. Two results in a row must agree.
-        if all(is_locked and locked.get((name, key)) == holder for name, key, holder, is_locked in found):
+        rows = await transaction.fetch("lock_lanes", parameters)
+        # The holder can change during the lock wait, so repeat until two consecutive runs return the same holders.
+        if all(is_locked and locked.get((name, key)) == holder for name, key, holder, is_locked in rows):
             return
-        locked = {(name, key): holder for name, key, holder, is_locked in found if is_locked}
+        locked = {(name, key): holder for name, key, holder, is_locked in rows if is_locked}
     raise LaneContentionError("the lanes of these jobs changed faster than they could be locked; try again")
 
 
 async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane]:
-    """Makes the next job of each lane due if it is blocked. Returns the lanes in which it unblocked a job.
+    """Changes each lane's next job from blocked to pending, and returns the lanes in which a job was unblocked.
 
-    Call it after the statement that changed the holders, in the same transaction; see settle_lanes.sql. After the
-    commit, wake the replicas for the lanes that it returns.
+    Call this in the same transaction as the statement that changed the lanes, after that statement. settle_lanes.sql
+    explains why. After the commit, the caller should wake the replicas for the returned lanes.
     """
     if not lanes:
         return set()
@@ -83,9 +83,10 @@ async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane
 
 
 def lane_parameters(lanes: Mapping[tuple[str, str], bool], *, settled: bool = False) -> Parameters:
-    """Returns the parameters of settle_lanes.sql. `lanes` says for each lane whether to chain its next job.
+    """Returns the parameters for settle_lanes.sql.
 
-    `settled` says that the statement follows a settle of their running jobs.
+    `lanes` maps each lane to whether its next job should be *chained*: started directly, without a claim. Pass
+    `settled=True` if the same transaction has just settled the lanes' running jobs.
     """
     ordered = sorted(lanes.items())
     return {

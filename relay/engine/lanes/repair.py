@@ -1,6 +1,6 @@
-"""For the sweep: advances the lanes that no claim or settle will, and reports those that wait behind a dead job.
+"""Lane maintenance for the sweep: unblocks lanes that would otherwise stay stuck, and reports blocking dead letters.
 
-A lane is *stranded* if its first job is blocked although none of its jobs runs.
+A lane is *stranded* if its first job is blocked although none of its jobs is running.
 """
 
 from collections.abc import Sequence
@@ -25,20 +25,20 @@ class DeadJob(NamedTuple):
 async def repair_stranded(
     database: Database, after: lanes.Lane, *, limit: int, endpoints: bool = False
 ) -> tuple[list[lanes.Lane], lanes.Lane]:
-    """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
+    """Scans up to `limit` lanes after the cursor `after`, and unblocks the stranded ones.
 
-    It checks the lanes of configured destinations, or with `endpoints` those of endpoints.
-    Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
+    Scans the lanes of endpoints if `endpoints` is true, and otherwise the lanes of configured destinations. Returns the
+    repaired lanes and the cursor for the next call. The cursor ("", "") starts from the beginning.
     """
     destination, entity_key = after
     parameters = {"after_destination": destination, "after_entity_key": entity_key, "limit": limit}
-    [found] = await database.transact(("stranded", {**parameters, "endpoints": endpoints}))
-    repaired = await unblock_stranded(database, [(row.destination, row.entity_key) for row in found if row.stranded])
-    return repaired, next(((row.destination, row.entity_key) for row in found if row.more), ("", ""))
+    [rows] = await database.transact(("stranded", {**parameters, "endpoints": endpoints}))
+    repaired = await unblock_stranded(database, [(row.destination, row.entity_key) for row in rows if row.stranded])
+    return repaired, next(((row.destination, row.entity_key) for row in rows if row.more), ("", ""))
 
 
 async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
-    """Unblocks those of these lanes that are still stranded, and returns them."""
+    """Unblocks the given lanes if their first job is still blocked, and returns the lanes that were unblocked."""
 
     async def unblock(some: Sequence[lanes.Lane], *, wait_for_locks: bool) -> list[lanes.Lane]:
         async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
@@ -50,17 +50,17 @@ async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -
 
 
 async def skip_dead_holders(database: Database, destinations: Sequence[str], *, limit: int) -> int:
-    """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
+    """Unblocks lanes that are still blocked by a dead job after their destination changed to `on_dead: skip`.
 
-    Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
+    Processes at most `limit` dead jobs, and returns the number processed. Locked lanes are left for a later call.
     """
     parameters = {"destinations": list(destinations), "limit": limit}
     [blocking] = await database.transact(("blocking_dead", parameters))
 
     async def unblock(some: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
-        # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
-        touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
-        async with lanes.lock(database, touched, wait_for_locks=wait_for_locks) as transaction:
+        # Lock whole lanes rather than just the dead jobs. If a lower id committed late, that job is the lane's holder.
+        affected_lanes = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
+        async with lanes.lock(database, affected_lanes, wait_for_locks=wait_for_locks) as transaction:
             return await transaction.fetch("skip_dead_holders", {"ids": [job.id for job in some]})
 
     return len(await apply_skipping_locked([row.into(DeadJob) for row in blocking], unblock))
@@ -69,14 +69,15 @@ async def skip_dead_holders(database: Database, destinations: Sequence[str], *, 
 async def report_blocked(
     database: Database, destinations: Sequence[Destination], after: tuple[str, int], *, limit: int
 ) -> tuple[str, int]:
-    """Writes events about dead jobs that have held back others for too long: at most `limit`, after job `after`.
+    """Writes `relay.entity.blocked` events for dead jobs that have blocked their lane for `blocked_after_s`.
 
-    Returns the job after which to continue; ("", 0) is the start.
+    Scans at most `limit` dead jobs after the cursor `after`, and returns the cursor for the next call. The cursor ("",
+    0) starts from the beginning.
     """
     after_destination, after_id = after
     parameters = {
-        "destinations": [each.name for each in destinations],
-        "blocked_after_s": [each.blocked_after_s for each in destinations],
+        "destinations": [destination.name for destination in destinations],
+        "blocked_after_s": [destination.blocked_after_s for destination in destinations],
         "after_destination": after_destination,
         "after_id": after_id,
         "limit": limit,

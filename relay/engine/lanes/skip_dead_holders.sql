@@ -1,10 +1,10 @@
--- Makes dead jobs give up their lanes, after the destination's policy has changed from `block` to `skip`.
+-- Stops dead jobs from blocking their lanes, after the destination's `on_dead` has changed from `block` to `skip`.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql.
+-- Runs between lock_lanes.sql and settle_lanes.sql in one transaction. discard.sql explains why.
 --
--- locks   the rows, after their lanes' holders. Their status is checked again.
--- index   job_pkey. Without IS TRUE a planner may choose the index of dead letters and read all of them.
--- order   none needed: the holders are locked already.
+-- locks   The given jobs, after their lanes are locked. Their status is rechecked.
+-- index   job_pkey. IS TRUE stops the planner from choosing the dead-letter index and scanning all of it.
+-- order   None, because the lanes are already locked.
 UPDATE outbox.job j
    SET holds_lane = false
  WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.status = 'dead' AND j.holds_lane) IS TRUE

@@ -1,15 +1,16 @@
--- Finds stranded lanes: the first job is blocked and no job of the lane runs. It should never find any.
+-- Finds stranded lanes, whose first job is blocked although no job is running. This is a safety net, and normally finds
+-- none.
 --
--- Walks from lane to lane in job_lane, `limit` lanes at a time, from where the last walk stopped. So an entity with a
--- million jobs costs one step. Returns the stranded lanes, and the last lane of a full walk (`more`), after which the
--- next walk starts.
+-- Uses a loose index scan over job_lane, so a lane costs one lookup even if it has a million jobs. Scans up to `limit`
+-- lanes after the cursor (`after_destination`, `after_entity_key`). Returns the stranded lanes. If the limit is
+-- reached, it also returns the last lane with `more` set, as the cursor for the next call.
 --
--- One step skips all endpoints, unless the walk is for `endpoints`. Then it ends behind them; see
--- endpoints_end.sql.
+-- If `endpoints` is false, the scan skips all endpoints in one lookup. If it is true, the scan stops after the last
+-- endpoint. See endpoints_end.sql.
 --
--- locks   none; the caller unblocks the lanes with settle_lanes.sql.
+-- locks   None. The caller unblocks the lanes with settle_lanes.sql.
 -- index   job_lane, then job_running.
--- order   destination, entity_key.
+-- order   By (destination, entity_key).
 WITH RECURSIVE walk AS (
     (SELECT 1 AS step, j.destination, j.entity_key, j.status
        FROM outbox.job j
@@ -27,9 +28,11 @@ WITH RECURSIVE walk AS (
               AND (j.destination, j.entity_key)
                   > (CASE WHEN starts_with(w.destination, 'ep.') AND NOT %(endpoints)s::boolean
                           THEN least(\ir endpoints_end.sql,
-                                     (SELECT d.name FROM outbox.destination d WHERE d.name > w.destination ORDER BY 1 LIMIT 1))
+                                     (SELECT d.name FROM outbox.destination d
+                                       WHERE d.name > w.destination ORDER BY 1 LIMIT 1))
                           ELSE w.destination END,
-                     CASE WHEN starts_with(w.destination, 'ep.') AND NOT %(endpoints)s::boolean THEN '' ELSE w.entity_key END)
+                     CASE WHEN starts_with(w.destination, 'ep.') AND NOT %(endpoints)s::boolean
+                          THEN '' ELSE w.entity_key END)
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) n

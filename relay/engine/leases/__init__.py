@@ -1,7 +1,8 @@
-"""Leases: after a job's `locked_until`, any replica may reclaim it. So the jobs of a dead replica are not lost.
+"""Lease renewal and crash recovery. Once a job's `locked_until` has passed, any replica may reclaim the job.
 
-Until a job is reclaimed, its owner can still renew the lease or settle the job, also after that time.
+This ensures that a crashed replica's jobs are not lost. Until a job is actually reclaimed, its owner can still renew
+the expired lease or settle the job.
 
-keeper.py renews the leases of this replica. sweep.py makes the jobs with an expired lease pending again, whichever
-replica had claimed them, and repairs lanes. store.py has the statements on leases for both.
+keeper.py renews this replica's leases. sweep.py returns jobs with expired leases to pending, whichever replica claimed
+them, and repairs lanes. store.py runs the SQL statements for both.
 """

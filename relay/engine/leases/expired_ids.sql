@@ -1,9 +1,9 @@
--- The jobs of these `destinations` whose lease has expired, at most `limit` of each. While vacuum is held back, the
--- sweep reads them for the destinations that a mark leaves out, and so passes no dead entry of the others.
+-- Returns the ids of jobs with an expired lease, up to `limit` for each of `destinations`. While vacuum is blocked, the
+-- sweep uses this for the destinations that the watermark excludes, to avoid reading other destinations' dead tuples.
 --
--- locks   none; still_expired.sql follows.
--- index   job_running, one range for each destination.
--- order   none.
+-- locks   None. still_expired.sql rechecks the rows.
+-- index   job_running, one range per destination.
+-- order   None.
 SELECT j.id
   FROM unnest(%(destinations)s::text[]) AS d (name)
  CROSS JOIN LATERAL (

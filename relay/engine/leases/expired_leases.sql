@@ -1,11 +1,11 @@
--- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at
--- all, one row of nulls. The destination `ep.` stands for all endpoints.
+-- Returns the fencing tokens of expired leases, up to `limit` per destination, skipping locked rows. Returns a single
+-- row of nulls if no job is running at all. In `destinations`, the name `ep.` matches all endpoints.
 --
--- The sweep must see such a claim twice before it reclaims the job; see reclaim.sql.
+-- The sweep reclaims a job (reclaim.sql) only after finding the same expired lease twice.
 --
--- locks   SKIP LOCKED, only to leave out locked rows. The locks end with this statement's transaction.
--- index   job_running, in full: it has only the jobs in flight. It is read once, since it also has a dead entry for
---         every job that was delivered while vacuum is held back. Then job_pkey for each expired lease.
+-- locks   FOR UPDATE SKIP LOCKED, only to filter out locked rows. The transaction ends after this statement.
+-- index   A full scan of job_running, then job_pkey per expired lease. job_running normally contains only the jobs in
+--         flight. While vacuum is blocked, it also has a dead entry per delivered job, so it is scanned only once.
 WITH running AS MATERIALIZED (
     SELECT j.destination, array_agg(j.id) FILTER (WHERE j.locked_until < now()) AS expired_ids
       FROM outbox.job j
@@ -15,7 +15,7 @@ WITH running AS MATERIALIZED (
 SELECT j.id, j.claims, j.locked_by
   FROM running r
  CROSS JOIN LATERAL (
-       -- Only a running job has a `locked_until`.
+       -- No status check is needed, because only running jobs have a `locked_until`.
        SELECT k.id, k.claims, k.locked_by
          FROM outbox.job k
         WHERE k.id = ANY (r.expired_ids) AND k.locked_until < now()

@@ -1,4 +1,4 @@
-"""Renews the leases of all jobs that this replica has claimed, and knows how long each one still lasts."""
+"""Renews the leases of the jobs that this replica has claimed, and tracks each lease's remaining time."""
 
 import logging
 import math
@@ -9,17 +9,17 @@ from relay.engine.leases.store import LeaseStore
 from relay.model.delivery import FencingToken, Job
 from relay.telemetry import event
 
-_BATCH = 1000
+_RENEW_BATCH_SIZE = 1000
 
 
 class LeaseKeeper:
-    """The leases of this replica, one for each job: a newer claim of a job replaces the older one.
+    """Tracks and renews this replica's leases. There is one per job, and a newer claim replaces the older lease.
 
-    The replica counts a lease from just before it sent the statement. So the lease ends slightly earlier for the
-    replica than for the database. `being_settled` returns the claims of the settle that is under way.
+    A lease is timed from just before its statement was sent, so it expires slightly earlier here than in the database.
+    `being_settled` returns the fencing tokens of the batch that is currently being settled.
 
-    The monotonic clock stands still while the machine is suspended. So a lease from before `jumped_s` (see `Clock`)
-    counts as ended, until a renewal shows that this replica still has it.
+    The monotonic clock stops while the machine is suspended. Leases that predate the last clock jump therefore count as
+    expired until a renewal confirms them. `jumped_s` returns the time of that jump (see `DatabaseClock`).
     """
 
     def __init__(
@@ -29,13 +29,13 @@ class LeaseKeeper:
         being_settled: Callable[[], Container[FencingToken]],
         jumped_s: Callable[[], float] = lambda: -math.inf,
     ) -> None:
-        self._jumped_s = jumped_s
+        self._last_jump_s = jumped_s
         self._store = store
-        self._being_settled = being_settled
+        self._settling_tokens = being_settled
         self._lease_s = lease_s
-        # By job id: the claim, and when its lease began or was last renewed.
+        # Maps each job id to its fencing token and the time when its lease began or was last renewed.
         self._leases: dict[int, tuple[FencingToken, float]] = {}
-        #: Leases that renewals found lost, since the start.
+        #: The total number of leases that turned out to be lost when they were renewed.
         self.lost_count = 0
 
     @property
@@ -51,39 +51,40 @@ class LeaseKeeper:
     def remove(self, jobs: Iterable[Job]) -> None:
         """Removes the leases of jobs that are settled."""
         for job in jobs:
-            if self._has(job.token):
+            if self._holds(job.token):
                 del self._leases[job.id]
 
     def remaining_s(self, job: Job) -> float:
-        """For how many more seconds this replica has the job's lease; negative if it has none."""
+        """Returns the seconds left on the job's lease, or a negative number if it has expired or is not held."""
         token, since_s = self._leases.get(job.id, (None, 0.0))
-        is_valid = token == job.token and since_s >= self._jumped_s()
+        is_valid = token == job.token and since_s >= self._last_jump_s()
         return (since_s + self._lease_s if is_valid else 0.0) - time.monotonic()
 
     async def step(self) -> float:
         """Renews every lease; returns the seconds until the next renewal."""
         tokens = sorted(token for token, _ in self._leases.values())
-        for start in range(0, len(tokens), _BATCH):
-            await self._renew(tokens[start : start + _BATCH])
+        for start in range(0, len(tokens), _RENEW_BATCH_SIZE):
+            await self._renew(tokens[start : start + _RENEW_BATCH_SIZE])
         return self._lease_s / 3
 
     async def _renew(self, tokens: list[FencingToken]) -> None:
         since_s = time.monotonic()
         renewed, lost = await self._store.renew(tokens)
-        # A lease that this replica's own settle has just ended looks lost. That settle reports a real loss.
-        being_settled = self._being_settled()
+        # A lease that a concurrent settle has just ended also appears lost, so ignore the jobs being settled. If one of
+        # those leases really was lost, the settle logs it.
+        settling = self._settling_tokens()
         for token in tokens:
             id_, claims, _ = token
-            # The job was settled or claimed again while the statement ran.
-            if not self._has(token):
+            # Skip jobs that were settled or claimed again while the renewal was running.
+            if not self._holds(token):
                 continue
             if id_ in renewed:
                 self._leases[id_] = token, since_s
-            elif id_ in lost and token not in being_settled:
+            elif id_ in lost and token not in settling:
                 del self._leases[id_]
                 self.lost_count += 1
                 event(logging.WARNING, "lease_lost", job=id_, claims=claims, noticed_by="renew")
 
-    def _has(self, token: FencingToken) -> bool:
+    def _holds(self, token: FencingToken) -> bool:
         lease = self._leases.get(token[0])
         return lease is not None and lease[0] == token

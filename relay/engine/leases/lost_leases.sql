@@ -1,8 +1,9 @@
--- The ids of these leases that the replica has lost. A plain read, since a row that is only locked is not lost.
+-- Returns the ids of the given jobs whose fencing token no longer matches, which means that the lease is lost. It reads
+-- without locking, so that a row locked by another session is not mistaken for a lost lease.
 --
--- locks   none.
+-- locks   None.
 -- index   job_pkey.
--- order   as given.
+-- order   As given.
 SELECT h.id
   FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS h (id, claims, locked_by)
  WHERE NOT EXISTS (SELECT

@@ -1,33 +1,34 @@
--- Reclaims jobs whose lease has expired. They are due at once, or dead if they exceeded `max_attempts`.
+-- Reclaims jobs whose lease has expired. They become due immediately, or dead if they have exceeded `max_attempts`.
 --
--- An attempt is counted when the job is claimed, so a job that kills its replica uses up its attempts too. But an
--- expired lease does not mean that the job was sent: the reply to the claim itself may have been lost. So when the
--- lease of the last allowed attempt expires, the job gets one more attempt. When that lease expires too, the job is
--- dead.
+-- An attempt is counted at claim time, so a job that crashes its replica eventually runs out of attempts. However, an
+-- expired lease does not prove that the job was sent, because the claim's result may never have reached the replica. If
+-- the lease of the last allowed attempt expires, the job therefore gets one extra attempt, and becomes dead only if
+-- that lease expires too.
 --
--- An early try is not charged, and cannot end its job. If its lease expires twice in a row, the job may be killing its
--- replicas, so it waits for its planned attempt. Compatibility: an early try of releases 1.9 to 1.11 has its `run_at`
--- in the future, and keeps it.
+-- An early try (an extra retry before the planned attempt) does not count toward `max_attempts` and never makes a job
+-- dead. If the leases of two consecutive early tries expire, the job may be crashing replicas, so it waits for its
+-- planned attempt. Compatibility: in releases 1.9 to 1.11, an early try has a `run_at` in the future, which is kept.
 --
--- The policy `ep.` applies to all endpoints, whether a replica has cached them or not. Each has its own `on_dead`.
+-- The settings passed for the destination `ep.` apply to all endpoints, whether or not a replica has cached them. The
+-- exception is `on_dead`, which is read from each endpoint's row.
 --
--- Followed by settle_lanes.sql in the same transaction, like every statement that changes a holder.
+-- Like every statement that changes a lane's holder, this must be followed by settle_lanes.sql in the same transaction.
 --
--- fence   (claims, locked_by), as in settle.sql. The job may have been settled and claimed again since its lease was
---         seen expired.
--- locks   SKIP LOCKED: a session that has the row locked is settling, renewing or reclaiming the job.
+-- fence   (claims, locked_by), as in settle.sql. The job may have been settled and claimed again since the sweep found
+--         its expired lease.
+-- locks   The expired jobs, SKIP LOCKED. A locked job is being settled, renewed or reclaimed by another session.
 -- index   job_pkey, from the arrays.
--- order   id; the caller sorts the arrays.
+-- order   By id. The caller sorts the arrays.
 WITH policy AS MATERIALIZED (
     SELECT *
       FROM unnest(%(destinations)s::text[], %(max_attempts)s::integer[], %(blocks)s::boolean[])
            AS p (destination, max_attempts, blocks)
 ),
 expired AS MATERIALIZED (
-    -- Only the name of the replica, without the number of its statement.
+    -- `locked_by` is the replica name, a space and a serial number. Keep only the replica name.
     SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by, j.attempts, j.early,
            j.attempts > coalesce(j.max_attempts, p.max_attempts) AND NOT j.early AS spent,
-           -- As in relay/engine/deliver/outcome.py.
+           -- Whether the job blocks its lane if it becomes dead. Keep in sync with relay/engine/deliver/outcome.py.
            CASE WHEN p.destination = 'ep.'
                 THEN EXISTS (SELECT FROM outbox.endpoint o WHERE o.name = j.destination AND o.on_dead = 'block')
                 ELSE p.blocks END
@@ -47,7 +48,8 @@ reclaimed AS (
        SET status = CASE WHEN e.spent THEN 'dead' ELSE 'pending' END,
            run_at = CASE WHEN e.spent THEN j.run_at
                          WHEN NOT e.early THEN now()
-                         ELSE greatest(now(), j.run_at, CASE WHEN j.failure_kind = 'lease_expired' THEN j.planned_at END) END,
+                         ELSE greatest(now(), j.run_at,
+                                       CASE WHEN j.failure_kind = 'lease_expired' THEN j.planned_at END) END,
            planned_at = CASE WHEN j.run_at <= j.planned_at THEN greatest(now(), j.planned_at) END,
            failure_kind = CASE WHEN e.early THEN 'lease_expired' ELSE j.failure_kind END,
            attempts = j.attempts - e.early::integer,

@@ -1,10 +1,10 @@
--- Extends the leases of jobs that are in flight on this replica. Returns the ids of those it extended.
+-- Extends the leases of this replica's running jobs, and returns the ids of the jobs that were renewed.
 --
 -- fence   (claims, locked_by) of each job, as in settle.sql.
--- locks   SKIP LOCKED: a claim may hold the lock for a moment, and the next renewal is still in time. So a missing id
---         need not be a lost lease; lost_leases.sql tells.
--- index   job_pkey. No index has locked_until, so the update touches none (HOT).
--- order   id, as given.
+-- locks   The jobs, SKIP LOCKED. A claim can lock a job briefly, and the next renewal still comes before the lease
+--         expires. A missing id therefore does not imply a lost lease. lost_leases.sql distinguishes the two cases.
+-- index   job_pkey. `locked_until` is not indexed, which allows HOT updates.
+-- order   By id, as given.
 WITH own AS MATERIALIZED (
     SELECT j.id
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS h (id, claims, locked_by)

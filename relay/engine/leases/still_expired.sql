@@ -1,8 +1,8 @@
--- The claims of those jobs among `ids` whose lease is expired and whose row is not locked. The sweep runs it in place
--- of expired_leases.sql when it knows the running jobs from a mark.
+-- Returns the fencing tokens of the jobs in `ids` whose lease is expired, skipping locked rows. While vacuum is
+-- blocked, the sweep already has the candidate ids and runs this instead of expired_leases.sql.
 --
--- locks   SKIP LOCKED, only to leave out locked rows. The locks end with this statement's transaction.
--- index   job_pkey. Only a running job has a `locked_until`.
+-- locks   FOR UPDATE SKIP LOCKED, only to filter out locked rows. The transaction ends after this statement.
+-- index   job_pkey. No status check is needed, because only running jobs have a `locked_until`.
 SELECT j.id, j.claims, j.locked_by
   FROM unnest(%(ids)s::bigint[]) AS i (id)
  CROSS JOIN LATERAL (

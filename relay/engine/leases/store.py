@@ -1,4 +1,4 @@
-"""The statements that renew leases, and that find and reclaim those which have expired."""
+"""Runs the SQL statements that renew leases, and that find and reclaim expired leases."""
 
 from collections.abc import Collection, Sequence
 
@@ -13,16 +13,16 @@ from relay.model.destination import Destination
 
 
 class LeaseStore:
-    """Renews the leases of `owner`, and reclaims those of any replica."""
+    """Renews `owner`'s leases, and reclaims expired leases regardless of which replica held them."""
 
     def __init__(self, owner: LeaseOwner) -> None:
         self.database = owner.database
         self.lease_s = owner.lease_s
 
     async def renew(self, tokens: Sequence[FencingToken]) -> tuple[set[int], set[int]]:
-        """Extends leases. Returns the ids of those extended and of those lost.
+        """Extends leases, and returns two sets of job ids: the renewed leases and the lost leases.
 
-        Ids in neither set have a locked row, and can be tried again.
+        A job in neither set was skipped because its row is locked, and can be renewed later.
         """
         leases = token_parameters(tokens)
         [extended] = await self.database.transact(("renew", {**leases, "lease_s": self.lease_s}))
@@ -35,49 +35,50 @@ class LeaseStore:
     async def expired_leases(
         self, destinations: Sequence[Destination], *, limit: int
     ) -> tuple[list[FencingToken], float]:
-        """Returns claims with an expired lease whose row is not locked, at most `limit` of each destination.
+        """Returns the fencing tokens of expired leases, up to `limit` per destination. Locked rows are skipped.
 
-        Also returns for how many seconds no lease can expire: a third of a lease if no job is running, otherwise 0.
+        Also returns the seconds that the caller can wait before checking again: a third of the lease duration if no job
+        is running, and otherwise 0.
         """
-        parameters = {"destinations": [each.name for each in destinations], "limit": limit}
-        [found] = await self.database.transact(("expired_leases", parameters))
-        if found == [(None, None, None)]:
+        parameters = {"destinations": [destination.name for destination in destinations], "limit": limit}
+        [rows] = await self.database.transact(("expired_leases", parameters))
+        if rows == [(None, None, None)]:
             return [], self.lease_s / 3
-        return [(id_, claims, locked_by) for id_, claims, locked_by in found], 0.0
+        return [(id_, claims, locked_by) for id_, claims, locked_by in rows], 0.0
 
     async def expired_ids(self, names: Sequence[str], *, limit: int) -> list[int]:
-        """Returns the ids of jobs with an expired lease, at most `limit` of each of these destinations."""
+        """Returns the ids of jobs with an expired lease, up to `limit` for each destination in `names`."""
         return [
             row.id for row in await self.database.fetch("expired_ids", {"destinations": list(names), "limit": limit})
         ]
 
     async def still_expired(self, ids: Sequence[int]) -> list[FencingToken]:
-        """Returns the claims of those of these jobs whose lease is expired and whose row is not locked."""
-        [found] = await self.database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
-        return [(id_, claims, locked_by) for id_, claims, locked_by in found]
+        """Returns the fencing tokens of the given jobs whose lease is still expired. Locked rows are skipped."""
+        [rows] = await self.database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
+        return [(id_, claims, locked_by) for id_, claims, locked_by in rows]
 
     async def reclaim(
         self, destinations: Sequence[Destination], expired: Collection[FencingToken]
     ) -> list[ReclaimedJob]:
-        """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""
+        """Reclaims the jobs in `expired` if their leases are still expired. Locked rows are skipped."""
         policy = {**policy_parameters(destinations), "lease_s": self.lease_s}
 
-        async def reclaim_some(some: Sequence[FencingToken], *, wait_for_locks: bool) -> list[ReclaimedJob]:
+        async def reclaim_batch(some: Sequence[FencingToken], *, wait_for_locks: bool) -> list[ReclaimedJob]:
             async with self.database.transaction(wait_for_locks=wait_for_locks) as transaction:
-                found = await transaction.fetch("reclaim", {**token_parameters(some), **policy})
-                reclaimed = [row.into(ReclaimedJob) for row in found]
+                rows = await transaction.fetch("reclaim", {**token_parameters(some), **policy})
+                reclaimed = [row.into(ReclaimedJob) for row in rows]
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
                     await transaction.fetch("dead_events", {"ids": dead, "required": False})
-                touched = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
-                unblocked = await lanes.unblock(transaction, touched)
+                affected_lanes = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
+                unblocked = await lanes.unblock(transaction, affected_lanes)
             await notify_replicas(self.database, (destination for destination, _ in unblocked))
             return reclaimed
 
-        return await apply_skipping_locked(sorted(expired), reclaim_some)
+        return await apply_skipping_locked(sorted(expired), reclaim_batch)
 
 
 def policy_parameters(destinations: Sequence[Destination]) -> Parameters:
-    """Returns the policy of each destination for reclaim.sql."""
+    """Returns each destination's `max_attempts` and `on_dead` settings as array parameters for reclaim.sql."""
     return {
         "destinations": [d.name for d in destinations],
         "max_attempts": [d.retry.max_attempts for d in destinations],

@@ -1,4 +1,4 @@
-"""Reclaims expired leases and unblocks lanes. Any replica may do it for all of them."""
+"""The sweep: periodically reclaims expired leases, whichever replica held them, and repairs stuck lanes."""
 
 import logging
 import random
@@ -17,17 +17,17 @@ from relay.model.destination import Destination
 from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
 
-# For how long a lease must have been expired before its job is reclaimed. A settler that met a locked row tries again
-# every 0.5 s, so it can write the outcome first.
+# The grace period between finding an expired lease and reclaiming its job. A settle that hit a locked row retries every
+# 0.5 s, so this gives the owner time to write the outcome first.
 _RECLAIM_GRACE_S = 2.0
-# How much longer after an outage of the database: loops then try again up to 7.5 s apart.
+# Extra grace after a database outage, because the owner's loops may be waiting up to 7.5 s between retries.
 _OUTAGE_GRACE_S = 8.0
 _RECLAIM_BATCH_SIZE = 200
-# For one destination. Found leases are kept in memory until their jobs are reclaimed.
+# Limits the expired leases read per destination, because they stay in memory until their jobs are reclaimed.
 _MAX_EXPIRED_LEASES = 1000
 _LANE_BATCH_SIZE = 1000
-# The running jobs that a mark leaves out are read from their index. The pause after such a pass is this many times its
-# duration.
+# While vacuum is blocked, destinations that the watermark does not cover need a slow scan of job_running. The next such
+# scan waits this many times the scan's duration.
 _FULL_PASS_FACTOR = 20
 
 
@@ -35,7 +35,7 @@ class SweptEngine(Protocol):
     """The methods of `relay.engine.engine.Engine` that the sweeper calls."""
 
     def prefix_templates(self) -> Sequence[Destination]:
-        """Returns templates for the destinations, such as endpoints, whose leases are swept but whose lanes are not."""
+        """Returns default settings for destinations such as endpoints. The sweeper handles their leases, not lanes."""
 
     def wake(self, name: str) -> None:
         """Starts a claim for a destination, because a job may be due."""
@@ -45,13 +45,14 @@ class SweptEngine(Protocol):
 
 
 class Sweeper:
-    """Has the steps of two loops: `reclaim` for expired leases, and `repair_stranded` for lanes.
+    """Provides the steps of two loops: `reclaim` for expired leases, and `repair_stranded` for stuck lanes.
 
     Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time. Each
-    step reads `destinations` and `retention` anew, since a reload may change them.
+    step rereads `destinations` and `retention`, because a reload can change them.
 
-    While vacuum is blocked, `host` lists the unfinished jobs, so that steps need not read dead index entries. The lane
-    scan is skipped while the full count, which reads every lane for all replicas, shows that no lane is stranded.
+    While vacuum is blocked, the steps get the unfinished jobs from `host` to avoid reading dead index entries. The lane
+    scan is skipped if the latest backlog count, which checks every lane on behalf of all replicas, found no stranded
+    lane.
     """
 
     def __init__(
@@ -71,31 +72,31 @@ class Sweeper:
         self._engine = engine
         self._host = host
         self._rng = rng
-        #: Stranded lanes found and repaired, since the start.
+        #: The total number of stranded lanes that this sweeper has repaired.
         self.repaired_count = 0
-        self._repaired_up_to = ("", "")
-        self._reported_up_to = ("", 0)
-        # Expired leases as of the last step, and when each was first found.
+        self._repair_cursor = ("", "")
+        self._report_cursor = ("", 0)
+        # The expired leases found by the last step, and when each lease's grace period started.
         self._expired_s: dict[FencingToken, float] = {}
-        # Whether the last step could not read the leases.
-        self._failed = False
+        # Whether the last step's query for expired leases failed, which suggests a database outage.
+        self._last_query_failed = False
         self._cooldown = Cooldown()
-        self._pass_cooldown = Cooldown()
-        self._next_pass_s = 0.0
+        self._full_scan_cooldown = Cooldown()
+        self._next_full_scan_s = 0.0
 
     async def reclaim(self) -> float:
-        """Reclaims jobs whose lease was expired, and their row not locked, in two steps at least 2 s apart.
+        """Reclaims jobs that were found unlocked and with an expired lease by two steps at least 2 s apart.
 
-        While another session locks the row, the job's replica can neither renew the lease nor write an outcome. Once
-        the row is unlocked, the outcome should be written before the job is reclaimed and sent again. The same applies
-        to an outage of the database, after which replicas need more time for that.
+        The delay avoids duplicate deliveries. While another session locks a job's row, the owner can neither renew the
+        lease nor write the outcome, so it needs time to do that once the lock is released. The same applies after a
+        database outage, when the grace period is longer.
         """
         began_s = found_s = time.monotonic()
-        if self._failed:
+        if self._last_query_failed:
             self._expired_s, found_s = {}, began_s + _OUTAGE_GRACE_S
-        self._failed = True
+        self._last_query_failed = True
         expired, cooldown_s = await self._expired_leases()
-        self._failed = False
+        self._last_query_failed = False
         cooldown_s = max(cooldown_s, self._cooldown.pause_s(time.monotonic() - began_s))
         self._expired_s = {token: self._expired_s.get(token, found_s) for token in expired}
         due = [token for token, since_s in self._expired_s.items() if began_s - since_s >= _RECLAIM_GRACE_S]
@@ -110,48 +111,52 @@ class Sweeper:
         return pause_s if len(due) == len(expired) else min(pause_s, _RECLAIM_GRACE_S)
 
     async def repair_stranded(self) -> float:
-        """Advances stranded lanes, and lanes blocked by a dead job whose destination now has the policy `skip`.
+        """Unblocks stranded lanes, and lanes blocked by a dead job although their destination has `on_dead: skip`.
 
-        Also reports dead jobs that hold back others.
+        Also writes events about dead jobs that have blocked their lane for too long.
         """
-        stranded, self._repaired_up_to = await self._repair()
+        stranded, self._repair_cursor = await self._repair()
         self.report_repaired(stranded)
-        skipping = [each.name for each in self._served() if each.on_dead == "skip"]
+        skip_destinations = [destination.name for destination in self._configured() if destination.on_dead == "skip"]
         batch = self._retention().batch
-        unblocked = await repair.skip_dead_holders(self._database, skipping, limit=batch) if skipping else 0
+        unblocked = (
+            await repair.skip_dead_holders(self._database, skip_destinations, limit=batch) if skip_destinations else 0
+        )
         if unblocked:
             event(logging.INFO, "standing_lanes_released", lanes=unblocked)
-        self._reported_up_to = await repair.report_blocked(
-            self._database, self._served(), self._reported_up_to, limit=_LANE_BATCH_SIZE
+        self._report_cursor = await repair.report_blocked(
+            self._database, self._configured(), self._report_cursor, limit=_LANE_BATCH_SIZE
         )
-        more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
-        return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
+        has_more = unblocked or self._repair_cursor != ("", "") or self._report_cursor != ("", 0)
+        return self._jittered(1.0 if has_more else 6 * self._retention().sweep_s)
 
     def report_repaired(self, stranded: Sequence[tuple[str, str]]) -> None:
-        """Counts and logs lanes that were stranded, and claims for their destinations."""
+        """Counts and logs repaired lanes, and triggers a claim for each lane's destination."""
         self.repaired_count += len(stranded)
         for destination, entity_key in stranded:
-            # An error, since claims and settles strand no lane: each event shows a bug.
+            # Logged as an error because claims and settles should never strand a lane, so this indicates a bug.
             event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
             self._engine.wake(destination)
 
     async def _expired_leases(self) -> tuple[list[FencingToken], float]:
-        # A job that is younger than a lease cannot have an expired one.
+        # The listing may omit jobs newer than the lease duration, because their leases cannot have expired yet.
         if (listing := await self._host.list_unfinished(self._store.lease_s)) is None:
             return await self._store.expired_leases(self._all(), limit=_MAX_EXPIRED_LEASES)
-        # An earlier pass may have found leases that the listing does not have. They need their second check too.
+        # Also recheck the expired leases from the previous step, which may have come from a scan and not be listed.
         ids = {id_ for id_, _, _ in self._expired_s}
         ids.update(unfinished_jobs.expired_lease_ids(listing.jobs, self._destinations, limit=_MAX_EXPIRED_LEASES))
-        left_out = [name for name in listing.excluded if name in self._destinations]
-        if (self._engine.prefix_templates() or left_out) and (began_s := time.monotonic()) >= self._next_pass_s:
+        excluded = [name for name in listing.excluded if name in self._destinations]
+        if (self._engine.prefix_templates() or excluded) and (began_s := time.monotonic()) >= self._next_full_scan_s:
             try:
-                # No listing has the jobs of the destinations that a prefix stands for.
+                # The listing never includes the jobs of templated destinations (endpoints), so scan all running jobs.
                 if self._engine.prefix_templates():
                     return await self._store.expired_leases(self._all(), limit=_MAX_EXPIRED_LEASES)
-                ids.update(await self._store.expired_ids(left_out, limit=_MAX_EXPIRED_LEASES))
+                ids.update(await self._store.expired_ids(excluded, limit=_MAX_EXPIRED_LEASES))
             finally:
                 now_s = time.monotonic()
-                self._next_pass_s = now_s + self._pass_cooldown.scaled_pause_s(_FULL_PASS_FACTOR, now_s - began_s)
+                self._next_full_scan_s = now_s + self._full_scan_cooldown.scaled_pause_s(
+                    _FULL_PASS_FACTOR, now_s - began_s
+                )
         return await self._store.still_expired(sorted(ids)), 0.0
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
@@ -160,14 +165,14 @@ class Sweeper:
         repaired = await repair.unblock_stranded(self._database, listed)
         if (listing and not listing.excluded) or self._host.rules_out_stranded():
             return repaired, ("", "")
-        walked, up_to = await repair.repair_stranded(self._database, self._repaired_up_to, limit=_LANE_BATCH_SIZE)
-        return [*repaired, *walked], up_to
+        scanned, cursor = await repair.repair_stranded(self._database, self._repair_cursor, limit=_LANE_BATCH_SIZE)
+        return [*repaired, *scanned], cursor
 
-    def _served(self) -> list[Destination]:
+    def _configured(self) -> list[Destination]:
         return list(self._destinations.values())
 
     def _all(self) -> list[Destination]:
-        return [*self._served(), *self._engine.prefix_templates()]
+        return [*self._configured(), *self._engine.prefix_templates()]
 
     def _report(self, reclaimed: Sequence[ReclaimedJob]) -> None:
         self._engine.on_reclaimed(reclaimed)

@@ -1,5 +1,5 @@
-"""Settle: writes the outcomes of attempts to the database, which ends their leases, and advances the jobs' lanes.
+"""The settle stage: writes delivery outcomes to the database, which ends the jobs' leases and advances their lanes.
 
-settler.py collects the outcomes into batches, and tries again when a row is locked. store.py writes one batch in one
-transaction. That transaction may also *chain*: it starts the next job of a lane on this replica, without a claim.
+settler.py collects outcomes into batches, and retries when a row is locked. store.py writes one batch in one
+transaction. That transaction can also *chain*: start a lane's next job on this replica without a separate claim.
 """

@@ -1,12 +1,12 @@
--- Writes one event for each destination with jobs, among the given ones, that became dead in this transaction. The
--- event has the number of these jobs and at most 100 ids. A dead job that is itself an event of the relay causes no
--- event.
+-- Writes one `relay.job.dead` event per destination for the jobs in `ids` that became dead in this transaction. The
+-- event contains the number of such jobs and up to 100 of their ids. Jobs that are themselves relay events are ignored.
 --
--- With `required` the transaction fails if this or a later event cannot be written; see outbox.write_event.
+-- If `required` is true, the transaction fails when this event or a later one cannot be written. See
+-- outbox.write_event.
 --
--- locks   none.
--- index   job_pkey, attempt_pkey. Without IS TRUE a planner may choose an index of dead letters; see skip_dead_holders.sql.
--- order   destination.
+-- locks   None.
+-- index   job_pkey and attempt_pkey. IS TRUE stops the planner from scanning a whole dead-letter index instead.
+-- order   By destination.
 WITH mode AS MATERIALIZED (
     SELECT set_config('outbox.events', CASE WHEN %(required)s::boolean THEN 'required' ELSE '' END, true) AS setting
 )
@@ -18,7 +18,7 @@ SELECT outbox.write_event('job.dead', d.destination, json_build_object(
        SELECT j.destination, array_agg(j.id ORDER BY j.id) AS ids
          FROM outbox.job j
         WHERE m.setting IS NOT NULL
-          -- Without a subscriber, no job is read.
+          -- Skip reading the jobs if no destination subscribes to the event.
           AND EXISTS (SELECT
                         FROM outbox.destination s
                        WHERE s.retired_at IS NULL AND s.topics && '{relay.*,relay.job.*,relay.job.dead}')

@@ -1,10 +1,10 @@
--- A replica pauses a destination for every replica and records the operation. Claims read this table in their own
--- statement. The backlog is kept, and resume.sql ends the pause.
+-- Pauses a destination on all replicas, as after a 410 response, and records the pause in outbox.operation. Every claim
+-- checks `paused_at`. The destination's jobs are kept, and resume.sql ends the pause. Operators use pause_set.sql.
 --
--- Returns the name if the destination was not paused before. Otherwise nothing changes: a receiver may answer many jobs
--- with 410, and the first reason is the one to show. For an operator's pause, see pause_set.sql.
+-- Returns the name if the destination was not already paused. An existing pause is left unchanged, because many jobs
+-- can get a 410 and the first reason is the one to show.
 --
--- locks   the destination's row.
+-- locks   The destination's row.
 -- index   destination_pkey.
 WITH paused AS (
     INSERT INTO outbox.destination AS d (name, paused_at, paused_why)
@@ -18,7 +18,7 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'pause', p.name, jsonb_build_object('why', p.paused_why)
       FROM paused p
-        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        -- The id sequence can lag behind the table (see sequences.sql). A duplicate id must not fail the settle.
         ON CONFLICT (id) DO NOTHING
 )
 SELECT p.name FROM paused p

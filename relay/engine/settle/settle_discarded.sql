@@ -1,15 +1,15 @@
--- Settles claimed jobs that a rule discards instead of sending them. The attempt that the claim counted is given back.
--- settle_lanes.sql follows in the same transaction, as after settle.sql.
+-- Marks claimed jobs as discarded because a rule applied before they were sent, and undoes the claim's increment of
+-- `attempts`. As with settle.sql, settle_lanes.sql must follow in the same transaction.
 --
--- A job is released instead if its rule does not apply after all: by the database's clock it has not expired yet, or
--- the job that supersedes it has ended meanwhile. Such a job is returned without a `discard_reason`.
+-- Expiry and superseding are rechecked. A job returns to pending instead if it has not expired by the database's clock,
+-- or if the job that supersedes it has since finished or died. Such a job is returned with a null `discard_reason`.
 --
--- These jobs have a statement of their own, so that settle.sql costs no more where no rule is used.
+-- This is separate from settle.sql so that destinations without rules pay nothing for it.
 --
 -- fence   (claims, locked_by), as in settle.sql.
--- locks   the jobs that this replica runs, waited for as in settle.sql.
+-- locks   This replica's running jobs. Waits for their row locks, as settle.sql does.
 -- index   job_pkey, from the arrays.
--- order   id; the caller sorts the arrays.
+-- order   By id. The caller sorts the arrays.
 WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', %(lock_timeout)s, true)
 ),
@@ -43,7 +43,7 @@ UPDATE outbox.job j
   FROM decided d
  WHERE j.id = d.id AND j.claims = d.claims AND j.locked_by = d.locked_by
 RETURNING d.ordinal, j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
-          -- As in claim.sql: no valid trace context is longer.
+          -- Drop oversized trace context, as in started_job.sql. Valid values never exceed these lengths.
           CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,
           CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate,
           j.entity_key, j.idempotency_key

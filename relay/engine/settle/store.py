@@ -16,10 +16,10 @@ from relay.model.discard import Discard, DiscardedJob
 
 
 class SettleStore:
-    """Ends the leases of `owner`.
+    """Writes the outcomes of jobs leased by `owner`, which ends their leases.
 
-    Destinations that are stored in a table, as endpoints are, keep their health in their row. For them, `health`
-    returns one further statement of the transaction, whose result has `probe_in_s` and `recovered_s`.
+    Endpoints store their health in their own table row. For them, `health_statements` returns one additional statement
+    for the settle transaction. That statement must return the columns `probe_in_s` and `recovered_s`.
     """
 
     def __init__(
@@ -31,81 +31,88 @@ class SettleStore:
     ) -> None:
         self._owner = owner
         self._database = owner.database
-        self._health = health_statements
+        self._health_statements = health_statements
         #: Whether delivered jobs stay in the table. Otherwise the settle deletes them.
         self.keep_done = keep_done
 
     async def settle(self, settlements: Sequence[Settlement], *, wait_for_locks: bool = True) -> SettleResult:
-        """Writes outcomes and advances their lanes, in one transaction.
+        """Writes outcomes and advances their lanes, in one transaction and one round trip.
 
-        That takes one round trip. A second one follows if other replicas have to be woken for released jobs.
+        A second round trip wakes the other replicas if jobs were released or an endpoint recovered. An outcome whose
+        lease this replica has lost changes nothing and is omitted from the result.
 
-        The outcome of a claim that is no longer this replica's changes nothing and is missing from the result.
+        The lock timeout is 500 ms if `wait_for_locks` is true, and otherwise 20 ms. On a timeout, this method writes
+        nothing and raises one of `CONFLICT_ERRORS`. If `wait_for_locks` is true, it also fails in this way when a relay
+        event cannot be written.
 
-        A `wait_for_locks` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
-        one of CONFLICTS and writes nothing. A `wait_for_locks` settle also does so if an event cannot be written.
-
-        The batch must have only discards or none, since one statement has to lock all its rows, in the order of ids.
+        A batch must not mix discards with other outcomes, because a single statement has to lock all rows in id order.
         """
         with self._owner.new_lease() as locked_by:
             return await self._settle(settlements, locked_by, wait_for_locks=wait_for_locks)
 
     async def _settle(self, settlements: Sequence[Settlement], locked_by: str, *, wait_for_locks: bool) -> SettleResult:
         batch = sorted(settlements, key=operator.attrgetter("job.id"))
-        touched = batch_lanes(batch)
+        lanes = batch_lanes(batch)
         lease = {"locked_by": locked_by, "lease_s": self._owner.lease_s}
-        lanes_touched = {**lane_parameters(touched, settled=True), **lease}
-        advance = [("settle_lanes", lanes_touched)] if touched else []
+        advance_parameters = {**lane_parameters(lanes, settled=True), **lease}
+        advance = [("settle_lanes", advance_parameters)] if lanes else []
         if any(s.discard for s in batch):
             sent_s, discards = time.monotonic(), settle_discarded_parameters(batch, wait_for_locks=wait_for_locks)
-            ours, *found = await self._database.transact(("settle_discarded", discards), *advance)
-            settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.database_name)
-            return _with_discarded(settled, ours)
-        written = outcome_parameters(batch, keep_done=self.keep_done, wait_for_locks=wait_for_locks)
-        outcomes = {**written, **failure_parameters(batch), "replica": self._owner.replica}
-        gone = {s.job.destination: s.failure.detail for s in batch if s.pauses_destination and s.failure}
+            settled_rows, *results = await self._database.transact(("settle_discarded", discards), *advance)
+            settled = _parse_result(
+                settled_rows, results[0] if lanes else [], batch, locked_by, sent_s, self._owner.database_name
+            )
+            return _with_discarded(settled, settled_rows)
+        job_parameters = outcome_parameters(batch, keep_done=self.keep_done, wait_for_locks=wait_for_locks)
+        outcomes = {**job_parameters, **failure_parameters(batch), "replica": self._owner.replica}
+        pause_reasons = {s.job.destination: s.failure.detail for s in batch if s.pauses_destination and s.failure}
         pauses = [
-            ("pause", {"name": name, "why": why, "actor": self._owner.replica}) for name, why in sorted(gone.items())
+            ("pause", {"name": name, "why": reason, "actor": self._owner.replica})
+            for name, reason in sorted(pause_reasons.items())
         ]
         dead = [s.job.id for s in batch if s.status == "dead"]
-        # Before the pauses, whose events are required too.
-        events = [("dead_events", {"ids": dead, "required": wait_for_locks})] if dead or gone else []
-        # Before the lanes advance, so that a job which starts there gets its destination's new version.
-        health = self._health(settlements)
-        answered = [s for s in batch if s.response is not None]
-        store = [("store_responses", response_parameters(answered))] if answered else []
+        # dead_events.sql must run before pause.sql, because its `required` setting also applies to the pause events.
+        events = [("dead_events", {"ids": dead, "required": wait_for_locks})] if dead or pause_reasons else []
+        # The health statements run before settle_lanes.sql, so that jobs started there get the new endpoint version.
+        health = self._health_statements(settlements)
+        with_response = [s for s in batch if s.response is not None]
+        store = [("store_responses", response_parameters(with_response))] if with_response else []
         sent_s = time.monotonic()
-        ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *store)
-        # Other replicas may be able to send released jobs sooner, and those of a destination that has recovered. Only
-        # such jobs cost this second round trip.
+        settled_rows, *results = await self._database.transact(
+            ("settle", outcomes), *health, *advance, *events, *pauses, *store
+        )
+        # Wake the other replicas for released jobs and recovered destinations, because they may be able to send the
+        # jobs sooner. Other outcomes do not need this second round trip.
         sendable = [
             s
             for s in batch
             if (s.health.recovered if s.health else not (s.counts_as_attempt or s.pauses_destination or s.retry))
         ]
         await notify_replicas(self._database, [s.job.destination for s in sendable])
-        of_health = found.pop(0)[0] if health else None
-        settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.database_name)
-        if of_health is None:
+        health_row = results.pop(0)[0] if health else None
+        settled = _parse_result(
+            settled_rows, results[0] if lanes else [], batch, locked_by, sent_s, self._owner.database_name
+        )
+        if health_row is None:
             return settled
-        return replace(settled, probe_in_s=of_health.probe_in_s, recovered_s=of_health.recovered_s or {})
+        return replace(settled, probe_in_s=health_row.probe_in_s, recovered_s=health_row.recovered_s or {})
 
     async def unacked_jobs(self, locked_by: Sequence[str]) -> list[Job]:
-        """Returns the jobs that these statements have started, without their content: they can only be released."""
-        [found] = await self._database.transact(("unacked_jobs", {"locked_by": list(locked_by)}))
-        return [_without_content(row) for row in found]
+        """Returns the running jobs with these `locked_by` values. They have no payload, and can only be released."""
+        [rows] = await self._database.transact(("unacked_jobs", {"locked_by": list(locked_by)}))
+        return [_job_without_content(row) for row in rows]
 
 
-def _without_content(row: Row) -> Job:
-    """Returns the job in a row of unacked_jobs.sql."""
+def _job_without_content(row: Row) -> Job:
+    """Builds a `Job` from a row of unacked_jobs.sql, with empty values for the request fields."""
     return row.into(Job, topic="", idempotency_key="", content_type="", body=b"", headers={})
 
 
 def outcome_parameters(
     batch: Sequence[Settlement], *, keep_done: bool = True, wait_for_locks: bool = True
 ) -> Parameters:
-    """Returns what settle.sql writes to outbox.job, and how long it may wait for a row lock."""
-    # Without any retry these arrays stay empty, and unnest fills them with nulls.
+    """Returns the parameters for settle.sql's update of outbox.job, including the lock timeout."""
+    # If the batch has no retries, send empty retry arrays. unnest pads them with nulls.
     retries = [s.retry for s in batch]
     retries = retries if any(retries) else []
     return {
@@ -117,10 +124,10 @@ def outcome_parameters(
         "charged": [s.counts_as_attempt for s in batch],
         "holds_lane": [s.status == "pending" or s.holds_lane for s in batch],
         "answers": [s.http_status and str(s.http_status) for s in batch],
-        "failure_kinds": [each and each.kind for each in retries],
-        "failures_begin": [each and each.is_first_failure for each in retries],
-        "not_before_s": [each and each.not_before_s for each in retries],
-        "early_in_s": [each and each.early_in_s for each in retries],
+        "failure_kinds": [retry and retry.kind for retry in retries],
+        "failures_begin": [retry and retry.is_first_failure for retry in retries],
+        "not_before_s": [retry and retry.not_before_s for retry in retries],
+        "early_in_s": [retry and retry.early_in_s for retry in retries],
     }
 
 
@@ -131,21 +138,21 @@ def _lock_timeout(*, wait_for_locks: bool) -> str:
 def discard_parameters(discards: Sequence[Discard]) -> Parameters:
     """Returns the parameters of discard_waiting.sql: one array for each column."""
     return {
-        "ids": [each.id for each in discards],
-        "reasons": [each.reason for each in discards],
-        "superseded_by": [each.superseded_by for each in discards],
+        "ids": [discard.id for discard in discards],
+        "reasons": [discard.reason for discard in discards],
+        "superseded_by": [discard.superseded_by for discard in discards],
     }
 
 
 def settle_discarded_parameters(batch: Sequence[Settlement], *, wait_for_locks: bool = True) -> Parameters:
-    """Returns what settle_discarded.sql writes, and how long it may wait for a row lock."""
+    """Returns the parameters for settle_discarded.sql, including the lock timeout."""
     discards = [s.discard for s in batch if s.discard is not None]
     if len(discards) < len(batch):
         raise ValueError("a settle cannot write discards together with other outcomes")
     return {
         **discard_parameters(discards),
         **token_parameters([s.job.token for s in batch]),
-        "max_ages_s": [each.max_age_s for each in discards],
+        "max_ages_s": [discard.max_age_s for discard in discards],
         "lock_timeout": _lock_timeout(wait_for_locks=wait_for_locks),
     }
 
@@ -160,7 +167,7 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
         "failed_ordinals": [ordinal for ordinal, _, _ in failed],
         "failed_attempts": [attempts for _, attempts, _ in failed],
         "error_classes": [f.error_class.value for f in failures],
-        # PostgreSQL's text cannot contain NUL, and no answer of a receiver may prevent its outcome from being written.
+        # PostgreSQL text cannot contain NUL. Replace it, so that no response can make the settle fail.
         "details": [f.detail.replace("\0", "\ufffd") for f in failures],
         "http_statuses": [f.status for f in failures],
         "durations_s": [f.duration_s for f in failures],
@@ -181,26 +188,33 @@ def response_parameters(delivered: Sequence[Settlement]) -> Parameters:
 
 
 def batch_lanes(batch: Sequence[Settlement]) -> dict[tuple[str, str], bool]:
-    """Returns the lanes of a batch, each with whether to chain: to start its next job on this replica."""
+    """Maps each lane in the batch to whether its next job should be chained (started directly on this replica)."""
     return {(s.job.destination, s.job.entity_key): s.chain for s in batch if s.job.entity_key is not None}
 
 
-def _settled(
-    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float, source: str
+def _parse_result(
+    rows: Sequence[Row],
+    lane_rows: Sequence[Row],
+    batch: Sequence[Settlement],
+    locked_by: str,
+    sent_s: float,
+    database_name: str,
 ) -> SettleResult:
-    """Converts the rows of settle.sql and settle_lanes.sql, sent as `locked_by` at `sent_s` (monotonic)."""
+    """Builds a `SettleResult` from the rows of settle.sql and settle_lanes.sql. `sent_s` is the monotonic send time."""
     chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
     started, due = list[Job](), list[str]()
-    for row in lanes:
+    for row in lane_rows:
         if row.started:
-            started.append(job_from_row(row, locked_by, sent_s, source, chained[row.destination, row.entity_key]))
+            started.append(
+                job_from_row(row, locked_by, sent_s, database_name, chained[row.destination, row.entity_key])
+            )
         else:
             due.append(row.destination)
     return SettleResult(frozenset({batch[row.ordinal - 1].job.token for row in rows}), started, due)
 
 
-def _with_discarded(written: SettleResult, rows: Sequence[Row]) -> SettleResult:
-    """Adds the rows of settle_discarded.sql to their result. Those without a reason were released, and are due."""
+def _with_discarded(result: SettleResult, rows: Sequence[Row]) -> SettleResult:
+    """Adds the rows of settle_discarded.sql to `result`. Jobs without a discard reason were released and are due."""
     discarded = [row.into(DiscardedJob) for row in rows if row.discard_reason is not None]
     released = [row.destination for row in rows if row.discard_reason is None]
-    return SettleResult(written.tokens, written.started, [*written.due, *released], discarded)
+    return SettleResult(result.tokens, result.started, [*result.due, *released], discarded)

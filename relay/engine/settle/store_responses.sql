@@ -1,12 +1,12 @@
 -- Stores the responses of the jobs that settle.sql has just marked as done in this transaction. It is a separate
 -- statement so that batches without `store_responses` cost nothing extra. A resent job's response is replaced.
 --
--- fence   that of settle.sql, which writes this transaction's time to `finished_at` and the start of the attempt to
---         `run_at` only if the fencing token matches. `run_at` distinguishes two attempts in one batch that have the
---         same `claims` because a crash lost a claim. A job that settle.sql has deleted gets no response.
--- locks   the responses. Every writer locks the job first, as settle.sql has done, so this never waits.
--- index   job_pkey; response_pkey.
--- order   id.
+-- fence   Relies on settle.sql, which sets `finished_at` to this transaction's time and `run_at` to the attempt's start
+--         only if the fencing token matches. `run_at` distinguishes two attempts in one batch that have the same
+--         `claims` because a crash lost a claim. No response is stored for a job that settle.sql deleted.
+-- locks   The response rows. Every writer locks the job first, as settle.sql has done, so this statement never waits.
+-- index   job_pkey and response_pkey.
+-- order   By id.
 INSERT INTO outbox.response (job_id, delivered_at, body)
 SELECT DISTINCT ON (r.id) r.id, now(), r.body
   FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(delays_s)s::float8[], %(bodies)s::bytea[])

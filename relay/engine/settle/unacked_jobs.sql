@@ -1,9 +1,9 @@
--- The running jobs of statements whose result this replica had no memory to read. It has not sent them, and releases
--- them through settle.sql. So this returns no content, and only the columns that a release needs.
+-- Returns the jobs started by claims whose result this replica could not read because it ran out of memory. The jobs
+-- were never sent, and the caller releases them with settle.sql, so only the columns needed for that are returned.
 --
--- locks   none.
--- index   job_running, in full: it has only the jobs in flight.
--- order   none.
+-- locks   None.
+-- index   A full scan of job_running, which contains only the jobs in flight.
+-- order   None.
 SELECT j.id, j.destination, j.entity_key, j.attempts, j.claims, j.locked_by
   FROM outbox.job j
  WHERE j.status = 'running' AND j.locked_by = ANY (%(locked_by)s::text[])
