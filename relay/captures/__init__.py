@@ -1,14 +1,14 @@
-"""Captures: triggers on an application's table insert a job for each change, and a snapshot sends the existing rows.
+"""Captures (change data capture): triggers on an application's table insert a job for each row change.
 
-The feature enters neither the engine nor the runtime, since its jobs are ordinary ones. It runs in the database:
-schema/capture.sql has the triggers, and schema/snapshot.sql the snapshots.
+A *snapshot* sends the rows that already exist. Both insert ordinary jobs, so the engine and the runtime contain no
+capture code. The triggers are defined in schema/capture.sql, and snapshots in schema/snapshot.sql.
 
-| files       | for                                                              |
-|-------------|------------------------------------------------------------------|
-| listing     | reading the captured tables, with their subscribers and problems |
-| explanation | who gets a table's events, and what is wrong with it; no I/O     |
-| truncation  | whose copy is stale after a TRUNCATE, and the remedy; no I/O     |
-| sql/        | the statements of `listing` and of the commands                  |
+| File        | Purpose                                                                         |
+|-------------|---------------------------------------------------------------------------------|
+| listing     | Lists the captured tables with their subscribers and problems                   |
+| explanation | Determines a capture's subscribers and builds its problem messages; no I/O      |
+| truncation  | Finds the destinations with stale rows after a TRUNCATE, and the remedy; no I/O |
+| sql/        | The statements that read captures and snapshots                                 |
 
-Its other parts are named `captures` too, in cli, model and operator, and among the templates of web.admin.
+See also the `captures` modules in `relay.cli`, `relay.model` and `relay.operator`, and the dashboard's captures.html.
 """

@@ -1,4 +1,4 @@
-"""Who gets the events of a captured table, and what is wrong with it."""
+"""Determines which destinations subscribe to a captured table, and builds the capture's errors and warnings."""
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -23,20 +23,20 @@ from relay.text.escaping import printable, printable_sql
 from relay.text.messages import Advice, Message, format_message
 from relay.text.times import format_time
 
-# How the sentence of outbox.capture_size_warning ends.
+# The advice at the end of the message from outbox.capture_size_warning. It is split off and shown as the remedy.
 _SPLIT_TABLE = "keep columns that are large and not sent in another table"
-# A new capture replaces all options, so omitting `columns` would send the columns that were excluded.
+# Capturing a table again replaces all its options, so omitting `columns` would start sending the excluded columns.
 _RECAPTURE = "capture the table again with the same options"
 
 
 def subscribers_by_topic(
     capture: CaptureDefinition, destinations: Mapping[str, Sequence[str]], catalog: Collection[str]
 ) -> dict[str, list[str]]:
-    """Returns who gets each topic of a capture. `destinations` has the patterns of each."""
+    """Returns the subscribers of each of the capture's topics. `destinations` maps names to topic patterns."""
     return {
         topic: [name for name, patterns in destinations.items() if matches(patterns, topic)]
         + ([ALL_ENDPOINTS] if capture.tenant is not None and topic in catalog else [])
-        for topic in (f"{capture.topic}.{each}" for each in EVENTS)
+        for topic in (f"{capture.topic}.{event}" for event in EVENTS)
     }
 
 
@@ -49,10 +49,10 @@ def find_errors(
     successor: str | None,
     is_successor_partition: bool = False,
 ) -> Iterator[CaptureProblem]:
-    """Yields what keeps the table from sending the events that its definition asks for."""
+    """Yields the errors that prevent the table from producing the events that its capture defines."""
     table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
     if successor is not None:
-        # The other faults of a retired table do not matter.
+        # Another table has replaced this one, so its other errors do not matter.
         changes = "changes in its other partitions" if is_successor_partition else "changes"
         cause = f"{successor} has replaced {table} but is not captured, so {changes} produce no events"
         remedy: str = format_message(
@@ -71,11 +71,11 @@ def find_errors(
             "events"
         )
         yield _problem("disabled", "fault", cause, f"{_RECAPTURE}, then resend its rows with {snapshot}")
-    needed = [name for name in missing if name in capture.key or name == capture.tenant]
+    missing_required = [name for name in missing if name in capture.key or name == capture.tenant]
     if missing:
         names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
         cause = f"{table} has no column {names}, which its capture refers to"
-        if needed:
+        if missing_required:
             cause += f", so its jobs go to {ERROR_DESTINATION}"
         remedy = f"{_RECAPTURE}, adjusted to its current columns, then run {snapshot}"
         yield _problem("column_gone", "fault", cause, remedy)
@@ -87,7 +87,7 @@ def find_errors(
 
 
 def shared_topic_error(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
-    """Returns the fault of a table whose topic these `others` have too, as after a schema was copied from a dump."""
+    """Returns the error for a topic that is shared with other tables, as after copying a schema from a dump."""
     cause = (
         f"{capture.table} has the same topic as {join_names(others, 3)}, so rows with equal keys share an entity key"
     )
@@ -95,54 +95,54 @@ def shared_topic_error(capture: CaptureDefinition, others: Sequence[str]) -> Cap
     return _problem("topic_shared", "fault", cause, remedy)
 
 
-def catalog_warnings(table: str, found: CaptureWarnings) -> Iterator[CaptureProblem]:
-    """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
-    if found.renamed:
+def catalog_warnings(table: str, warnings: CaptureWarnings) -> Iterator[CaptureProblem]:
+    """Yields the warnings derived from the system catalog, such as a renamed table. The causes may be intentional."""
+    if warnings.renamed:
         cause = (
             f"{table} was renamed after it was captured, so payloads use its old name, and replacing it with another "
             "table would go undetected"
         )
         yield _problem("renamed", "warning", cause, _RECAPTURE)
-    if parent := found.parent:
+    if parent := warnings.parent:
         cause = f"{table} has become a partition of {parent}, whose other partitions produce no events"
         remedy = Message(
             f"to capture all partitions, remove this capture and capture {parent}; otherwise capture {table} again; "
             "in both cases, repeat the current options"
         )
         yield _problem("attached", "warning", cause, remedy)
-    if found.subscribed:
-        verbs = ["insert", "update", "delete", *([] if table in found.untracked else ["truncate"])]
+    if warnings.subscribed:
+        verbs = ["insert", "update", "delete", *([] if table in warnings.untracked else ["truncate"])]
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in verbs)
         cause = f"logical replication writes to {table}, and replicated changes produce no events"
         yield _problem("replicated", "warning", cause, Message(f"ALTER TABLE {printable_sql(table)} {enable}"))
-    if found.children:
+    if warnings.children:
         cause = (
             f"rows in tables that inherit from {table} produce no events and are not included in snapshots "
-            f"({join_names(found.children, 3)})"
+            f"({join_names(warnings.children, 3)})"
         )
         yield _problem("children", "warning", cause, "capture each of them, or use partitions")
-    if found.size_warning:
-        yield _problem("large_values", "warning", found.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE)
-    if found.unsorted:
+    if warnings.size_warning:
+        yield _problem("large_values", "warning", warnings.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE)
+    if warnings.unsorted:
         cause = f"no index matches the primary key order of {table}, so a snapshot sorts the whole table for each batch"
-        statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(found.unsorted)})"
+        statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(warnings.unsorted)})"
         yield _problem("unsorted_key", "warning", cause, Message(statement))
-    if table in found.untracked:
+    if table in warnings.untracked:
         cause = (
             f"a TRUNCATE of {table} would not be reported, because its capture predates release 1.14 or its trigger "
             "outbox_capture_truncate does not fire"
         )
         yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
-    elif found.untracked:
+    elif warnings.untracked:
         cause = (
-            f"a TRUNCATE of some partitions of {table} would not be reported ({join_names(found.untracked, 3)}), because "
-            "partitions do not inherit the trigger outbox_capture_truncate"
+            f"a TRUNCATE of some partitions of {table} would not be reported ({join_names(warnings.untracked, 3)}), "
+            "because partitions do not inherit the trigger outbox_capture_truncate"
         )
         yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
 
 
 def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
-    """Yields the warning for a TRUNCATE that has not been dismissed, whoever subscribes to the table."""
+    """Yields a warning if the table was truncated and that was not dismissed, regardless of its subscribers."""
     if capture.truncated_at is not None:
         cause = f"{capture.table} was truncated at {format_time(capture.truncated_at)}, which produces no delete events"
         remedy = (
@@ -156,10 +156,10 @@ def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
 def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_size: int) -> CaptureProblem:
     """Returns the warning for events whose payload omits the row. `why` is the reason in the newest event."""
     cause = (
-        f"the row was omitted from {pluralize(events, 'event')} of {table}, among the newest {sample_size:,} jobs of the last "
-        "day"
+        f"the row was omitted from {pluralize(events, 'event')} of {table}, among the newest {sample_size:,} jobs of "
+        "the last day"
     )
-    # Any producer can write this text, even with half of a character, which no page could encode.
+    # Escape `why`: any producer can write it, and it may contain a lone surrogate, which cannot be encoded as UTF-8.
     cause += "" if why is None else f", most recently because {printable(why)}"
     return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
 
@@ -167,20 +167,22 @@ def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_siz
 def delivery_warnings(
     capture: CaptureDefinition, by_topic: Mapping[str, Sequence[str]], snapshots: Sequence[CaptureSnapshot]
 ) -> Iterator[CaptureProblem]:
-    """Yields a warning for topics without a subscriber, and for each unfinished snapshot.
+    """Yields a warning for topics without a subscriber, and one for each unfinished snapshot.
 
-    Both are usual for a while: a capture may precede its destination, and a snapshot takes time.
+    Both are normal for a while: a capture may be created before its destination, and a snapshot takes time.
     """
-    if unwanted := [topic for topic, names in by_topic.items() if not names]:
-        cause = f"no destination subscribes to {', '.join(unwanted)}, so these jobs from {capture.table} stay unrouted"
+    if unsubscribed := [topic for topic, names in by_topic.items() if not names]:
+        cause = (
+            f"no destination subscribes to {', '.join(unsubscribed)}, so these jobs from {capture.table} stay unrouted"
+        )
         remedy = f"add {capture.topic}.* to the topics of a destination, and run `relay sync` and `relay route`"
         yield _problem("no_subscriber", "warning", cause, remedy)
-    for each in snapshots:
-        if each.finished_at is None:
-            cause = f"a snapshot of {capture.table} has sent {pluralize(each.sent, 'row')}, and is not finished"
+    for snapshot in snapshots:
+        if snapshot.finished_at is None:
+            cause = f"a snapshot of {capture.table} has sent {pluralize(snapshot.sent, 'row')}, and is not finished"
             remedy = (
-                f"if it was interrupted, run `{snapshot_command(capture.table, each.destination)}` to resume it, or "
-                "add --abort to cancel it"
+                f"if it was interrupted, run `{snapshot_command(capture.table, snapshot.destination)}` to resume it, "
+                "or add --abort to cancel it"
             )
             yield _problem("snapshot_unfinished", "warning", cause, remedy)
 
@@ -196,11 +198,11 @@ def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, 
 
 
 def snapshot_command(table: str, destination: str | None = None) -> str:
-    """Returns the command for a snapshot, for a shell."""
-    only = "" if destination is None else f" --destination {shell_quote(destination)}"
-    return f"relay capture snapshot {shell_quote(table)}{only}"
+    """Returns the shell command that starts or resumes a snapshot of the table."""
+    option = "" if destination is None else f" --destination {shell_quote(destination)}"
+    return f"relay capture snapshot {shell_quote(table)}{option}"
 
 
 def dismiss_command(table: str) -> str:
-    """Returns the command that dismisses a TRUNCATE, for a shell."""
+    """Returns the shell command that dismisses the table's TRUNCATE warning."""
     return f"relay capture dismiss {shell_quote(table)}"

@@ -1,4 +1,4 @@
-"""Which destinations have stale rows after a TRUNCATE, and how to correct their copies. No I/O."""
+"""Finds the destinations that have stale rows after a TRUNCATE, and explains how to fix their copies. No I/O."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ from relay.text.times import format_time
 
 @dataclass(frozen=True, slots=True)
 class Subscriber:
-    """A configured destination, with its `requests` in order of precedence."""
+    """A configured destination. `requests` are its request templates, in order of precedence."""
 
     name: str
     topics: Sequence[str]
@@ -22,29 +22,31 @@ class Subscriber:
 
 
 def find_mirrors(capture: CaptureDefinition, subscribers: Iterable[Subscriber]) -> list[Subscriber]:
-    """Returns the destinations that keep a copy of the table: they send its deletes as DELETE requests."""
+    """Returns the destinations that mirror the table, meaning that deleted rows are sent to them as DELETE requests."""
     topic = f"{capture.topic}.deleted"
     return [
-        each for each in subscribers if matches(each.topics, topic) and find_template(each.requests, topic).may_delete
+        subscriber
+        for subscriber in subscribers
+        if matches(subscriber.topics, topic) and find_template(subscriber.requests, topic).may_delete
     ]
 
 
 def stale_copy_advice(capture: Capture, stale: Sequence[Subscriber]) -> Advice:
-    """Returns the cause and the remedy for a truncated table that these destinations mirror."""
+    """Returns the cause and remedy for a truncated table whose rows remain in the `stale` destinations."""
     table, names = capture.table, ", ".join(each.name for each in stale)
     cause = (
         f"{table} was truncated at {format_time(capture.truncated_at)}, which sends no DELETE requests, so the removed "
         f"rows remain in {names}"
     )
-    # Resuming a snapshot would skip the rows that it sent before the copy was emptied.
+    # Abort unfinished snapshots: resuming one would skip the rows that it sent before the copy was emptied.
     unfinished = {each.destination for each in capture.snapshots or () if each.finished_at is None}
     steps = [f"run `{snapshot_command(table, each.name)} --abort`" for each in stale if each.name in unfinished]
     steps += [
-        # A job from before the TRUNCATE would put its row back.
+        # Otherwise, a job from before the TRUNCATE could restore its row in the emptied copy.
         "wait until the table's earlier jobs are delivered",
         f"empty the table's copy in {names} (a snapshot alone deletes nothing)",
     ]
-    # --destination bypasses subscriptions, so it would send a topic that some receivers do not expect.
+    # --destination bypasses subscriptions, so suggest it only for receivers that expect the snapshot's topic.
     steps += [
         f"run `{snapshot_command(table, each.name)}`"
         if matches(each.topics, f"{capture.topic}.created")

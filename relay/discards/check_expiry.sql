@@ -1,10 +1,10 @@
--- Takes the next `batch_size` rows of outbox.expiry whose time has come, and checks their jobs. Returns a row for each:
--- `expired` says that the job waits and is past its `expires_at`.
+-- Consumes the next `batch_size` due rows of outbox.expiry, the schedule of expiry checks, and returns one row for
+-- each. `expired` is true if the job is waiting and past its `expires_at`.
 --
--- A job that may still wait gets another row: for its `expires_at`, but in an hour at the latest. If it has expired,
--- that row is due in 15 s, since the job may be running now, or the caller may fail to discard it.
+-- An unfinished job gets another check at its `expires_at`, or in an hour if that is sooner. If it has already expired,
+-- the check is in 15 s, because the job may be running now, or the caller may fail to discard it.
 --
--- locks   the rows of outbox.expiry, with SKIP LOCKED: another replica checks those. No job.
+-- locks   the outbox.expiry rows, SKIP LOCKED: another replica is checking the locked rows. Jobs are not locked.
 -- index   expiry_pkey; job_pkey.
 -- order   check_at.
 WITH due AS MATERIALIZED (
@@ -25,10 +25,10 @@ found AS MATERIALIZED (
             LIMIT 1
            ) j ON true
 ),
-taken AS (
+deleted AS (
     DELETE FROM outbox.expiry e USING due d WHERE e.check_at = d.check_at AND e.job_id = d.job_id
 ),
-renewed AS (
+rescheduled AS (
     INSERT INTO outbox.expiry (check_at, job_id)
     SELECT CASE WHEN f.expires_at <= now() THEN now() + interval '15 s'
                 ELSE least(f.expires_at, now() + interval '1 h') END, f.job_id

@@ -1,19 +1,20 @@
--- Discards waiting jobs by a rule, and returns them. A job is left alone if it has been started, ended or revived since
--- it was read, or if the job that supersedes it has ended. So are the jobs of a destination that is being backfilled:
--- the backfill relies on finding them as they were inserted. The jobs of an endpoint end even if they are dead or
--- revived, since nobody else would end them once it is deleted or abandoned.
+-- Discards the given waiting jobs, and returns them. Skips a job that has started, finished or been revived (redriven
+-- or replayed) since it was read, or whose superseding job has finished. Also skips destinations that are being
+-- backfilled, because the backfill needs their jobs unchanged. An endpoint's jobs are discarded even if they are dead
+-- or revived, because nothing else would clean them up once the endpoint is deleted or abandoned.
 --
--- A job whose request was cut off by a replica's shutdown keeps its lane until it is due, since the receiver may still
--- be at work. Only such a job waits after a claim that was neither charged nor recorded as a failure.
+-- A job whose request was aborted by a replica's shutdown keeps blocking its lane until it is due, because the receiver
+-- may still be processing the request. Such a job is recognized by its last claim, which neither counted as an attempt
+-- nor recorded a failure.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Its snapshot is
--- therefore newer than the lock of each lane, and no successor can end before the commit.
+-- Runs between lock_lanes.sql and settle_lanes.sql in one transaction; discard.sql explains why. Its snapshot is
+-- therefore taken after the lanes are locked, and no superseding job can finish before the commit.
 --
--- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
---         again.
--- index   job_pkey; backfill_pkey; attempt_pkey. Without CASE a planner may choose an index of these statuses and read
---         all of it.
--- order   id, as given: jobs without an entity key have no holder that is locked already.
+-- locks   the jobs, after the first job (holder) of each lane. If a claim has locked a job, waits and rechecks the
+--         status.
+-- index   job_pkey; backfill_pkey; attempt_pkey. Without the CASE, the planner may scan an entire partial index on
+--         status.
+-- order   id, as passed in. This is the lock order for jobs without an entity key, which no lane lock covers.
 WITH found AS MATERIALIZED (
     SELECT j.id, d.reason, d.superseded_by
       FROM unnest(%(ids)s::bigint[], %(reasons)s::text[], %(superseded_by)s::bigint[]) AS d (id, reason, superseded_by)
@@ -39,13 +40,13 @@ UPDATE outbox.job j
        finished_at = now(),
        discard_reason = f.reason,
        superseded_by = f.superseded_by,
-       -- The snapshot may have the job as running; see claim.sql.
+       -- Clear the lease, because this statement's snapshot may still show the job as running; see claim.sql.
        locked_by = NULL,
        locked_until = NULL
   FROM found f
  WHERE j.id = f.id
 RETURNING j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
-          -- As in claim.sql: no valid trace context is longer.
+          -- Drop oversized values, which cannot be a valid trace context; as in claim.sql.
           CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,
           CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate,
           j.entity_key, j.idempotency_key

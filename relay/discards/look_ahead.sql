@@ -1,11 +1,12 @@
--- Claimed jobs of one destination that have not been sent yet, each with the next `batch_size` jobs of its lane from the id
--- `from_id` on. The columns are those of LaneJob in relay/model/discard.py; the claimed job counts as one that waits.
+-- The supersede check: returns one destination's claimed but unsent jobs, each followed by up to `batch_size` jobs of
+-- its lane, starting at `from_id`. The columns match LaneJob in relay/model/discard.py. The claimed job is reported as
+-- waiting.
 --
--- Times are subtracted as numbers, since PostgreSQL before 17 cannot subtract an infinite timestamp.
+-- Timestamps are subtracted as epoch seconds, because PostgreSQL before 17 cannot subtract an infinite timestamp.
 --
--- locks   none; the statements that discard a job check it again.
--- index   job_pkey for the claimed job; job_lane for the others, which a row comparison can only read from that index.
--- order   the claimed jobs as given; id within a lane.
+-- locks   none; the statements that discard a job recheck it.
+-- index   job_pkey for the claimed job; job_lane for the later jobs. The row comparison forces that index.
+-- order   the claimed jobs as passed in, then id within each lane.
 SELECT c.ordinal, j.id, j.entity_key, j.topic, j.status IN ('pending', 'blocked') OR j.id = c.id AS waits,
        j.run_at <= now() AND j.has_payload AS due, j.revived IS TRUE AS revived, false AS holds_position,
        coalesce(date_part('epoch', j.expires_at) - date_part('epoch', now()), 'infinity') AS expires_in_s,

@@ -1,12 +1,13 @@
--- The payloads of the first of these jobs, for a filter: as many as begin within `max_bytes`, so at least one. A job
--- that is gone, or has no payload, is returned with null.
+-- Returns payloads for filter evaluation. Reads the jobs in `ids` in order until their total size reaches `max_bytes`,
+-- so it always returns at least one. `body` is null if the job was deleted or has no payload.
 --
 -- locks   none.
 -- index   job_pkey.
 -- order   as given.
 WITH sized AS MATERIALIZED (
     SELECT i.id, i.ordinal,
-           (SELECT coalesce(pg_column_size(j.payload), pg_column_size(j.body)) FROM outbox.job j WHERE j.id = i.id) AS bytes
+           (SELECT coalesce(pg_column_size(j.payload), pg_column_size(j.body))
+              FROM outbox.job j WHERE j.id = i.id) AS bytes
       FROM unnest(%(ids)s::bigint[]) WITH ORDINALITY AS i (id, ordinal)
 )
 SELECT s.id, (SELECT coalesce(convert_to(j.payload::text, 'UTF8'), j.body) FROM outbox.job j WHERE j.id = s.id) AS body

@@ -1,9 +1,10 @@
--- Scans `batch_size` jobs in the lanes of one destination, from a position on. Returns the scanned jobs of those lanes in
--- which a job is older than `max_age_s`, or is followed by one of the same topic that `latest_only` lists. That only
--- narrows the search: relay/rules/matching/discard.py decides. The columns are those of look_ahead.sql.
+-- Scans `batch_size` jobs in one destination's lanes, starting at (`from_entity_key`, `from_id`). Returns the scanned
+-- jobs of each lane that has a discard candidate: a job that is older than `max_age_s`, or that has a `latest_only`
+-- topic and is followed by a job with the same topic. This is only a prefilter; relay/rules/matching/discard.py makes
+-- the decision. The columns are as in look_ahead.sql.
 --
--- If the scan was full, its last job is returned too, with `more`. The next scan begins with that job, so that it sees
--- the job together with the one behind it.
+-- If the batch is full, its last job is also returned, with `more` set. The next batch starts with that job, so that
+-- the job can be compared with its successor.
 --
 -- locks   none; discard_waiting.sql checks each job again.
 -- index   job_lane; destination_pkey.
@@ -19,10 +20,11 @@ WITH scanned AS MATERIALIZED (
      ORDER BY j.destination, j.entity_key, j.id
      LIMIT %(batch_size)s
 ),
-placed AS MATERIALIZED (
+annotated AS MATERIALIZED (
     SELECT s.*, s.status IN ('pending', 'blocked') AS waits,
            row_number() OVER lane = 1 AND s.status = 'pending' AND s.due
-           AND (SELECT d.paused_at FROM outbox.destination d WHERE d.name = %(destination)s::text) IS NULL AS holds_position,
+           AND (SELECT d.paused_at FROM outbox.destination d WHERE d.name = %(destination)s::text) IS NULL
+               AS holds_position,
            lead(s.topic) OVER lane = s.topic AS is_repeated,
            row_number() OVER (ORDER BY s.entity_key, s.id) = %(batch_size)s AS more
       FROM scanned s
@@ -36,11 +38,13 @@ judged AS (
                             AND EXISTS (SELECT
                                           FROM unnest(%(latest_only)s::text[]) AS t (pattern)
                                          WHERE p.topic = t.pattern
-                                            OR (right(t.pattern, 1) = '*' AND starts_with(p.topic, left(t.pattern, -1)))))))
-           OVER (PARTITION BY p.entity_key) AS in_question
-      FROM placed p
+                                            OR (right(t.pattern, 1) = '*'
+                                                AND starts_with(p.topic, left(t.pattern, -1)))))))
+           OVER (PARTITION BY p.entity_key) AS has_candidate
+      FROM annotated p
 )
-SELECT j.id, j.entity_key, j.topic, j.waits, j.due, j.revived, j.holds_position, j.expires_in_s, j.age_s, j.tenant, j.more
+SELECT j.id, j.entity_key, j.topic, j.waits, j.due, j.revived, j.holds_position, j.expires_in_s, j.age_s, j.tenant,
+       j.more
   FROM judged j
- WHERE j.in_question OR j.more
+ WHERE j.has_candidate OR j.more
  ORDER BY j.entity_key, j.id

@@ -1,6 +1,7 @@
-"""Finds waiting jobs that a rule discards, and discards them under the locks of `relay.engine.lanes.locking`.
+"""Finds the waiting jobs to which a discard rule applies, and discards them under lane locks.
 
-Jobs are read and judged without a lock. Only lanes with a job to discard are locked, and only for the update.
+Jobs are read and evaluated without locks. Only lanes with a job to discard are locked, and only for the update; see
+`relay.engine.lanes.locking`.
 """
 
 from collections import defaultdict
@@ -18,26 +19,29 @@ from relay.model.destination import Destination
 from relay.model.discard import Discard, DiscardedJob, LaneJob
 from relay.rules.matching.discard import lane_discards
 
-# One transaction locks at most this many lanes, since their settles have to wait for it.
+# The maximum number of lanes locked per transaction, because settling a job in these lanes has to wait for the commit.
 _LANES_PER_BATCH = 100
 
 
 class LaneRead(NamedTuple):
-    """A claimed job that is not sent yet, and the id from which the later jobs of its lane are still to be read."""
+    """A pending supersede check: a claimed but unsent job, and the id at which to continue reading its lane."""
 
     job: Job
     from_id: int
 
 
 class LaneReadResult(NamedTuple):
-    """The result of a `LaneRead`: the claimed job's `discard`, if any. With a `from_id`, the lane is read further."""
+    """The result of a supersede check. `discard` is set if the claimed job should be discarded.
+
+    If `from_id` is set, the check is not finished, and continues at that id.
+    """
 
     discard: Discard | None
     from_id: int | None
 
 
 class DiscardStore:
-    """Discards waiting jobs by the rules. `on_discarded` gets the jobs of each committed transaction."""
+    """Applies the discard rules to waiting jobs. Calls `on_discarded` with the discarded jobs after each commit."""
 
     def __init__(self, database: Database, *, on_discarded: Callable[[Sequence[DiscardedJob]], None]) -> None:
         self._database = database
@@ -46,9 +50,9 @@ class DiscardStore:
     async def look_ahead(
         self, destination: Destination, reads: Sequence[LaneRead], *, batch_size: int
     ) -> list[LaneReadResult]:
-        """Reads `batch_size` later jobs in the lane of each claimed job, and discards those that need not be sent.
+        """Reads `batch_size` later jobs in each claimed job's lane, and discards those that are superseded or expired.
 
-        The claimed jobs themselves are left to their settle.
+        The claimed jobs themselves are not discarded here. The caller settles them according to the results.
         """
         parameters = {
             "destination": destination.name,
@@ -57,90 +61,93 @@ class DiscardStore:
             "from_ids": [each.from_id for each in reads],
             "batch_size": batch_size,
         }
-        [found] = await self._database.transact(("look_ahead", parameters))
+        [rows] = await self._database.transact(("look_ahead", parameters))
         lane_jobs = [list[LaneJob]() for _ in reads]
-        for ordinal, *columns in found:
+        for ordinal, *columns in rows:
             lane_jobs[ordinal - 1].append(LaneJob(*columns))
-        decided = await self._decide(destination, lane_jobs)
+        decisions = await self._decide(destination, lane_jobs)
         claimed = {each.job.id for each in reads}
-        ended = await self.discard([each for each in decided.values() if each.id not in claimed])
+        discarded_ids = await self.discard([each for each in decisions.values() if each.id not in claimed])
 
-        def seen(job: Job, from_id: int, lane: Sequence[LaneJob]) -> LaneReadResult:
+        def to_result(job: Job, from_id: int, lane: Sequence[LaneJob]) -> LaneReadResult:
             later = [each.id for each in lane if each.id != job.id]
-            staying = [job_id for job_id in later if job_id not in decided]
-            # The job that the claimed one has to be compared with may lie beyond those that were read.
-            if len(later) == batch_size and len(staying) <= (1 if job.id in decided else 0):
-                next_id = min(staying, default=later[-1])
-                # Otherwise the next read would read the same jobs, which another session has locked.
-                if next_id > from_id or not ended.isdisjoint(later):
+            remaining = [job_id for job_id in later if job_id not in decisions]
+            # Keep reading: the job that decides whether the claimed job is superseded may lie beyond this batch.
+            if len(later) == batch_size and len(remaining) <= (1 if job.id in decisions else 0):
+                next_id = min(remaining, default=later[-1])
+                # Continue only after progress, or jobs locked by another session would be read again forever.
+                if next_id > from_id or not discarded_ids.isdisjoint(later):
                     return LaneReadResult(None, next_id)
-            return LaneReadResult(decided.get(job.id), None)
+            return LaneReadResult(decisions.get(job.id), None)
 
-        return [seen(*each, lane) for each, lane in zip(reads, lane_jobs, strict=True)]
+        return [to_result(*each, lane) for each, lane in zip(reads, lane_jobs, strict=True)]
 
     async def check_expiry(self, *, batch_size: int) -> bool:
-        """Checks at most `batch_size` jobs whose `expires_at` has come, and discards those that wait.
+        """Runs up to `batch_size` due expiry checks, and discards the waiting jobs that are past their `expires_at`.
 
-        Returns whether there may be more.
+        Returns whether more checks may be due.
         """
-        [found] = await self._database.transact(("check_expiry", {"batch_size": batch_size}))
-        await self.discard([Discard(r.job_id, r.destination, r.entity_key, "expired") for r in found if r.expired])
-        return len(found) == batch_size
+        [rows] = await self._database.transact(("check_expiry", {"batch_size": batch_size}))
+        await self.discard([Discard(r.job_id, r.destination, r.entity_key, "expired") for r in rows if r.expired])
+        return len(rows) == batch_size
 
     async def scan(self, destination: Destination, *, batch_size: int) -> AsyncIterator[None]:
-        """Applies `max_age_s` and `latest_only` to a destination's waiting jobs. Yields after each `batch_size` of them."""
+        """Applies `max_age_s` and `latest_only` to a destination's waiting jobs. Yields after each batch."""
         scan = {"destination": destination.name, "max_age_s": destination.max_age_s, "batch_size": batch_size}
         position: dict[str, object] = {"from_entity_key": "", "from_id": 0}
         while position:
             lane_scan = {**scan, **position, "latest_only": list(destination.latest_only)}
-            [found] = await self._database.transact(("scan_lanes", lane_scan))
-            jobs = [LaneJob(*columns) for *columns, _more in found]
+            [rows] = await self._database.transact(("scan_lanes", lane_scan))
+            jobs = [LaneJob(*columns) for *columns, _more in rows]
             lane_jobs = [list(lane) for _, lane in groupby(jobs, key=lambda job: job.entity_key)]
             await self.discard(list((await self._decide(destination, lane_jobs)).values()))
-            position = next(({"from_entity_key": row.entity_key, "from_id": row.id} for row in found if row.more), {})
+            position = next(({"from_entity_key": row.entity_key, "from_id": row.id} for row in rows if row.more), {})
             yield
 
         if destination.max_age_s is not None:
             position = {"after_priority": -1, "after_retry": False, "after_run_at": "-infinity", "after_id": 0}
         while position:
-            [found] = await self._database.transact(("scan_unordered", {**scan, **position}))
-            await self.discard([Discard(id_, destination.name, None, "expired") for row in found for id_ in row.ids])
-            position = {name: getattr(row, name) for row in found if row.more for name in position}
+            [rows] = await self._database.transact(("scan_unordered", {**scan, **position}))
+            await self.discard([Discard(id_, destination.name, None, "expired") for row in rows for id_ in row.ids])
+            position = {name: getattr(row, name) for row in rows if row.more for name in position}
             yield
 
     async def _decide(self, destination: Destination, lane_jobs: Sequence[Sequence[LaneJob]]) -> dict[int, Discard]:
-        """Returns the discards in these lanes by id.
+        """Returns the discard decisions for these lanes, by job id.
 
-        The filter is evaluated first only for the jobs that would supersede others, which is one for a thousand
-        versions. If it rejects one, it is evaluated for all the jobs that would be superseded, too.
+        A job that the destination's filter rejects cannot supersede others. To read few payloads, the filter is first
+        evaluated only for the superseding jobs. If it rejects one, it is also evaluated for the jobs that would be
+        superseded.
         """
         evaluated, rejected = set[int](), set[int]()
         while True:
-            decided = {each.id: each for lane in lane_jobs for each in lane_discards(lane, destination, rejected)}
-            superseded = {each.id: each.superseded_by for each in decided.values() if each.superseded_by is not None}
-            unknown = set(superseded.values()) - evaluated
-            if destination.filter is None or not unknown:
-                return decided
+            decisions = {each.id: each for lane in lane_jobs for each in lane_discards(lane, destination, rejected)}
+            superseded = {each.id: each.superseded_by for each in decisions.values() if each.superseded_by is not None}
+            unevaluated = set(superseded.values()) - evaluated
+            if destination.filter is None or not unevaluated:
+                return decisions
             if rejected:
-                unknown |= {job_id for job_id, by in superseded.items() if by in unknown} - evaluated
-            found = await evaluate_filter(self._database, destination.filter, sorted(unknown))
-            evaluated |= unknown
-            rejected |= {job_id for job_id, passes in found.items() if passes is False}
+                unevaluated |= {job_id for job_id, by in superseded.items() if by in unevaluated} - evaluated
+            passed = await evaluate_filter(self._database, destination.filter, sorted(unevaluated))
+            evaluated |= unevaluated
+            rejected |= {job_id for job_id, passes in passed.items() if passes is False}
 
     async def discard(self, discards: Sequence[Discard]) -> set[int]:
-        """Discards waiting jobs and advances their lanes. Returns their ids; locked jobs are left for a later call."""
+        """Discards waiting jobs, advances their lanes, and returns the discarded ids. Locked jobs are skipped."""
         by_lane: defaultdict[tuple[str, str | None], list[Discard]] = defaultdict(list)
-        for each in discards:
-            by_lane[each.destination, each.entity_key].append(each)
-        groups, ended = list(by_lane.values()), set[int]()
+        for discard in discards:
+            by_lane[discard.destination, discard.entity_key].append(discard)
+        groups, discarded_ids = list(by_lane.values()), set[int]()
         for start in range(0, len(groups), _LANES_PER_BATCH):
-            batch = [each for group in groups[start : start + _LANES_PER_BATCH] for each in group]
-            ended.update(await apply_skipping_locked(batch, self._discard_some))
-        return ended
+            batch = [discard for group in groups[start : start + _LANES_PER_BATCH] for discard in group]
+            discarded_ids.update(await apply_skipping_locked(batch, self._discard_batch))
+        return discarded_ids
 
-    async def _discard_some(self, some: Sequence[Discard], *, wait_for_locks: bool) -> list[int]:
-        touched = {(each.destination, each.entity_key) for each in some if each.entity_key is not None}
-        async with lanes.lock(self._database, touched, wait_for_locks=wait_for_locks) as transaction:
-            found = await transaction.fetch("discard_waiting", discard_parameters(sorted(some)))
-        self._on_discarded([DiscardedJob(*row) for row in found])
-        return [row.id for row in found]
+    async def _discard_batch(self, discards: Sequence[Discard], *, wait_for_locks: bool) -> list[int]:
+        lane_keys = {
+            (discard.destination, discard.entity_key) for discard in discards if discard.entity_key is not None
+        }
+        async with lanes.lock(self._database, lane_keys, wait_for_locks=wait_for_locks) as transaction:
+            rows = await transaction.fetch("discard_waiting", discard_parameters(sorted(discards)))
+        self._on_discarded([DiscardedJob(*row) for row in rows])
+        return [row.id for row in rows]

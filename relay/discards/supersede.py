@@ -1,4 +1,4 @@
-"""Reads the later jobs in the lane of a claimed job, before a job with a topic of `latest_only` is sent."""
+"""The supersede check: before a job with a `latest_only` topic is sent, checks its lane for a newer version."""
 
 import math
 from collections import deque
@@ -9,21 +9,21 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.discard import Discard
 
-# One step reads about this many jobs, of at most this many lanes.
+# Limits per step: the approximate number of jobs read, and the maximum number of lanes.
 _JOBS_PER_BATCH = 2_000
 _LANES_PER_BATCH = 200
 
 
 class Superseder:
-    """The loop "supersede". `on_seen` gets each job back, with its discard, or with None if it is to be sent.
+    """The "supersede" loop. Calls `on_checked` with each job and its `Discard`, or None if the job should be sent.
 
-    A claimed job stays here until all the versions behind it are discarded, except the newest. So a lane costs one
-    request however long it is. Destinations take turns, and so do the lanes of each.
+    A claimed job stays queued here until all later versions except the newest have been discarded, so a lane needs only
+    one request regardless of its length. Destinations, and the lanes of each destination, are served round-robin.
     """
 
     def __init__(self, discards: DiscardStore, *, on_checked: Callable[[Job, Discard | None], None]) -> None:
         self._discards = discards
-        self._on_seen = on_checked
+        self._on_checked = on_checked
         self._waiting: dict[str, tuple[Destination, deque[LaneRead]]] = {}
 
     def put(self, job: Job, destination: Destination) -> None:
@@ -36,21 +36,21 @@ class Superseder:
         self._waiting[destination.name] = destination, reads
 
     async def step(self) -> float:
-        """Reads ahead in some lanes of one destination; returns the seconds until the next step."""
+        """Checks one batch of a destination's claimed jobs; returns the seconds until the next step."""
         if not self._waiting:
             return math.inf
         destination, reads = self._waiting.pop(next(iter(self._waiting)))
         batch = [reads.popleft() for _ in range(min(_LANES_PER_BATCH, len(reads)))]
         if reads:
             self._waiting[destination.name] = destination, reads
-        # If the read fails, the jobs are sent: an outdated version does less harm than a lane that stands still.
-        seen = [LaneReadResult(None, None)] * len(batch)
+        # If the query fails, send the jobs anyway: an outdated version does less harm than a stalled lane.
+        results = [LaneReadResult(None, None)] * len(batch)
         try:
-            seen = await self._discards.look_ahead(destination, batch, batch_size=_JOBS_PER_BATCH // len(batch))
+            results = await self._discards.look_ahead(destination, batch, batch_size=_JOBS_PER_BATCH // len(batch))
         finally:
-            for (job, _), (discard, from_id) in zip(batch, seen, strict=True):
+            for (job, _), (discard, from_id) in zip(batch, results, strict=True):
                 if from_id is None:
-                    self._on_seen(job, discard)
+                    self._on_checked(job, discard)
                 else:
                     self._queue(destination, LaneRead(job, from_id))
         return 0.0 if self._waiting else math.inf

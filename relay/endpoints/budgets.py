@@ -1,4 +1,4 @@
-"""The endpoints' part of a replica's connections and payload bytes, which the endpoints of all databases share."""
+"""The connection and payload memory budgets that a replica reserves for endpoints, shared across all databases."""
 
 import math
 
@@ -6,21 +6,25 @@ from relay.endpoints.tenant_slots import TenantSlots
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD
 
-# A crowd is so many failing endpoints that none of them sifts, which means to get first attempts between its probes.
-# Its endpoints leave the cache, so without this delay the crowd would seem to have ended at once.
-_CROWD_LASTS_S = 10.0
+# During a mass failure (very many failing endpoints), failing endpoints get only probes, and are evicted from the
+# cache. The state persists for this long, because the evictions would otherwise make it appear to end immediately.
+_MASS_FAILURE_LINGER_S = 10.0
 
 
 class EndpointBudgets:
-    """The slots and payload bytes of all endpoints. Of the `connections`, one tenant may use `per_tenant`."""
+    """The connection slots and payload bytes of all endpoints. One tenant may use at most `per_tenant` connections."""
 
     def __init__(self, *, connections: int, per_tenant: int, payload_bytes: int) -> None:
         self.slots = SharedSlots(TenantSlots(connections, per_tenant))
         self.payloads = PayloadBudget(payload_bytes)
-        self._crowd_until_s = -math.inf
+        self._mass_failure_until_s = -math.inf
 
     def in_mass_failure(self, now_s: float, sifting: int = 0) -> bool:
-        """Whether this replica's failing endpoints, or the `sifting` ones of a database, are a crowd or lately were."""
+        """Whether very many endpoints are failing, or were recently.
+
+        Considers this replica's failing endpoints, and `sifting`: the number of one database's failing endpoints that
+        still get first attempts.
+        """
         if self.slots.allocator.is_mass_failure or sifting > MASS_FAILURE_THRESHOLD:
-            self._crowd_until_s = now_s + _CROWD_LASTS_S
-        return now_s < self._crowd_until_s
+            self._mass_failure_until_s = now_s + _MASS_FAILURE_LINGER_S
+        return now_s < self._mass_failure_until_s

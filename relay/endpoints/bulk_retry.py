@@ -1,6 +1,6 @@
-"""Ends the backoff of an endpoint's jobs in batches, with the statements of `relay job retry`.
+"""Retries an endpoint's jobs now by ending their backoff, in batches. Uses the same update as `relay job retry`.
 
-Only the time of a job changes. It keeps its position in its entity's order, and the attempts that it has used.
+Only a job's due time changes. It keeps its position in its entity's order, and its attempt count.
 """
 
 from collections.abc import Sequence
@@ -9,15 +9,15 @@ from typing import NamedTuple
 
 from relay.database.connection.pool import Transaction
 
-#: How many jobs of one priority a batch scans.
+#: The number of jobs scanned per batch and priority.
 BATCH_SIZE = 500
 _PRIORITIES = 4
 
 
 class RetryScan(NamedTuple):
-    """A scan of the index job_due, and its position. It finds the jobs that had failed when a retry `began`.
+    """A keyset cursor over the index job_due, for finding the jobs that failed before `started_at`.
 
-    A job that fails again during the walk is passed over, so one retry uses at most one of its attempts.
+    A job that fails again during the scan is skipped, so one bulk retry uses at most one of its attempts.
     """
 
     destination: str
@@ -28,25 +28,25 @@ class RetryScan(NamedTuple):
 
 
 class RetryBatch(NamedTuple):
-    """How many jobs were `retried`, and the `rest` of the walk, if any."""
+    """The number of jobs retried, and the cursor for the next batch, or None if the scan is complete."""
 
     retried: int
     next_scan: RetryScan | None
 
 
 async def retry_batch(transaction: Transaction, scan: RetryScan, *, actor: str, why: str | None) -> RetryBatch:
-    """Makes the next jobs of a walk due. The caller wakes the replicas."""
-    ids, rest = list[int](), None
-    while rest is None and scan.priority < _PRIORITIES:
+    """Makes the next batch of jobs in backoff due. The caller must wake the replicas."""
+    ids, next_scan = list[int](), None
+    while next_scan is None and scan.priority < _PRIORITIES:
         rows = await transaction.fetch("retries", {**scan._asdict(), "batch_size": BATCH_SIZE})
         ids += [row.id for row in rows if row.matches]
         if rows and rows[-1].more:
-            rest = scan._replace(after_run_at=rows[-1].exact_run_at, after_id=rows[-1].id)
+            next_scan = scan._replace(after_run_at=rows[-1].exact_run_at, after_id=rows[-1].id)
         scan = RetryScan(scan.destination, scan.started_at, scan.priority + 1)
-    return RetryBatch(await retry_jobs(transaction, ids, actor=actor, why=why), rest)
+    return RetryBatch(await retry_jobs(transaction, ids, actor=actor, why=why), next_scan)
 
 
 async def retry_jobs(transaction: Transaction, ids: Sequence[int], *, actor: str, why: str | None) -> int:
-    """Makes those of these jobs due that wait for a retry. Returns their number. The caller wakes the replicas."""
+    """Ends the backoff of the given jobs, and returns how many were changed. The caller must wake the replicas."""
     rows = await transaction.fetch("retry", {"ids": sorted(ids), "reset_attempts": False, "actor": actor, "why": why})
     return len(rows)

@@ -1,4 +1,4 @@
-"""The endpoints that a replica has loaded: a bounded number, and each only as long as its row has not changed."""
+"""A bounded LRU cache of the endpoints that a replica has loaded. An entry is dropped if its row's version changes."""
 
 import functools
 import logging
@@ -21,33 +21,34 @@ from relay.model.endpoints import FORBIDDEN_VERSION, EndpointPolicy, StoredEndpo
 from relay.model.served import ServedDestinations
 from relay.telemetry import event
 
-# Endpoints without work are dropped beyond this number, or after this time.
-_MOST_KEPT = 2_048
-_KEPT_S = 60.0
-# Thousands of endpoints may be busy. One call of `trim` skips at most this many, and the next call continues after
-# them.
-_BUSY_IN_A_TRIM = 200
-# Thousands of endpoints may lack the same key, so the log names only one of them in this time.
-_LOGGED_EVERY_S = 60.0
-# The poller comes back to an endpoint with due jobs within this time, so an older failure to load one is no longer
-# reported.
-_UNUSABLE_S = 60.0
+# Idle endpoints are evicted when the cache exceeds this size, or when they have been idle for this long.
+_MAX_IDLE_ENDPOINTS = 2_048
+_IDLE_TTL_S = 60.0
+# Bounds the cost of `trim`, since thousands of endpoints may be busy. One call skips at most this many busy endpoints,
+# and the next call continues after them.
+_MAX_SKIPPED_PER_TRIM = 200
+# The minimum interval between logs of unusable endpoints, because one missing encryption key can affect thousands.
+_LOG_INTERVAL_S = 60.0
+# How long a failure to load an endpoint is reported. If the problem persists, the poller hits it again within this
+# time.
+_UNUSABLE_TTL_S = 60.0
 
-_filter = functools.lru_cache(maxsize=256)(functools.partial(validate_filter, stored=True))
+_parse_stored_filter = functools.lru_cache(maxsize=256)(functools.partial(validate_filter, stored=True))
 
 
 class ScreenedJobs(NamedTuple):
-    """The claimed jobs that may be sent, and the settlements of the others."""
+    """The claimed jobs that may be sent, and the settlements that release or discard the rejected jobs."""
 
     jobs: list[Job]
     rejected: list[Settlement]
 
 
 class EndpointCache:
-    """Keeps the loaded endpoints in `served`.
+    """Caches loaded endpoints, and keeps `served` in sync with them.
 
-    Beside those without work, it holds at most `max_busy` endpoints for which `is_busy` is true, those for which
-    `is_new` is true because they still wait for their first turn, and the pinned ones until `has_served_all_ranges` is true.
+    In addition to idle endpoints, the cache holds at most `max_busy` endpoints for which `is_busy` is true. Two kinds
+    of endpoints are never evicted: those still waiting for their first claim (`is_new`), and pinned endpoints until
+    `has_served_all_ranges` is true; see `relay.endpoints.pins`.
     """
 
     def __init__(
@@ -68,17 +69,17 @@ class EndpointCache:
         self._is_busy = is_busy
         self._is_new = is_new
         self.pins = CachePins(lambda name: name in self._used_s and is_busy(name) and not has_served_all_ranges(name))
-        self._most_busy = max_busy
+        self._max_busy = max_busy
         self._epoch_s = epoch_s
-        # When each endpoint last had work, the earliest first.
+        # When each endpoint last had work, in LRU order (oldest first).
         self._used_s: OrderedDict[str, float] = OrderedDict()
         self._probing: set[str] = set()
-        #: The failing endpoints that sift: they get first attempts between their probes. Their rows change without a
-        #: new version.
+        #: The failing endpoints that still get first attempts between their probes ("sifting"). Their rows can change
+        #: without a version increment.
         self.sifting: set[str] = set()
         self._logged_s = -math.inf
         self._last_unusable = -math.inf, ""
-        #: How often an endpoint had due jobs and could not be used, since the start.
+        #: The number of times since startup that an endpoint with due jobs could not be used.
         self.unusable_count = 0
 
     def __contains__(self, name: str) -> bool:
@@ -89,62 +90,63 @@ class EndpointCache:
 
     @property
     def active_probes(self) -> int:
-        """How many endpoints wait for their probe here, or for its answer."""
+        """The number of endpoints whose probe is queued or in flight on this replica."""
         return sum(map(self._is_busy, self._probing))
 
     @property
     def unusable_reason(self) -> str | None:
-        """Why an endpoint with due jobs could not be used lately."""
-        at_s, why = self._last_unusable
-        return why if time.monotonic() - at_s < _UNUSABLE_S else None
+        """The most recent reason why an endpoint with due jobs could not be used, or None if there is no recent one."""
+        at_s, reason = self._last_unusable
+        return reason if time.monotonic() - at_s < _UNUSABLE_TTL_S else None
 
     def add(self, endpoints: Iterable[StoredEndpoint]) -> list[str]:
-        """Serves these endpoints, or their new versions. Returns the names of those that can be used."""
+        """Adds or updates these endpoints. Returns their names, except for those with unusable settings."""
         now_s, now_epoch_s, usable = time.monotonic(), self._epoch_s(), []
-        for each in endpoints:
+        for endpoint in endpoints:
             try:
-                usable.append(self._destination(each, now_epoch_s))
+                usable.append(self._destination(endpoint, now_epoch_s))
             except (UnreadableCredentialsError, InvalidFieldError) as error:
-                self._report(each.name, error, now_s)
+                self._report_unusable(endpoint.name, error, now_s)
                 continue
-            self._use(each.name, now_s)
-            (self._probing.add if each.probing else self._probing.discard)(each.name)
-            (self.sifting.add if each.sifts else self.sifting.discard)(each.name)
+            self._touch(endpoint.name, now_s)
+            (self._probing.add if endpoint.probing else self._probing.discard)(endpoint.name)
+            (self.sifting.add if endpoint.sifts else self.sifting.discard)(endpoint.name)
         self._served.update(usable, removed=())
-        return [each.name for each in usable]
+        return [endpoint.name for endpoint in usable]
 
     def screen(self, jobs: Iterable[Job]) -> ScreenedJobs:
-        """Compares each job with its endpoint as it is cached, and drops an endpoint that has changed.
+        """Checks each claimed job against its cached endpoint, and evicts endpoints whose cached version is outdated.
 
-        The jobs of a changed endpoint are released, and the poller then finds them again like any due job.
+        Jobs of an evicted endpoint are released, and the poller finds them again like any other due job. Jobs that do
+        not belong to the endpoint's tenant are discarded.
         """
         now_s, now_epoch_s = time.monotonic(), self._epoch_s()
         screened, outdated = ScreenedJobs([], []), set[str]()
         for job in jobs:
-            tenancy = self._tenancy(job.destination)
-            if job.endpoint_version == FORBIDDEN_VERSION or (tenancy is not None and tenancy.tenant != job.tenant):
+            context = self._endpoint_context(job.destination)
+            if job.endpoint_version == FORBIDDEN_VERSION or (context is not None and context.tenant != job.tenant):
                 discard = Discard(job.id, job.destination, job.entity_key, "forbidden")
                 screened.rejected.append(Settlement(job, "discarded", counts_as_attempt=False, discard=discard))
             elif (
-                tenancy is None
-                or tenancy.version != job.endpoint_version
-                or tenancy.secret_expiry_epoch_s <= now_epoch_s
+                context is None
+                or context.version != job.endpoint_version
+                or context.secret_expiry_epoch_s <= now_epoch_s
             ):
                 outdated.add(job.destination)
                 screened.rejected.append(Settlement(job, "pending", counts_as_attempt=False, keeps_run_at=True))
             else:
-                self._use(job.destination, now_s)
+                self._touch(job.destination, now_s)
                 screened.jobs.append(job)
         self.drop(list(outdated))
         return screened
 
     def end_probing(self, name: str) -> None:
-        """Charges the attempts of an endpoint again, since it has answered."""
+        """Ends probing for an endpoint that has responded, so that its requests count toward `max_attempts` again."""
         self.sifting.discard(name)
-        if name in self._probing and (tenancy := self._tenancy(name)) is not None:
+        if name in self._probing and (context := self._endpoint_context(name)) is not None:
             self._probing.remove(name)
-            answering = replace(tenancy, failures=0, probing=False, has_probe=False, sifts=False)
-            self._served.update([replace(self._served[name], endpoint_context=answering)], removed=())
+            healthy = replace(context, failures=0, probing=False, has_probe=False, sifts=False)
+            self._served.update([replace(self._served[name], endpoint_context=healthy)], removed=())
 
     def drop(self, names: Sequence[str]) -> None:
         """Removes these endpoints from the cache. Their waiting jobs are released, and their open requests finish."""
@@ -154,20 +156,20 @@ class EndpointCache:
             self._served.update((), removed=cached)
 
     def drop_idle(self, names: Iterable[str]) -> None:
-        """Drops those of these endpoints that have no work."""
+        """Evicts the given endpoints if they are idle."""
         self.drop([name for name in names if not self._is_busy(name)])
 
     def trim(self) -> None:
-        """Drops endpoints without work, the oldest first. If too many are busy, the oldest of these make room too."""
-        now_s, surplus = time.monotonic(), len(self._used_s) - _MOST_KEPT
+        """Evicts idle endpoints in LRU order. If too many endpoints are busy, also evicts the oldest busy ones."""
+        now_s, surplus = time.monotonic(), len(self._used_s) - _MAX_IDLE_ENDPOINTS
         dropped, busy = list[str](), list[str]()
         for name, used_s in self._used_s.items():
-            if len(busy) >= _BUSY_IN_A_TRIM or (len(dropped) >= surplus and now_s - used_s < _KEPT_S):
+            if len(busy) >= _MAX_SKIPPED_PER_TRIM or (len(dropped) >= surplus and now_s - used_s < _IDLE_TTL_S):
                 break
-            stays = self._is_busy if len(dropped) >= surplus - self._most_busy else self._must_stay
+            stays = self._is_busy if len(dropped) >= surplus - self._max_busy else self._must_stay
             (busy if stays(name) else dropped).append(name)
         for name in busy:
-            self._use(name, now_s)
+            self._touch(name, now_s)
         self.drop(dropped)
 
     def _must_stay(self, name: str) -> bool:
@@ -177,20 +179,20 @@ class EndpointCache:
         credentials = self._keyring.open(endpoint.name, endpoint.tenant, endpoint.key_id, endpoint.sealed)
         if credentials.url.startswith("http:") and not self._policy.insecure_http:
             raise InvalidFieldError("url", "plain http is no longer allowed; see endpoints.insecure_http")
-        payload_filter = None if endpoint.filter is None else _filter(endpoint.filter)
+        payload_filter = None if endpoint.filter is None else _parse_stored_filter(endpoint.filter)
         return to_destination(endpoint, credentials, payload_filter, self._policy, now_epoch_s)
 
-    def _tenancy(self, name: str) -> EndpointContext | None:
+    def _endpoint_context(self, name: str) -> EndpointContext | None:
         return self._served[name].endpoint_context if name in self._used_s else None
 
-    def _use(self, name: str, now_s: float) -> None:
+    def _touch(self, name: str, now_s: float) -> None:
         self._used_s[name] = now_s
         self._used_s.move_to_end(name)
 
-    def _report(self, name: str, error: Exception, now_s: float) -> None:
+    def _report_unusable(self, name: str, error: Exception, now_s: float) -> None:
         self.unusable_count += 1
         self._last_unusable = now_s, f"{name}: {error}"
-        if now_s - self._logged_s >= _LOGGED_EVERY_S:
+        if now_s - self._logged_s >= _LOG_INTERVAL_S:
             self._logged_s = now_s
             advice = (
                 "the endpoint's jobs wait without using attempts; run `relay check` to look for missing encryption keys"

@@ -1,4 +1,4 @@
-"""What the counts of all endpoints say: one line for people, and whether the failures point at the relay's network."""
+"""Aggregate endpoint counts: formats the summary line, and detects outages that are probably on the relay's side."""
 
 from collections.abc import Sequence
 from dataclasses import astuple, dataclass
@@ -8,8 +8,9 @@ from relay.text.copy_advice import with_copy_warning
 from relay.text.counts import pluralize
 from relay.text.messages import Advice
 
-# Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
-_FEWEST_TENANTS = 5
+# The minimum number of failing tenants for an outage, because fewer can fail together by chance. The alert
+# RelayEndpointsFailing uses the same rule as `detect_outage`.
+_MIN_OUTAGE_TENANTS = 5
 _ADVICE = with_copy_warning(
     "see the errors with `relay endpoint list --state failing`; if the endpoints respond, compare the rejected jobs "
     "with earlier jobs; if not, check the replicas' DNS, firewall, proxy and certificates"
@@ -18,10 +19,11 @@ _ADVICE = with_copy_warning(
 
 @dataclass(frozen=True, slots=True)
 class Census:
-    """All endpoints together. If `more`, `waiting_more` or `dead_more` is set, those counts have stopped early.
+    """Counts across all endpoints. `more`, `waiting_more` and `dead_more` mean that the respective counts were capped.
 
-    An endpoint is `failing` if it is active and its last attempt has failed. `failing_tenants` have such an endpoint,
-    and `newly_failing_tenants` one that began to fail within the last hour. `pending` and `blocked` jobs are waiting.
+    An endpoint is `failing` if it is active and its last attempt failed. `failing_tenants` counts the tenants with a
+    failing endpoint, and `newly_failing_tenants` those with an endpoint that started failing within the last hour.
+    `pending` and `blocked` count waiting jobs.
     """
 
     total: int
@@ -39,64 +41,64 @@ class Census:
 
     @property
     def healthy(self) -> int:
-        """The active endpoints that do not fail."""
+        """The number of active endpoints that are not failing."""
         return self.total - self.failing - self.paused - self.disabled
 
     @property
     def waiting(self) -> int:
-        """The jobs that are pending or blocked."""
+        """The number of pending or blocked jobs."""
         return self.pending + self.blocked
 
 
-def sum_counts(several: Sequence[Census]) -> Census:
-    """Returns the endpoints of several databases together."""
-    columns = zip(*map(astuple, several), strict=True)
-    values: list[Any] = [any(each) if isinstance(each[0], bool) else sum(each) for each in columns]
+def sum_counts(per_database: Sequence[Census]) -> Census:
+    """Returns the sum of several databases' endpoint counts."""
+    columns = zip(*map(astuple, per_database), strict=True)
+    values: list[Any] = [any(column) if isinstance(column[0], bool) else sum(column) for column in columns]
     return Census(*values)
 
 
 class SummaryPart(NamedTuple):
-    """A part of the summary line, and the field of the census that it counts."""
+    """One part of the summary line, and the name of the `Census` field that it shows."""
 
     field: str
     text: str
 
 
-def summary_parts(census: Census) -> list[SummaryPart]:
-    """Returns the parts of the line, the total first. Paused endpoints and dead jobs appear only if there are any."""
-    plus = "+" if census.more else ""
-    found = [
-        SummaryPart("total", _counted(census.total, "endpoint", more=census.more)),
-        SummaryPart("failing", f"{census.failing:,}{plus} failing"),
-        SummaryPart("paused", f"{census.paused:,}{plus} paused"),
-        SummaryPart("disabled", f"{census.disabled:,}{plus} disabled"),
-        SummaryPart("waiting", f"{_counted(census.waiting, 'job', more=census.waiting_more)} waiting"),
-        SummaryPart("dead", _counted(census.dead, "dead letter", more=census.dead_more)),
+def summary_parts(counts: Census) -> list[SummaryPart]:
+    """Returns the parts of the summary line, total first. Omits paused endpoints and dead letters if there are none."""
+    plus = "+" if counts.more else ""
+    parts = [
+        SummaryPart("total", _format_count(counts.total, "endpoint", more=counts.more)),
+        SummaryPart("failing", f"{counts.failing:,}{plus} failing"),
+        SummaryPart("paused", f"{counts.paused:,}{plus} paused"),
+        SummaryPart("disabled", f"{counts.disabled:,}{plus} disabled"),
+        SummaryPart("waiting", f"{_format_count(counts.waiting, 'job', more=counts.waiting_more)} waiting"),
+        SummaryPart("dead", _format_count(counts.dead, "dead letter", more=counts.dead_more)),
     ]
-    return [each for each in found if each.field not in {"paused", "dead"} or getattr(census, each.field)]
+    return [part for part in parts if part.field not in {"paused", "dead"} or getattr(counts, part.field)]
 
 
-def format_summary(census: Census, *, with_jobs: bool = True) -> str:
+def format_summary(counts: Census, *, with_jobs: bool = True) -> str:
     """Returns a line such as `3 endpoints: 1 failing, 1 disabled, 5 jobs waiting`."""
-    total, *others = (each.text for each in summary_parts(census) if with_jobs or each.field not in {"waiting", "dead"})
+    total, *others = (part.text for part in summary_parts(counts) if with_jobs or part.field not in {"waiting", "dead"})
     return f"{total}: {', '.join(others)}"
 
 
-def detect_outage(census: Census, delivered_per_h: float) -> Advice | None:
-    """Returns a sentence if so many endpoints fail at once that their tenants are unlikely to be the cause.
+def detect_outage(counts: Census, delivered_per_h: float) -> Advice | None:
+    """Returns advice if so many endpoints are failing together that their tenants are unlikely to be the cause.
 
-    An endpoint without jobs cannot fail. So where most endpoints rarely get one, an outage shows in another way: more
-    tenants begin to fail than jobs are delivered.
+    An endpoint without jobs cannot fail. If most endpoints rarely get a job, a second rule therefore detects the
+    outage: more tenants started failing in the last hour than jobs are delivered per hour.
     """
-    if census.failing_tenants >= _FEWEST_TENANTS and census.failing > census.healthy:
-        cause = f"{census.failing:,} of {census.failing + census.healthy:,} active endpoints are failing"
+    if counts.failing_tenants >= _MIN_OUTAGE_TENANTS and counts.failing > counts.healthy:
+        cause = f"{counts.failing:,} of {counts.failing + counts.healthy:,} active endpoints are failing"
         return Advice(cause, _ADVICE, "; ")
-    if census.newly_failing_tenants >= _FEWEST_TENANTS and census.newly_failing_tenants > delivered_per_h:
-        tenants = pluralize(census.newly_failing_tenants, "tenant")
+    if counts.newly_failing_tenants >= _MIN_OUTAGE_TENANTS and counts.newly_failing_tenants > delivered_per_h:
+        tenants = pluralize(counts.newly_failing_tenants, "tenant")
         cause = f"endpoints of {tenants} started failing within the last hour, and almost no jobs are being delivered"
         return Advice(cause, _ADVICE, "; ")
     return None
 
 
-def _counted(number: int, noun: str, *, more: bool) -> str:
+def _format_count(number: int, noun: str, *, more: bool) -> str:
     return pluralize(number, noun, cap=0 if more else None)

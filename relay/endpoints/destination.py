@@ -16,9 +16,9 @@ def to_destination(
     policy: EndpointPolicy,
     now_epoch_s: float,
 ) -> Destination:
-    """Returns the destination, with the secrets that sign at `now_epoch_s`."""
+    """Returns the endpoint as a `Destination`, with the signing secrets that are valid at `now_epoch_s`."""
     secrets = [each for each in credentials.secrets if (each.until_epoch_s or math.inf) > now_epoch_s]
-    tenancy = EndpointContext(
+    context = EndpointContext(
         endpoint.tenant,
         endpoint.version,
         failures=endpoint.failures,
@@ -35,17 +35,18 @@ def to_destination(
         url=credentials.url,
         headers=credentials.headers,
         secrets=tuple(endpoint_key(each.text) for each in secrets),
-        signatures=tuple(_signature(each, tenancy.secret_texts) for each in policy.signatures),
+        signatures=tuple(_signature(each, context.secret_texts) for each in policy.signatures),
         on_dead=endpoint.on_dead,
         filter=payload_filter,
-        endpoint_context=tenancy,
+        endpoint_context=context,
     )
 
 
 def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signature:
-    """Returns the signature of a scheme with the endpoint's secrets.
+    """Returns the scheme's signature settings, filled in with the endpoint's secrets.
 
-    A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has.
+    A header without a separator fits only one HMAC. It uses the oldest secret, which the receiver is sure to have
+    during a secret rotation.
     """
     keys = [endpoint_key(text) if scheme.decodes_secret else text.encode() for text in secret_texts]
     if not scheme.template.separator:

@@ -1,4 +1,4 @@
-"""Explains in one sentence why the deliveries of an endpoint wait. Its tenant may read it. Times are the database's."""
+"""Explains in one sentence why an endpoint's jobs are waiting. Tenants see this text. Times are database time."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -10,17 +10,18 @@ from relay.rules.diagnosis.destination_condition import format_learned_limit
 from relay.text.counts import format_topics
 from relay.text.times import format_time
 
-_BRIEF_S = 10.0
+_BRIEF_FAILURE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointCondition:
-    """What decides whether an endpoint gets requests.
+    """The state that determines whether an endpoint receives requests.
 
-    It is not `sealed` while a change made in SQL waits for a replica. `first_run_at` is the earliest due time of its
-    pending jobs, and `blocking_job` the first dead job that blocks its entity. A disabled endpoint still gets new jobs
-    until `collects_until`. While it `sifts`, it gets first attempts between its probes. `learned` is the limit that one
-    replica has lately learned for it. `retried_topics` are those of the jobs that have failed and are tried next.
+    `sealed` is false while a change made in SQL waits for a replica to encrypt it. `first_run_at` is the earliest due
+    time of the pending jobs, and `blocking_job` is the first dead letter that blocks its entity. A disabled endpoint
+    still queues new jobs until `collects_until`. `sifts` means that the failing endpoint gets first attempts between
+    its probes. `learned` is the adaptive limit that a replica recently reported. `retried_topics` are the topics of the
+    next retries.
     """
 
     state: EndpointState
@@ -51,7 +52,7 @@ def next_try_at(endpoint: EndpointCondition) -> datetime | None:
 
 
 def blocked_reason(endpoint: EndpointCondition) -> str | None:
-    """Returns what holds back all jobs of the endpoint, as a phrase that follows "the endpoint"; None if nothing."""
+    """Returns why all of the endpoint's jobs are blocked, or None. The phrase continues "the endpoint ..."."""
     since, reason = format_time(endpoint.state_since), f" ({endpoint.state_why})" if endpoint.state_why else ""
     if endpoint.state == "paused":
         return f"was paused at {since}{reason}; its jobs wait until it is resumed"
@@ -59,36 +60,43 @@ def blocked_reason(endpoint: EndpointCondition) -> str | None:
         who = " by the operator" if endpoint.state_by == "operator" else ""
         until = "the operator enables it" if who else "it is enabled"
         collects = endpoint.collects_until is not None and endpoint.collects_until > endpoint.now
-        gets = f"queues new jobs until {format_time(endpoint.collects_until)}" if collects else "receives no new jobs"
-        return f"was disabled{who} at {since}{reason}; it {gets}, and its jobs wait until {until}"
+        new_jobs = (
+            f"queues new jobs until {format_time(endpoint.collects_until)}" if collects else "receives no new jobs"
+        )
+        return f"was disabled{who} at {since}{reason}; it {new_jobs}, and its jobs wait until {until}"
     if not endpoint.sealed:
         return "is waiting for a replica to encrypt its settings"
     if endpoint.fault:
         return f"cannot receive requests until this error is fixed: {endpoint.fault}"
-    return _failing(endpoint) if endpoint.probing else None
+    return _describe_failure(endpoint) if endpoint.probing else None
 
 
 def is_at_capacity(endpoint: EndpointCondition) -> bool:
-    """Whether jobs wait for a learned limit. Requests that test a higher limit may fail, which is no outage."""
-    sends = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
-    is_brief = endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_S
-    return sends and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None
+    """Whether jobs are waiting because of an adaptive limit.
+
+    Brief failures do not count as an outage, because requests that test a higher limit are expected to fail.
+    """
+    can_send = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
+    is_brief = (
+        endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_FAILURE_S
+    )
+    return can_send and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None
 
 
 def explain_wait(endpoint: EndpointCondition) -> str:
-    """Returns one sentence that says what the endpoint's deliveries wait for."""
+    """Returns one sentence that explains why the endpoint's jobs are waiting."""
     if is_at_capacity(endpoint) and endpoint.learned:
         return f"the endpoint is at capacity, so each replica sends it {format_learned_limit(endpoint.learned)}"
     if phrase := blocked_reason(endpoint):
         return f"the endpoint {phrase}"
     if endpoint.failing_since is not None:
-        return f"the endpoint {_failing(endpoint)}"
+        return f"the endpoint {_describe_failure(endpoint)}"
     if endpoint.blocking_job is not None:
         return "a job has failed permanently and blocks the later jobs of its entity; resend or skip it"
-    return _next_jobs(endpoint)
+    return _describe_next_jobs(endpoint)
 
 
-def _next_jobs(endpoint: EndpointCondition) -> str:
+def _describe_next_jobs(endpoint: EndpointCondition) -> str:
     at = next_try_at(endpoint)
     if at is None:
         return "no jobs are waiting"
@@ -98,7 +106,7 @@ def _next_jobs(endpoint: EndpointCondition) -> str:
     return due
 
 
-def _failing(endpoint: EndpointCondition) -> str:
+def _describe_failure(endpoint: EndpointCondition) -> str:
     since = f" since {format_time(endpoint.failing_since)}" if endpoint.failing_since else ""
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)

@@ -1,4 +1,4 @@
-"""Adds an `EndpointLabel` to the rows of a list, since people do not recognise an endpoint by its generated name."""
+"""Adds an `EndpointLabel` (description and URL origin) to listed rows, because endpoint names are generated ids."""
 
 from collections.abc import Sequence
 from dataclasses import Field, replace
@@ -8,7 +8,7 @@ from relay.database.connection.pool import Database
 from relay.model.endpoints import EndpointLabel, is_endpoint
 
 
-class _Listed(Protocol):
+class _LabeledRow(Protocol):
     """A dataclass with a `destination` and an `endpoint`."""
 
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
@@ -20,12 +20,12 @@ class _Listed(Protocol):
     def endpoint(self) -> EndpointLabel | None: ...
 
 
-_Row = TypeVar("_Row", bound=_Listed)
+_Row = TypeVar("_Row", bound=_LabeledRow)
 
 
 async def add_endpoint_labels(database: Database, rows: Sequence[_Row]) -> list[_Row]:
-    """Returns the rows with their `endpoint`. It stays None for a configured destination and a deleted endpoint."""
+    """Returns the rows with `endpoint` filled in. It stays None for configured destinations and deleted endpoints."""
     names = sorted({row.destination for row in rows if row.destination and is_endpoint(row.destination)})
-    [found] = await database.transact(("endpoint_labels", {"names": names})) if names else [[]]
-    labels = {each.name: each.into(EndpointLabel) for each in found}
+    [label_rows] = await database.transact(("endpoint_labels", {"names": names})) if names else [[]]
+    labels = {each.name: each.into(EndpointLabel) for each in label_rows}
     return [replace(row, endpoint=labels.get(row.destination)) for row in rows]

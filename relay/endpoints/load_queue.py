@@ -1,72 +1,78 @@
-"""The endpoints that were found with due jobs and are not loaded yet, and which of them to load next. No I/O.
+"""The queue of endpoints that have due jobs but are not loaded into the cache yet. No I/O.
 
-Half of a load is for the endpoints that the walk has found. The other half is for those with a new job: equally for the
-ones that have waited longest and for the latest, which then do not wait behind one event for all tenants.
+Half of each batch goes to endpoints found by the background scan, and half to endpoints with a new job. That second
+half is split equally between the oldest and the newest entries, so that a new job does not wait behind an event that
+fans out to all tenants.
 """
 
 from collections.abc import Mapping
 from itertools import islice
 
-#: While so many endpoints wait for their claim, a load follows only after as many turns.
+#: The maximum number of endpoints loaded per batch. While this many are already waiting for a claim, the next batch is
+#: loaded only after the same number of claims.
 LOAD_BATCH_SIZE = 200
-# To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
-# already wait for handshakes, and one event for all tenants would do it many times in a row.
-_AT_ONCE_IF_CONGESTED = 20
-_MOST_WANTED = 2_000
+# The batch size while requests are queued for handshakes. Loading and claiming for 200 endpoints blocks the event loop
+# for tens of milliseconds, which gains nothing then. An event for all tenants would cause many such stalls in a row.
+_CONGESTED_BATCH_SIZE = 20
+_MAX_QUEUED = 2_000
 
 
 class LoadQueue:
     """The names of the endpoints that wait to be loaded."""
 
     def __init__(self) -> None:
-        # The endpoints with a new job, in the order of their first and of their last report.
-        self._by_first: dict[str, None] = {}
-        self._by_last: dict[str, None] = {}
-        # Those of the walk, with whether a job is overdue.
-        self._walked: dict[str, bool] = {}
-        self._turns_at_load = 0
+        # The endpoints with a new job, as ordered sets: by the time they were first added, and last added.
+        self._by_first_added: dict[str, None] = {}
+        self._by_last_added: dict[str, None] = {}
+        # The endpoints found by the background scan, each mapped to whether it has an overdue job.
+        self._scanned: dict[str, bool] = {}
+        self._served_at_last_load = 0
 
     def __len__(self) -> int:
-        return len(self._by_first) + len(self._walked)
+        return len(self._by_first_added) + len(self._scanned)
 
     @property
     def has_scan_results(self) -> bool:
-        """Whether endpoints of the walk's last step are left. Its next step has to wait for them."""
-        return bool(self._walked)
+        """Whether endpoints from the scan's last batch are still queued. The scan pauses until they are loaded."""
+        return bool(self._scanned)
 
     def add_scan_results(self, overdue: Mapping[str, bool]) -> None:
-        """Adds the endpoints of a step of the walk, each with whether a job is overdue."""
-        self._walked |= overdue
+        """Adds one batch of scan results, which maps each endpoint's name to whether it has an overdue job."""
+        self._scanned |= overdue
 
     def add(self, name: str) -> bool:
-        """Adds an endpoint with a new job. Returns True if that has displaced others, which the walk has to find."""
-        self._by_first[name] = self._by_last[name] = self._by_last.pop(name, None)
-        if len(self._by_last) <= _MOST_WANTED:
+        """Adds an endpoint with a new job. Returns True if the queue overflowed and dropped entries.
+
+        The caller must then expedite the scan, which finds the dropped endpoints again.
+        """
+        self._by_first_added[name] = self._by_last_added[name] = self._by_last_added.pop(name, None)
+        if len(self._by_last_added) <= _MAX_QUEUED:
             return False
-        self._remove(list(islice(self._by_last, _MOST_WANTED // 2)))
+        self._remove(list(islice(self._by_last_added, _MAX_QUEUED // 2)))
         return True
 
     def take(self, *, due: int, candidates_served: int, congested: bool) -> dict[str, bool]:
-        """Removes and returns the endpoints to load now, each with whether the walk has found an overdue job.
+        """Removes and returns the endpoints to load now, each mapped to whether the scan found an overdue job.
 
-        `due` endpoints wait for their claim, and all endpoints together have had `turns` so far.
+        `due` is the number of loaded endpoints that are waiting for a claim. `candidates_served` is the running total
+        of claims, counted per endpoint.
         """
-        at_once = _AT_ONCE_IF_CONGESTED if congested else LOAD_BATCH_SIZE
-        room = at_once - due
-        # Endpoints with backlogs are due again after each turn, so they would never make room.
-        if candidates_served - self._turns_at_load >= at_once:
-            room = max(room, at_once // 2)
-        # Waiting for more room gives larger batches.
-        if not 0 < min(len(self), at_once // 2) <= room:
+        batch_size = _CONGESTED_BATCH_SIZE if congested else LOAD_BATCH_SIZE
+        room = batch_size - due
+        # Endpoints with a backlog are due again after every claim, so force some room once enough claims have run.
+        if candidates_served - self._served_at_last_load >= batch_size:
+            room = max(room, batch_size // 2)
+        # Wait until there is room for half a batch or the whole queue, to avoid many small loads.
+        if not 0 < min(len(self), batch_size // 2) <= room:
             return {}
-        self._turns_at_load = candidates_served
-        wanted = min(len(self._by_first), max(room // 2, room - len(self._walked)))
-        oldest = self._remove(list(islice(self._by_first, wanted // 2)))
-        latest = self._remove(list(islice(reversed(self._by_last), wanted - len(oldest))))
-        walked = dict(self._walked.popitem() for _ in range(min(len(self._walked), room - wanted)))
-        return dict.fromkeys([*latest, *oldest], False) | walked
+        self._served_at_last_load = candidates_served
+        new_job_count = min(len(self._by_first_added), max(room // 2, room - len(self._scanned)))
+        oldest = self._remove(list(islice(self._by_first_added, new_job_count // 2)))
+        latest = self._remove(list(islice(reversed(self._by_last_added), new_job_count - len(oldest))))
+        scanned = dict(self._scanned.popitem() for _ in range(min(len(self._scanned), room - new_job_count)))
+        return dict.fromkeys([*latest, *oldest], False) | scanned
 
     def _remove(self, names: list[str]) -> list[str]:
         for name in names:
-            del self._by_first[name], self._by_last[name]
+            del self._by_first_added[name], self._by_last_added[name]
         return names

@@ -1,4 +1,4 @@
-"""The loops that clean up after tenants, so that nothing grows for ever. Any replica may do their work for all."""
+"""Cleanup loops for endpoints, which keep tenants' data from growing without bound. Any replica can run them."""
 
 import math
 import random
@@ -24,19 +24,19 @@ from relay.rules.cooldown import Cooldown
 
 _BATCH_SIZE = 500
 _LANES_PER_BATCH = 1000
-# The repair of lanes pauses at least so many times as long as a step takes.
+# After each step, lane repair pauses for at least this multiple of the step's duration.
 _REPAIR_PAUSE_FACTOR = 20
-# The pause between two checks for long pauses and old jobs is this many times `sweep_s`.
+# The pause between checks for long-paused endpoints and old jobs, as a multiple of `sweep_s`.
 _IDLE_FACTOR = 12
-# Old jobs that were running, locked or scheduled are passed over until the search starts again at the oldest job.
+# The scan for old jobs restarts at this interval, to pick up jobs that it skipped as running, locked or scheduled.
 _RESTART_S = 3_600.0
-_WHY_RETRIED = "its endpoint was retried or changed"
+_RETRY_REASON = "its endpoint was retried or changed"
 
 
 class EndpointMaintenance:
-    """The steps of the loops "endpoint_chores" and "endpoint_lapse".
+    """Implements the loops "endpoint_chores" (maintenance tasks) and "endpoint_lapse" (expiry).
 
-    The audit log names `actor` for an endpoint that they disable, and for a job that they retry.
+    `actor` is recorded in the audit log when these loops disable an endpoint or retry a job.
     """
 
     def __init__(
@@ -55,28 +55,29 @@ class EndpointMaintenance:
         self._retention = retention
         self._actor = actor
         self._rng = rng
-        self._chores_up_to = ""
-        self._retrying: bulk_retry.RetryScan | None = None
-        self._read_up_to = 0
+        self._task_cursor = ""
+        self._retry_scan: bulk_retry.RetryScan | None = None
+        self._old_job_cursor = 0
         self._restart_s = 0.0
 
     async def run_tasks(self) -> float:
-        """Discards jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has become `skip`.
+        """Runs one batch of an endpoint's maintenance tasks, which are rows of outbox.endpoint_chore.
 
-        Each of these maintenance tasks is a row of outbox.endpoint_chore. The loop sleeps until a poll finds one.
+        A task discards the jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has changed to
+        `skip`. The loop sleeps until a poll finds a task.
         """
-        [found] = await self._database.transact(("endpoint_chore", {"after": self._chores_up_to}))
-        if not found:
-            self._chores_up_to = ""
+        [rows] = await self._database.transact(("endpoint_chore", {"after": self._task_cursor}))
+        if not rows:
+            self._task_cursor = ""
             return math.inf
-        [(name, on_dead, added, retry_asked_at)] = found
+        [(name, on_dead, added, retry_asked_at)] = rows
         if on_dead is not None and retry_asked_at is not None:
             try:
                 if await self._retry(name, retry_asked_at):
                     return 0.0
             except CONFLICT_ERRORS:
-                # The task stays, and the tasks of other endpoints do not wait for the locked job.
-                self._chores_up_to = name
+                # A job is locked. Keep the task for later, and move on so that other endpoints' tasks are not delayed.
+                self._task_cursor = name
                 return 0.0
         if on_dead is None:
             [jobs] = await self._database.transact(("endpoint_waiting", {"name": name, "limit": _BATCH_SIZE}))
@@ -87,60 +88,60 @@ class EndpointMaintenance:
             changed = await skip_dead_holders(self._database, [name], limit=_BATCH_SIZE) if on_dead == "skip" else 0
         if not changed:
             await self._database.transact(("endpoint_chore_done", {"name": name, "added": added}))
-            self._chores_up_to = name
+            self._task_cursor = name
         return 0.0
 
-    async def _retry(self, name: str, asked_at: datetime) -> bool:
+    async def _retry(self, name: str, requested_at: datetime) -> bool:
         """Makes the next batch of jobs due. Returns whether there may be more."""
-        walk = self._retrying
-        if walk is None or (walk.destination, walk.started_at) != (name, asked_at):
-            walk = bulk_retry.RetryScan(name, asked_at)
+        scan = self._retry_scan
+        if scan is None or (scan.destination, scan.started_at) != (name, requested_at):
+            scan = bulk_retry.RetryScan(name, requested_at)
         async with self._database.transaction() as transaction:
-            batch = await bulk_retry.retry_batch(transaction, walk, actor=self._actor, why=_WHY_RETRIED)
-        self._retrying = batch.next_scan
+            batch = await bulk_retry.retry_batch(transaction, scan, actor=self._actor, why=_RETRY_REASON)
+        self._retry_scan = batch.next_scan
         if batch.retried:
             await notify_replicas(self._database, [name])
         return batch.next_scan is not None
 
     async def expire(self) -> float:
-        """Disables endpoints that were paused for too long, and discards their oldest jobs."""
-        lapse = {"disable_after_s": self._policy.disable_after_s, "limit": _BATCH_SIZE, "actor": self._actor}
-        [[(more,)]] = await self._database.transact(("endpoint_expire", lapse))
+        """Disables endpoints that have been paused for too long, and discards endpoint jobs past `discard_after_s`."""
+        parameters = {"disable_after_s": self._policy.disable_after_s, "limit": _BATCH_SIZE, "actor": self._actor}
+        [[(more,)]] = await self._database.transact(("endpoint_expire", parameters))
         began_s = time.monotonic()
         if await self._discard_old() or more:
             return time.monotonic() - began_s
         if began_s >= self._restart_s:
-            self._read_up_to, self._restart_s = 0, began_s + min(_RESTART_S, self._policy.discard_after_s)
+            self._old_job_cursor, self._restart_s = 0, began_s + min(_RESTART_S, self._policy.discard_after_s)
         return self.idle_s()
 
     def idle_s(self) -> float:
-        """Returns the pause of a loop that has found no work."""
+        """Returns the seconds to pause, with jitter, after a step that found no work."""
         return _IDLE_FACTOR * self._retention().sweep_s * self._rng.uniform(0.8, 1.2)
 
     async def _discard_old(self) -> bool:
         """Discards the next batch of expired jobs. Returns whether more may follow."""
-        parameters = {"after": self._read_up_to, "age_s": self._policy.discard_after_s, "limit": _BATCH_SIZE}
+        parameters = {"after": self._old_job_cursor, "age_s": self._policy.discard_after_s, "limit": _BATCH_SIZE}
         [old] = await self._database.transact(("endpoint_old_jobs", parameters))
         await self._discards.discard([Discard(r.id, r.destination, r.entity_key, "expired") for r in old if r.expired])
-        self._read_up_to = max((row.id for row in old), default=self._read_up_to)
+        self._old_job_cursor = max((row.id for row in old), default=self._old_job_cursor)
         return len(old) > _BATCH_SIZE // 2
 
 
 class TenantEraser:
-    """Takes the unfinished erasures in turn, and then pauses for `idle_s`. The audit log names `actor`."""
+    """Completes unfinished tenant erasures one by one, then pauses for `idle_s`. `actor` goes into the audit log."""
 
     def __init__(self, database: Database, policy: EndpointPolicy, idle_s: Callable[[], float], *, actor: str) -> None:
         self._database = database
         self._policy = policy
         self._idle_s = idle_s
         self._actor = actor
-        # The erasure that was taken last. `_erased_at` becomes None after its last step.
+        # The current or most recent erasure. `_erased_at` is None once its last step has run.
         self._tenant = ""
         self._erased_at: datetime | None = None
         self._total = ErasedTenant()
 
     async def step(self) -> float:
-        """Handles the next jobs of one tenant; returns the seconds until the next step."""
+        """Erases the next batch of one tenant's jobs; returns the seconds until the next step."""
         if self._erased_at is None:
             self._tenant, self._erased_at = await self._next()
             self._total = ErasedTenant()
@@ -155,20 +156,20 @@ class TenantEraser:
         return 0.0
 
     async def _next(self) -> tuple[str, datetime | None]:
-        """Returns the next erasure whose open transactions have ended, or ("", None) after the last."""
-        [found] = await self._database.transact(("erasure_due", {"after": self._tenant, "open": []}))
-        # Listing the transactions takes the server's lock tables, so an idle replica does not.
-        if found:
+        """Returns the next erasure that no longer waits for open transactions, or ("", None) if there is none."""
+        [rows] = await self._database.transact(("erasure_due", {"after": self._tenant, "open": []}))
+        # Listing open transactions locks the server's lock tables, so do it only if an erasure is unfinished.
+        if rows:
             [transactions] = await self._database.transact(("transactions", {}))
             still_open = [row.id for row in transactions]
-            [found] = await self._database.transact(("erasure_due", {"after": self._tenant, "open": still_open}))
-        return (found[0].tenant, found[0].erased_at) if found else ("", None)
+            [rows] = await self._database.transact(("erasure_due", {"after": self._tenant, "open": still_open}))
+        return (rows[0].tenant, rows[0].erased_at) if rows else ("", None)
 
 
 class LaneRepair:
-    """Advances the stranded lanes of endpoints, whose next job is blocked although no job runs before it.
+    """Repairs stranded endpoint lanes: lanes whose first job is still blocked although no job precedes it.
 
-    It never hurries, since endpoints in an outage may have millions of lanes.
+    The scan is always throttled, because endpoints in an outage may have millions of lanes.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -192,10 +193,12 @@ class LaneRepair:
 def add_loops(engine: Engine, discards: DiscardStore, policy: EndpointPolicy) -> None:
     """Adds the loops of this module to those of `engine`."""
     context, database, loops = engine.context, engine.database, engine.loops
-    keeper = EndpointMaintenance(
+    maintenance = EndpointMaintenance(
         database, discards, policy, context.retention, actor=context.replica_name, rng=context.rng
     )
     loops.add(LoopName.ENDPOINT_REPAIR, LaneRepair(engine).step)
-    loops.add(LoopName.ENDPOINT_CHORES, keeper.run_tasks)
-    loops.add(LoopName.ENDPOINT_LAPSE, keeper.expire)
-    loops.add(LoopName.ENDPOINT_ERASURE, TenantEraser(database, policy, keeper.idle_s, actor=context.replica_name).step)
+    loops.add(LoopName.ENDPOINT_CHORES, maintenance.run_tasks)
+    loops.add(LoopName.ENDPOINT_LAPSE, maintenance.expire)
+    loops.add(
+        LoopName.ENDPOINT_ERASURE, TenantEraser(database, policy, maintenance.idle_s, actor=context.replica_name).step
+    )

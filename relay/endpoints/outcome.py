@@ -1,14 +1,14 @@
-"""What differs when an attempt goes to an endpoint, whose owner is not watching and must learn nothing of the network.
+"""Aggregates attempts into endpoint health updates, and hides internal addresses from the errors that tenants see.
 
-| the attempt                                 | the job                          | the endpoint                        |
-|---------------------------------------------|----------------------------------|-------------------------------------|
-| delivers                                    | is done                          | is healthy                          |
-| gets a 4xx about this job, such as 400, 422 | is charged the attempt           | answers, but has had no delivery    |
-| gets 410                                    | waits, and is not charged        | is disabled                         |
-| fails in any other way                      | is charged, unless it is a probe | has failed once more                |
+| Attempt                       | Job                                   | Endpoint                           |
+|-------------------------------|---------------------------------------|------------------------------------|
+| Succeeds                      | Done                                  | Healthy                            |
+| Job-specific 4xx, such as 422 | Uses an attempt                       | Responding, but without a delivery |
+| 410                           | Waits, and uses no attempt            | Disabled                           |
+| Any other failure             | Uses an attempt, unless it is a probe | Failure count is incremented       |
 
-`relay.engine.deliver.outcome` decides that, as for any attempt. endpoint_outcomes.sql counts the failures in the
-endpoint's row, so they outlast the cache of a replica.
+`relay.engine.deliver.outcome` classifies the attempt, as for any destination. endpoint_outcomes.sql stores the failure
+count in the endpoint's row, so that it survives eviction from a replica's cache.
 """
 
 from collections.abc import Iterable
@@ -20,11 +20,11 @@ from relay.model.destination import Learned
 
 
 class EndpointOutcome(NamedTuple):
-    """What the attempts of one settle say about an endpoint.
+    """The combined outcome of one endpoint's attempts in a settle batch.
 
-    `failures` came after the last answer, and `error` is that of the last attempt; None if it delivered. The endpoint
-    has asked for a pause of `wait_s`, if any, and the job of the last attempt is due again in `retry_s`. `erred` and
-    `learned` are those of the last attempt's `EndpointSignal`.
+    `failures` counts the failed attempts since the last one with `responded` set. `error` is the last attempt's error,
+    or None if it succeeded. `wait_s` is the longest Retry-After, if any. `retry_s` is the retry delay of the last
+    attempt's job. `job_failed` and `learned` are copied from the last attempt's `EndpointSignal`.
     """
 
     name: str
@@ -41,30 +41,30 @@ class EndpointOutcome(NamedTuple):
 
 
 def redact_address(result: RequestResult) -> RequestResult:
-    """Returns the result without the address to which a refused name has resolved."""
+    """Replaces an egress error's message, which may contain the forbidden address that the host name resolved to."""
     if isinstance(result, RequestError) and result.error_class is ErrorClass.EGRESS:
         return RequestError(ErrorClass.EGRESS, "the host is at an address to which webhooks may not be sent")
     return result
 
 
 def aggregate_outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
-    """Adds up the attempts of each version of an endpoint, in the order in which they ended."""
-    found: dict[tuple[str, int], EndpointOutcome] = {}
-    for each in settlements:
-        if (health := each.health) is None:
+    """Combines the attempts into one outcome per endpoint and version. `settlements` must be in completion order."""
+    outcomes: dict[tuple[str, int], EndpointOutcome] = {}
+    for settlement in settlements:
+        if (health := settlement.health) is None:
             continue
-        key = each.job.destination, health.version
-        before = found.get(key) or EndpointOutcome(*key)
-        found[key] = EndpointOutcome(
+        key = settlement.job.destination, health.version
+        previous = outcomes.get(key) or EndpointOutcome(*key)
+        outcomes[key] = EndpointOutcome(
             *key,
-            delivered=before.delivered or each.status == "done",
-            responded=before.responded or health.responded,
-            gone=before.gone or health.gone,
-            failures=0 if health.responded else max(before.failures + 1, FAILURES_TO_OPEN * health.opens_breaker),
-            error=each.failure.detail if each.failure else None,
-            wait_s=max(before.wait_s or 0.0, health.wait_s or 0.0) or None,
-            retry_s=each.delay_s,
+            delivered=previous.delivered or settlement.status == "done",
+            responded=previous.responded or health.responded,
+            gone=previous.gone or health.gone,
+            failures=0 if health.responded else max(previous.failures + 1, FAILURES_TO_OPEN * health.opens_breaker),
+            error=settlement.failure.detail if settlement.failure else None,
+            wait_s=max(previous.wait_s or 0.0, health.wait_s or 0.0) or None,
+            retry_s=settlement.delay_s,
             job_failed=health.job_failed,
             learned=health.learned,
         )
-    return list(found.values())
+    return list(outcomes.values())

@@ -1,8 +1,9 @@
-"""Which busy endpoints a full cache must keep. No I/O.
+"""Pins some busy endpoints in a full cache, so that repeated eviction cannot starve them. No I/O.
 
-An endpoint that is dropped loses its place in the queue for a connection, and its count of claims. The walk loads it
-again, but the same could happen each time. So the endpoints take turns, by name, at being *pinned* until each of their
-ranges has been served. Pinning all would stop the walk behind thousands of receivers that hang.
+An evicted endpoint loses its place in the queue for a connection, and its claim count. The scan reloads it, but it
+could be evicted again every time. Endpoints are therefore *pinned* round-robin, in name order, until each of their
+index ranges (priority, first attempt or retry) has been served. Pinning all endpoints would stall the scan behind
+thousands of hanging receivers.
 """
 
 from collections.abc import Callable, Iterable
@@ -11,27 +12,29 @@ MAX_PINNED = 256
 
 
 class CachePins:
-    """The pinned endpoints. `waits` returns whether an endpoint is in the cache, and has a range to be served."""
+    """The pinned endpoints. `waits` returns whether an endpoint is cached and still has jobs waiting to be served."""
 
     def __init__(self, waits: Callable[[str], bool]) -> None:
         self._waits = waits
         self._pinned: set[str] = set()
-        # The name that was pinned last, and those of the current walk that follow it in a circle.
-        self._last = ""
-        self._next: list[tuple[bool, str]] = []
+        # The name pinned last, and the next candidates from the current scan: the names after it, wrapping around.
+        self._last_pinned = ""
+        self._candidates: list[tuple[bool, str]] = []
 
     def is_pinned(self, name: str) -> bool:
         """Whether the cache must keep an endpoint."""
         return name in self._pinned and self._waits(name)
 
     def on_scanned(self, names: Iterable[str]) -> None:
-        """Records the endpoints with due jobs that a step of the walk has found."""
-        self._next = sorted([*self._next, *[(name <= self._last, name) for name in names]])[:MAX_PINNED]
+        """Records one batch of endpoints in which the scan found due jobs, as candidates for pinning."""
+        self._candidates = sorted([*self._candidates, *[(name <= self._last_pinned, name) for name in names]])[
+            :MAX_PINNED
+        ]
 
     def on_new_scan(self) -> None:
-        """Passes on the pins that are no longer needed. The endpoints of the last walk must have been loaded."""
+        """Reassigns unneeded pins to the next candidates. The previous scan's endpoints must already be loaded."""
         self._pinned = set(filter(self._waits, self._pinned))
-        for _, name in self._next[: MAX_PINNED - len(self._pinned)]:
+        for _, name in self._candidates[: MAX_PINNED - len(self._pinned)]:
             self._pinned.add(name)
-            self._last = name
-        self._next = []
+            self._last_pinned = name
+        self._candidates = []

@@ -1,12 +1,12 @@
-"""Finds the endpoints that have due jobs, at a cost that depends on neither the idle nor the broken ones.
+"""Finds the endpoints that have due jobs. Idle and broken endpoints add no cost to a poll.
 
-The *poll* reads the newest due jobs. The *walk* is a slow scan over all endpoints that have pending jobs.
+The *poll* reads the newest due jobs. The *scan* slowly iterates over all endpoints that have pending jobs.
 
-| trigger  | finds                                                              | when                                |
-|----------|--------------------------------------------------------------------|-------------------------------------|
-| a NOTIFY | an endpoint with a new job                                         | at once, while the idle flag is up  |
-| the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms to poll_s without NOTIFY|
-| the walk | all other due jobs: late commits, and backlogs that nobody has     | a step a second, faster if needed   |
+| Trigger | Finds                                             | When                                    |
+|---------|---------------------------------------------------|-----------------------------------------|
+| NOTIFY  | An endpoint with a new job                        | Immediately, while the idle flag is set |
+| Poll    | Newly due jobs, changed endpoints and due probes  | Every 25 ms to `poll_s` without NOTIFY  |
+| Scan    | All other due jobs: late commits and old backlogs | One batch per second, faster if needed  |
 """
 
 import math
@@ -23,17 +23,17 @@ from relay.model.endpoints import NAME_LENGTH
 from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
-_SHORTEST_PAUSE_S = 0.025
-# The poll, and a walk in a hurry, pause so many times as long as their statement takes.
+_MIN_PAUSE_S = 0.025
+# A poll, or a batch of an expedited scan, is followed by a pause of this multiple of its query time.
 _PAUSE_FACTOR = 3
-_LONG_OVERLAP_EVERY_S = 0.5
+_LONG_LOOKBACK_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
-_WALKED = 1_000
-# No probe is taken while so many are under way.
-_MOST_PROBES = 200
-_FULL_PAUSE_S = 0.005
-# A failing endpoint that sifts (gets first attempts between its probes) is loaded again at this interval, since another
-# replica may have had a success.
+_SCAN_BATCH_SIZE = 1_000
+# The maximum number of concurrent probes (test requests to failing endpoints) that the poller starts.
+_MAX_PROBES = 200
+_LOAD_PAUSE_S = 0.005
+# A failing endpoint that still gets first attempts between its probes ("sifting") is reloaded at this interval, because
+# it may have recovered on another replica.
 _RELOAD_S = 1.0
 
 
@@ -54,11 +54,12 @@ class Claims(Protocol):
 
 
 class EndpointPoller:
-    """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
+    """The "endpoint_scout" loop: finds endpoints with due jobs, loads them into `cache`, and requests claims for them.
 
-    `seal` encrypts endpoints that were written in SQL, and `on_maintenance` is called when an endpoint has a
-    maintenance task. `congested` returns whether requests wait for their turn to open a connection. `in_mass_failure` returns
-    whether too many endpoints fail for any to sift, given how many a load has counted.
+    `seal` encrypts the credentials of endpoints that were written in SQL. `on_maintenance` is called when an endpoint
+    has a maintenance task. `congested` returns whether requests are queued to open a connection. `in_mass_failure`
+    takes the number of sifting endpoints, and returns whether so many endpoints are failing that they should get only
+    probes.
     """
 
     def __init__(
@@ -81,24 +82,24 @@ class EndpointPoller:
         self._seal = seal
         self._on_maintenance = on_maintenance
         self._congested = congested
-        self._in_crowd = in_mass_failure
+        self._in_mass_failure = in_mass_failure
         self._next_reload_s = math.inf
-        self._found = LoadQueue()
-        self._overlap = Lookback(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
-        self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
-        self._walked_to = SCAN_START
-        # The walk hurries until it has come to its end so many times.
-        self._hurried_ends = 1
-        self._poll_cooldown, self._walk_cooldown = Cooldown(), Cooldown()
+        self._load_queue = LoadQueue()
+        self._lookback = Lookback(long_every_s=_LONG_LOOKBACK_EVERY_S, now_s=time.monotonic())
+        self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_scan_s = 0.0
+        self._scan_cursor = SCAN_START
+        # The number of times that the scan must still reach its end before it returns to its normal pace.
+        self._expedited_passes = 1
+        self._poll_cooldown, self._scan_cooldown = Cooldown(), Cooldown()
 
     def request_claim(self, name: str) -> bool:
-        """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
+        """Requests a claim for an endpoint that may have due jobs. Returns True if it must be loaded first."""
         if name in self._cache:
             self._claims.set_search_hint(name, default_range_only=False)
             self._claims.wake(name)
             return False
-        # Any session can send a NOTIFY with any payload.
-        if len(name) == NAME_LENGTH and self._found.add(name):
+        # Check the length, because the name may come from a NOTIFY, which any session can send with any payload.
+        if len(name) == NAME_LENGTH and self._load_queue.add(name):
             self.expedite_scan()
         return True
 
@@ -108,28 +109,28 @@ class EndpointPoller:
         return self._next_poll_s < planned_s
 
     def expedite_scan(self) -> None:
-        """Walks through all endpoints without the usual pauses, since due jobs have been missed."""
-        if not self._hurried_ends:
-            self._next_walk_s = 0.0
-        self._hurried_ends = 2
+        """Speeds up the scan until it has covered all endpoints. Called when due jobs may have been missed."""
+        if not self._expedited_passes:
+            self._next_scan_s = 0.0
+        self._expedited_passes = 2
 
     async def step(self) -> float:
-        """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
+        """Runs the poll, the scan and the load, each if it is due; returns the seconds until the next step."""
         if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
             await self._poll_and_plan()
-        if time.monotonic() >= self._next_walk_s and not self._found.has_scan_results:
-            await self._walk()
-        if self._found:
-            await self._load_found()
+        if time.monotonic() >= self._next_scan_s and not self._load_queue.has_scan_results:
+            await self._scan()
+        if self._load_queue:
+            await self._load_queued()
         await self._reload_sifting()
         self._cache.trim()
-        if self._found:
-            return _FULL_PAUSE_S
-        next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s, self._next_reload_s)
+        if self._load_queue:
+            return _LOAD_PAUSE_S
+        next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_scan_s, self._next_reload_s)
         return max(0.0, next_s - time.monotonic())
 
     async def _reload_sifting(self) -> None:
-        """Keeps an endpoint that sifts only while it has first attempts, and its row allows them."""
+        """Reloads the failing endpoints that still get first attempts. Evicts any that are idle or now ineligible."""
         if time.monotonic() >= self._next_reload_s:
             self._cache.drop_idle(self._cache.sifting)
             if names := list(self._cache.sifting):
@@ -140,7 +141,7 @@ class EndpointPoller:
             self._next_reload_s = min(self._next_reload_s, time.monotonic() + _RELOAD_S)
 
     async def _poll_and_plan(self) -> None:
-        # A call of `poll_in` during the statements counts. If one of them fails, the next poll is due at once.
+        # Reset the deadline first, to keep a `poll_in` call made during the poll. If the poll fails, retry immediately.
         self._next_poll_s, wait_s = math.inf, 0.0
         try:
             wait_s = await self._poll()
@@ -148,15 +149,15 @@ class EndpointPoller:
             self.poll_in(wait_s)
 
     async def _poll(self) -> float:
-        """Returns the seconds until the next poll."""
+        """Runs one poll; returns the seconds until the next poll."""
         began_s = time.monotonic()
-        reach = self._overlap.next_window(began_s)
-        polled = await self._store.poll(lookback_s=began_s - reach.since_s, limit=_POLLED_JOBS)
+        window = self._lookback.next_window(began_s)
+        polled = await self._store.poll(lookback_s=began_s - window.since_s, limit=_POLLED_JOBS)
         took_s = time.monotonic() - began_s
-        self._overlap.record(reach)
-        pause_s = max(_SHORTEST_PAUSE_S, self._poll_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s))
+        self._lookback.record(window)
+        pause_s = max(_MIN_PAUSE_S, self._poll_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s))
         self._earliest_poll_s = time.monotonic() + pause_s
-        self._want_all(polled.names)
+        self._request_claims(polled.names)
         if polled.more:
             self.expedite_scan()
         if polled.has_maintenance:
@@ -166,70 +167,76 @@ class EndpointPoller:
         return 0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s)
 
     def _next_pause_s(self, *, found: bool) -> float:
-        """The pause doubles up to `poll_s` while polls find nothing, unless a NOTIFY announces every job."""
+        """Returns the pause before the next poll. Without NOTIFY, it doubles up to `poll_s` while nothing is found."""
         if self._claims.notifies_all_jobs:
             return self._idle_poll_s
-        self._pause_s = next_backoff_s(0.0 if found else self._pause_s, _SHORTEST_PAUSE_S, self._poll_s)
+        self._pause_s = next_backoff_s(0.0 if found else self._pause_s, _MIN_PAUSE_S, self._poll_s)
         return self._pause_s
 
     async def _take_changed(self) -> bool:
-        """Seals and loads endpoints that were added or changed; returns whether the next poll may find more."""
+        """Encrypts and queues endpoints that were added or changed; returns whether the next poll may find more."""
         changed = await self._store.take_changed(limit=LOAD_BATCH_SIZE)
-        self._want_all(changed.due)
+        self._request_claims(changed.due)
         sealed = await self._seal(changed.unsealed) if changed.unsealed else 0
         return sealed > 0 or changed.endpoints == LOAD_BATCH_SIZE
 
     async def _take_probes(self) -> float:
         """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
-        room = _MOST_PROBES - self._cache.active_probes
+        room = _MAX_PROBES - self._cache.active_probes
         return 0.0 if room > 0 and await self._load([], probes=room) else self._poll_s
 
-    async def _walk(self) -> None:
+    async def _scan(self) -> None:
         began_s = time.monotonic()
-        walked = await self._store.scan(
-            self._walked_to, limit=_WALKED, wanted=LOAD_BATCH_SIZE, sifts=not self._in_crowd(0)
+        scanned = await self._store.scan(
+            self._scan_cursor, limit=_SCAN_BATCH_SIZE, wanted=LOAD_BATCH_SIZE, sifts=not self._in_mass_failure(0)
         )
         took_s = time.monotonic() - began_s
-        if self._walked_to == SCAN_START:
+        if self._scan_cursor == SCAN_START:
             self._cache.pins.on_new_scan()
-        self._cache.pins.on_scanned(walked.due)
-        overdue = set(walked.overdue)
-        self._found.add_scan_results({name: name in overdue for name in walked.due if name not in self._cache})
-        self._want_all(name for name in overdue if name in self._cache)
-        self._walked_to = walked.after
-        if walked.after == SCAN_START:
-            self._hurried_ends = max(0, self._hurried_ends - 1)
-        if self._hurried_ends:
-            pause_s = self._walk_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s)
+        self._cache.pins.on_scanned(scanned.due)
+        overdue = set(scanned.overdue)
+        self._load_queue.add_scan_results({name: name in overdue for name in scanned.due if name not in self._cache})
+        self._request_claims(name for name in overdue if name in self._cache)
+        self._scan_cursor = scanned.after
+        if scanned.after == SCAN_START:
+            self._expedited_passes = max(0, self._expedited_passes - 1)
+        if self._expedited_passes:
+            pause_s = self._scan_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s)
         else:
-            usual_s = self._idle_poll_s if self._claims.notifies_all_jobs else self._poll_s
-            pause_s = max(usual_s, self._walk_cooldown.pause_s(took_s))
-        self._next_walk_s = time.monotonic() + pause_s
+            normal_pause_s = self._idle_poll_s if self._claims.notifies_all_jobs else self._poll_s
+            pause_s = max(normal_pause_s, self._scan_cooldown.pause_s(took_s))
+        self._next_scan_s = time.monotonic() + pause_s
 
-    async def _load_found(self) -> None:
-        # The names are removed first, since a NOTIFY during the statement needs another load. If the statement fails,
-        # the walk finds these endpoints.
+    async def _load_queued(self) -> None:
+        # Dequeue the names before loading them, because a NOTIFY that arrives during the query needs another load. If
+        # the query fails, the scan finds these endpoints again.
         due = self._claims.count_due(limit=LOAD_BATCH_SIZE)
-        overdue = self._found.take(
+        overdue = self._load_queue.take(
             due=due, candidates_served=self._claims.candidates_served, congested=self._congested()
         )
         if overdue and any(map(overdue.get, await self._load(list(overdue)))):
             self.expedite_scan()
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
-        found = await self._store.load(names, probes=probes)
-        if self._in_crowd(max((each.sifting for each in found), default=0)):
-            found = [each._replace(sifts=False) for each in found if each.has_probe or not each.sifts]
-        loaded, usual = self._cache.add(found), {each.name for each in found if each.default_range_only}
+        endpoints = await self._store.load(names, probes=probes)
+        if self._in_mass_failure(max((endpoint.sifting for endpoint in endpoints), default=0)):
+            endpoints = [
+                endpoint._replace(sifts=False) for endpoint in endpoints if endpoint.has_probe or not endpoint.sifts
+            ]
+        loaded, default_range_only = (
+            self._cache.add(endpoints),
+            {endpoint.name for endpoint in endpoints if endpoint.default_range_only},
+        )
         for name in loaded:
-            self._claims.set_search_hint(name, default_range_only=name in usual)
+            self._claims.set_search_hint(name, default_range_only=name in default_range_only)
             self._claims.wake(name)
         return loaded
 
-    def _want_all(self, names: Iterable[str]) -> None:
-        """Claims for the endpoints that a poll or a walk has found, or has them loaded.
+    def _request_claims(self, names: Iterable[str]) -> None:
+        """Requests claims for endpoints found by a poll or scan, and queues those that are not loaded yet.
 
-        Unlike a NOTIFY, polls and walks report a job until it is claimed, so the claim need not search further back.
+        Unlike `request_claim`, leaves the search hint of a cached endpoint unchanged. A NOTIFY is sent only once, but
+        polls and scans keep reporting a job until it is claimed.
         """
         for name in names:
             if name in self._cache:

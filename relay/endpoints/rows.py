@@ -1,4 +1,4 @@
-"""Reads the endpoints of a tenant, also with a role that may not read their credentials."""
+"""Reads a tenant's endpoints. Also works with a database role that may not read their credentials."""
 
 from typing import NamedTuple
 
@@ -9,7 +9,7 @@ from relay.model.destination import Learned
 
 
 class EndpointRow(NamedTuple):
-    """A row of tenant_endpoints.sql, and that of tenant_credentials.sql, which outbox_reader does not get."""
+    """An endpoint's rows from tenant_endpoints.sql and tenant_credentials.sql. `private` is None for outbox_reader."""
 
     public: Row
     private: Row | None
@@ -25,13 +25,13 @@ class EndpointRow(NamedTuple):
 async def fetch_endpoint_rows(
     database: Database, tenant: str | None, name: str | None, *, cap: int, needs_credentials: bool = False
 ) -> list[EndpointRow]:
-    """Returns all endpoints of the tenant, or the one with `name`. The counts of their jobs stop at `cap`."""
-    which = {"tenant": tenant, "name": name}
-    public, private = ("tenant_endpoints", {**which, "cap": cap}), ("tenant_credentials", which)
+    """Returns all of the tenant's endpoints, or only the one with `name`. Job counts are capped at `cap`."""
+    parameters = {"tenant": tenant, "name": name}
+    public, private = ("tenant_endpoints", {**parameters, "cap": cap}), ("tenant_credentials", parameters)
     if needs_credentials:
         rows, credentials = await database.transact(public, private)
     else:
         [rows] = await database.transact(public)
         [credentials] = await database.transact(private) if rows and rows[0].may_read_credentials else [[]]
-    by_name = {each.name: each for each in credentials}
+    by_name = {row.name: row for row in credentials}
     return [EndpointRow(row, by_name.get(row.name)) for row in rows]

@@ -1,4 +1,4 @@
-"""The tenant for which somebody acts. A function that takes a `TenantScope` finds no endpoint or job of another tenant."""
+"""Tenant isolation: a function that takes a `TenantScope` can access only that tenant's endpoints and jobs."""
 
 import contextlib
 import re
@@ -30,14 +30,14 @@ def check_text(**fields: str | None) -> None:
 
 
 def check_tenant(tenant: str) -> None:
-    """Raises InvalidFieldError for a text that cannot be a tenant."""
+    """Raises InvalidFieldError if `tenant` is not a valid tenant name."""
     check_text(tenant=tenant)
     if not 1 <= len(tenant.encode()) <= MAX_TENANT_BYTES:
         raise InvalidFieldError("tenant", f"expected 1 to {MAX_TENANT_BYTES} bytes")
 
 
 def is_endpoint_name(text: str) -> bool:
-    """Whether an endpoint can have this name."""
+    """Whether `text` has the format of an endpoint name."""
     return _NAME.fullmatch(text) is not None
 
 
@@ -48,7 +48,10 @@ def no_such_endpoint() -> NotFoundError:
 
 @dataclass(frozen=True)
 class TenantScope:
-    """One tenant. The audit log names `actor` and `why` for each change. Raises InvalidFieldError."""
+    """The tenant on whose behalf an operation runs. `actor` and `why` are recorded in the audit log for each change.
+
+    The constructor raises InvalidFieldError if `tenant` or `why` is invalid.
+    """
 
     database: Database
     policy: EndpointPolicy
@@ -62,40 +65,40 @@ class TenantScope:
 
     @cached_property
     def keyring(self) -> Keyring:
-        """The keys of the policy."""
+        """The encryption keys for endpoint credentials."""
         return Keyring(self.policy.keys)
 
     @property
     def parameters(self) -> dict[str, object]:
-        """The parameters that every statement for a change has."""
+        """The SQL parameters common to all statements that change the tenant's data."""
         return {"tenant": self.tenant, "actor": self.actor, "why": self.why}
 
     @contextlib.asynccontextmanager
     async def transaction(self) -> AsyncIterator[Transaction]:
-        """Opens a transaction that raises InvalidFieldError for what the SQL functions refuse.
+        """Opens a transaction in which validation errors from the SQL functions are raised as InvalidFieldError.
 
-        Its first statement must lock the tenant's rows, so that waiting for them delays no other tenant.
+        The first statement must be the one that locks the tenant's rows, so that a lock wait delays no other tenant.
         """
         with translate_endpoint_errors():
             async with lock_retry_transaction(self.database) as transaction:
                 yield transaction
 
     async def lock_endpoint(self, transaction: Transaction, name: str) -> Row:
-        """Locks an endpoint, seals what SQL has left in clear, and returns a row of endpoint_lock.sql.
+        """Locks an endpoint, encrypts any plaintext credentials, and returns its row from endpoint_lock.sql.
 
-        Raises NotFoundError.
+        Raises NotFoundError if the tenant has no such endpoint.
         """
-        which = {"tenant": self.tenant, "name": name}
-        found = await transaction.fetch("endpoint_lock", which) if is_endpoint_name(name) else []
-        if not found:
+        parameters = {"tenant": self.tenant, "name": name}
+        rows = await transaction.fetch("endpoint_lock", parameters) if is_endpoint_name(name) else []
+        if not rows:
             raise no_such_endpoint()
-        if found[0].unsealed:
+        if rows[0].unsealed:
             await sealing.seal(transaction, self.keyring, self.policy, [name])
-            found = await transaction.fetch("endpoint_lock", which)
-        return found[0]
+            rows = await transaction.fetch("endpoint_lock", parameters)
+        return rows[0]
 
     def credentials(self, row: Row) -> Credentials:
-        """Returns the credentials in a row of `lock`. Raises UnreadableCredentialsError."""
+        """Decrypts the credentials in a row from `lock_endpoint`. Raises UnreadableCredentialsError on failure."""
         if row.sealed is None:
             raise UnreadableCredentialsError(
                 f"{row.name} has no credentials; delete it, which discards its waiting jobs, and add it again"
@@ -110,7 +113,7 @@ class TenantScope:
 
 
 def parse_id_cursor(cursor: str | None, start: int) -> int:
-    """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
+    """Returns the job id in `cursor`, or `start` if it is None. Raises InvalidFieldError for a malformed cursor."""
     if cursor is None:
         return start
     if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= MAX_ID):

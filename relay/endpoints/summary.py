@@ -1,4 +1,4 @@
-"""All endpoints together, for `relay status`, `relay check`, the overview and the gauges."""
+"""Summarizes all endpoints for `relay status`, `relay check`, the dashboard's overview and the gauges."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -11,19 +11,19 @@ from relay.model.traffic import LastDelivery, Traffic
 from relay.rules.diagnosis.backlog import BacklogCount, Outlook
 from relay.text.counts import pluralize
 
-#: How many endpoints are counted at most.
+#: The cap on the count of endpoints.
 MAX_ENDPOINTS = 200_000
-# Where the counts of their jobs stop, outside of the gauges.
+# The cap on the counts of endpoint jobs in a summary. The gauges use their own cap.
 _JOB_COUNT_CAP = 2_000
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointSummary:
-    """`last_5_min` and `last_hour` have the attempts at all endpoints, null without any.
+    """The combined status of all endpoints. `last_5_min` and `last_hour` are null if there were no attempts.
 
-    `outage` is null unless so many endpoints fail at once that the cause is probably the network of the replicas.
-    `proxy_down` is null unless the proxy of the endpoints has failed its last test at a live replica. `outlook` is
-    null if no job waits, and without a full count.
+    `outage` is set if so many endpoints are failing together that the cause is probably the replicas' network.
+    `proxy_down` is set if a live replica's last test of the endpoint proxy failed. `outlook` estimates when the backlog
+    will drain, and is null if no job is waiting or the backlog has not been fully counted.
     """
 
     counts: Census
@@ -36,28 +36,32 @@ class EndpointSummary:
 
 
 def counts_statement(cap: int) -> tuple[str, Parameters]:
-    """Returns the statement whose row is a `Census`. Its counts of jobs stop at `cap`."""
+    """Returns the statement that counts endpoints and their jobs (a `Census`). Job counts are capped at `cap`."""
     return "endpoint_counts", {"limit": MAX_ENDPOINTS, "cap": cap}
 
 
-def merge_full_count(census: Census, count: BacklogCount | None) -> Census:
-    """Returns the census with the jobs of a full count in place of those that are capped, unless it has fewer."""
+def merge_full_count(counts: Census, count: BacklogCount | None) -> Census:
+    """Replaces capped job counts with the numbers from a full count of the backlog, unless those are lower."""
     if count is None:
-        return census
-    own, more = count.for_destination(ALL_ENDPOINTS), not count.complete
-    if census.waiting_more and own.unfinished >= census.waiting:
-        census = replace(census, pending=own.due + own.later, blocked=own.blocked, waiting_more=more)
-    if census.dead_more and own.dead >= census.dead:
-        census = replace(census, dead=own.dead, dead_more=more)
-    return census
+        return counts
+    job_counts, more = count.for_destination(ALL_ENDPOINTS), not count.complete
+    if counts.waiting_more and job_counts.unfinished >= counts.waiting:
+        counts = replace(
+            counts, pending=job_counts.due + job_counts.later, blocked=job_counts.blocked, waiting_more=more
+        )
+    if counts.dead_more and job_counts.dead >= counts.dead:
+        counts = replace(counts, dead=job_counts.dead, dead_more=more)
+    return counts
 
 
 async def load_summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:
     """Counts the endpoints and their jobs. `traffic` is the result of `relay.operator.status.traffic.recent`."""
-    [row], faults = await database.transact(counts_statement(_JOB_COUNT_CAP), ("proxy_errors", {}))
-    counts, lately = row.into(Census), traffic.get((ALL_ENDPOINTS, 5))
-    delivered_per_h = 12 * lately.attempts * lately.success_ratio if lately else 0.0
-    down = f"endpoints.proxy does not work on {pluralize(len(faults), 'replica')}: {faults[0].why}" if faults else None
+    [row], errors = await database.transact(counts_statement(_JOB_COUNT_CAP), ("proxy_errors", {}))
+    counts, last_5_min = row.into(Census), traffic.get((ALL_ENDPOINTS, 5))
+    delivered_per_h = 12 * last_5_min.attempts * last_5_min.success_ratio if last_5_min else 0.0
+    proxy_down = (
+        f"endpoints.proxy does not work on {pluralize(len(errors), 'replica')}: {errors[0].why}" if errors else None
+    )
     return EndpointSummary(
-        counts, lately, traffic.get((ALL_ENDPOINTS, 60)), detect_outage(counts, delivered_per_h), down
+        counts, last_5_min, traffic.get((ALL_ENDPOINTS, 60)), detect_outage(counts, delivered_per_h), proxy_down
     )

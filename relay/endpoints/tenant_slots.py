@@ -1,27 +1,28 @@
-"""How endpoints share their part of the connection budget: tenants take turns, and so do the endpoints of each.
+"""Shares the endpoints' connection slots fairly: round-robin among tenants, and among each tenant's endpoints.
 
-This is `relay.engine.flow.fair_slots` with two additions.
+This extends `relay.engine.flow.fair_slots` in two ways.
 
-**A tenant has a limit** for all its endpoints together. While less than a quarter of the slots is free, the limit is no
-more than an equal share for each tenant that holds slots or waits for one. Slow endpoints leave an eighth of the slots
-to the others, so the slow endpoints of other tenants cannot push that share below the tenant's part of this eighth. Its
-own slow and failing endpoints may exceed the share while only its quick ones hold slots, which could fill it for ever.
+**Each tenant has a slot limit** across all its endpoints. While less than a quarter of the slots is free, the limit is
+reduced to an equal share among the tenants that hold or wait for slots. An eighth of the slots is off limits to slow
+endpoints, so other tenants' slow endpoints cannot push a tenant's share below its part of that eighth. While only a
+tenant's fast endpoints hold slots, its slow and failing endpoints may exceed the share, because they could otherwise
+starve.
 
-**A tenant has one position in the wait queues**, however many endpoints it has. Its other endpoints wait behind the one
-in that position, and get no further slots meanwhile. Its failing endpoints have a second position and its slow ones a
-third, since their queues move slowly.
+**Each tenant has one position in the wait queues**, regardless of how many endpoints it has. Its other endpoints wait
+behind the endpoint in that position, and get no additional slots meanwhile. Failing endpoints and slow endpoints have
+separate positions, because their queues move slowly.
 """
 
 from relay.engine.flow.fair_slots import FairSlots, SlotAllocation
 
-# The probes of a crowd (very many failing endpoints) become due together. At the same rate, larger rounds let them
-# share more claims and settles.
-_ROUNDS_AT_ONCE = 10
+# Scales the rounds in which failing endpoints get slots. In a mass failure, many probes become due together, and larger
+# but rarer rounds let them share claim and settle statements at the same overall rate.
+_ROUND_SCALE = 10
 
 
-def _position(account: SlotAllocation) -> tuple[bool, bool]:
-    """Returns which of its tenant's positions in the wait queues an endpoint needs."""
-    return account.is_failing, account.is_slow
+def _position(allocation: SlotAllocation) -> tuple[bool, bool]:
+    """Returns the key of the endpoint's wait queue position. A tenant has one position per key."""
+    return allocation.is_failing, allocation.is_slow
 
 
 class _Tenant:
@@ -29,11 +30,11 @@ class _Tenant:
 
     def __init__(self) -> None:
         self.taken = 0
-        # How many of these slots its slow and failing endpoints hold.
+        # The part of `taken` that is held by the tenant's slow and failing endpoints.
         self.taken_slowly = 0
-        # The endpoints that have the tenant's positions in the shared wait queues, by `_position`.
+        # The endpoints that occupy the tenant's positions in the shared wait queues, keyed by `_position`.
         self.queued: dict[tuple[bool, bool], SlotAllocation] = {}
-        # The endpoints that wait for such a position, or for the tenant to be below its limit.
+        # The endpoints waiting for a position in `queued`, or for the tenant to drop below its limit. An ordered set.
         self.behind: dict[SlotAllocation, None] = {}
 
 
@@ -41,27 +42,27 @@ class TenantSlots(FairSlots):
     """Shares `size` slots among endpoints, with at most `limit` for each tenant."""
 
     def __init__(self, size: int, limit: int) -> None:
-        super().__init__(size, round_scale=_ROUNDS_AT_ONCE)
+        super().__init__(size, round_scale=_ROUND_SCALE)
         self._limit = limit
         self._tenants: dict[str, _Tenant] = {}
-        # The tenants of which an endpoint may be able to move from `behind` to a wait queue.
-        self._moving: dict[_Tenant, None] = {}
+        # The tenants that may now be able to promote an endpoint from `behind` to a shared wait queue.
+        self._promotable: dict[_Tenant, None] = {}
 
-    def available(self, account: SlotAllocation, now_s: float) -> int:
+    def available(self, allocation: SlotAllocation, now_s: float) -> int:
         """How many more slots the endpoint would get now."""
-        return min(super().available(account, now_s), self._room(account))
+        return min(super().available(allocation, now_s), self._room(allocation))
 
-    def take(self, account: SlotAllocation, wanted: int, now_s: float) -> int:
-        """Gives the endpoint up to `wanted` more slots, and returns how many. Without any slot it has to wait."""
-        if account.is_waiting or not wanted:
+    def take(self, allocation: SlotAllocation, wanted: int, now_s: float) -> int:
+        """Grants up to `wanted` more slots, and returns how many. An endpoint left without any slot is queued."""
+        if allocation.is_waiting or not wanted:
             return 0
-        if room := self._room(account):
-            granted = super().take(account, min(wanted, room), now_s)
-            if account.is_waiting:
-                self._tenant(account).queued[_position(account)] = account
+        if room := self._room(allocation):
+            granted = super().take(allocation, min(wanted, room), now_s)
+            if allocation.is_waiting:
+                self._tenant(allocation).queued[_position(allocation)] = allocation
             return granted
-        if not account.taken:
-            account.is_waiting, self._tenant(account).behind[account] = True, None
+        if not allocation.taken:
+            allocation.is_waiting, self._tenant(allocation).behind[allocation] = True, None
             self.waiting += 1
         return 0
 
@@ -69,58 +70,60 @@ class TenantSlots(FairSlots):
         """Gives free slots to the waiting endpoints, one to each, and returns these endpoints."""
         admitted: list[SlotAllocation] = []
         while True:
-            self._move_up()
-            if not (some := super().admit(now_s)):
+            self._promote_waiting()
+            if not (batch := super().admit(now_s)):
                 return admitted
-            admitted += some
+            admitted += batch
 
-    def _move_up(self) -> None:
-        for tenant in self._moving:
-            for account in list(tenant.behind):
-                if self._room(account):
-                    del tenant.behind[account]
-                    tenant.queued[_position(account)] = account
-                    self._wait_queues[account.health_class][account] = None
-        self._moving.clear()
+    def _promote_waiting(self) -> None:
+        for tenant in self._promotable:
+            for allocation in list(tenant.behind):
+                if self._room(allocation):
+                    del tenant.behind[allocation]
+                    tenant.queued[_position(allocation)] = allocation
+                    self._wait_queues[allocation.health_class][allocation] = None
+        self._promotable.clear()
 
-    def _room(self, account: SlotAllocation) -> int:
-        """How many more slots the tenant may take for this endpoint. A position in a wait queue counts as a slot."""
-        most = self._limit
+    def _room(self, allocation: SlotAllocation) -> int:
+        """Returns how many more slots the tenant may take for this endpoint. A wait queue position counts as a slot."""
+        limit = self._limit
         if self.taken > self._three_quarters:
-            most = min(most, max(1, self._max_per_destination // len(self._tenants), self._share_beside_slow(account)))
-        if (tenant := self._tenants.get(account.owner)) is None:
-            return most
-        if _position(account) in tenant.queued:
+            limit = min(
+                limit, max(1, self._max_per_destination // len(self._tenants), self._share_beside_slow(allocation))
+            )
+        if (tenant := self._tenants.get(allocation.owner)) is None:
+            return limit
+        if _position(allocation) in tenant.queued:
             return 0
         used = tenant.taken + len(tenant.queued)
-        only_quick = tenant.taken > 0 and not tenant.taken_slowly
-        is_owed = only_quick and (account.is_slow or account.is_failing) and used < self._limit
-        return max(int(is_owed), most - used)
+        only_fast = tenant.taken > 0 and not tenant.taken_slowly
+        may_exceed_share = only_fast and (allocation.is_slow or allocation.is_failing) and used < self._limit
+        return max(int(may_exceed_share), limit - used)
 
-    def _count(self, account: SlotAllocation, change: int) -> None:
-        super()._count(account, change)
-        tenant = self._tenant(account)
+    def _count(self, allocation: SlotAllocation, change: int) -> None:
+        super()._count(allocation, change)
+        tenant = self._tenant(allocation)
         tenant.taken += change
-        if account.is_slow or account.is_failing:
+        if allocation.is_slow or allocation.is_failing:
             tenant.taken_slowly += change
-        self._review(account.owner, tenant)
+        self._on_tenant_changed(allocation.owner, tenant)
 
-    def _leave_wait_queue(self, account: SlotAllocation) -> None:
-        tenant = self._tenant(account)
-        if account in tenant.behind:
-            del tenant.behind[account]
-            account.is_waiting = False
+    def _leave_wait_queue(self, allocation: SlotAllocation) -> None:
+        tenant = self._tenant(allocation)
+        if allocation in tenant.behind:
+            del tenant.behind[allocation]
+            allocation.is_waiting = False
             self.waiting -= 1
         else:
-            del tenant.queued[_position(account)]
-            super()._leave_wait_queue(account)
-        self._review(account.owner, tenant)
+            del tenant.queued[_position(allocation)]
+            super()._leave_wait_queue(allocation)
+        self._on_tenant_changed(allocation.owner, tenant)
 
-    def _tenant(self, account: SlotAllocation) -> _Tenant:
-        return self._tenants.get(account.owner) or self._tenants.setdefault(account.owner, _Tenant())
+    def _tenant(self, allocation: SlotAllocation) -> _Tenant:
+        return self._tenants.get(allocation.owner) or self._tenants.setdefault(allocation.owner, _Tenant())
 
-    def _review(self, name: str, tenant: _Tenant) -> None:
+    def _on_tenant_changed(self, name: str, tenant: _Tenant) -> None:
         if tenant.behind:
-            self._moving[tenant] = None
+            self._promotable[tenant] = None
         elif not tenant.taken and not tenant.queued:
             del self._tenants[name]

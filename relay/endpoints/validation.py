@@ -1,4 +1,4 @@
-"""Checks what a tenant enters for an endpoint. Each function raises InvalidFieldError, which repeats no credential."""
+"""Validates a tenant's endpoint settings. Raises InvalidFieldError, whose message never contains a credential."""
 
 from collections.abc import Mapping
 
@@ -13,16 +13,16 @@ from relay.rules.requests.signing import endpoint_key
 from relay.text.escaping import printable_json
 from relay.text.json_text import read_json
 
-# outbox.check_endpoint has the same two sizes, but measures headers as JSON text, and does not count them.
+# outbox.check_endpoint enforces the same two size limits, but measures headers as JSON text. It has no MAX_HEADERS.
 MAX_URL_LENGTH = 2_048
 MAX_HEADER_BYTES = 8_192
 MAX_HEADERS = 20
 
 
 def validate_url(text: str, policy: EndpointPolicy) -> str:
-    """Return the URL in the form in which it is stored.
+    """Validate a webhook URL and return its normalized form.
 
-    A host name is not resolved, since its answer can change: the sender checks the address of every connection.
+    Host names are not resolved here, because DNS records can change. The sender checks the address of every connection.
     """
     if len(text) > MAX_URL_LENGTH:
         raise InvalidFieldError("url", f"has more than {MAX_URL_LENGTH} characters")
@@ -31,9 +31,9 @@ def validate_url(text: str, policy: EndpointPolicy) -> str:
     try:
         url = normalize_url(validate_webhook_url(text))
     except ValueError as error:
-        # The advice for the configuration does not apply to a tenant.
+        # Strip the advice about secret references, which applies only to the configuration file.
         raise InvalidFieldError("url", str(error).removesuffix(" with a secret reference")) from None
-    if len(url) > MAX_URL_LENGTH:  # the stored form is checked again at each change
+    if len(url) > MAX_URL_LENGTH:  # the normalized URL must pass too, because later changes revalidate it
         raise InvalidFieldError("url", f"has more than {MAX_URL_LENGTH} characters once it is percent-encoded")
     if url.startswith("http:") and not policy.insecure_http:
         raise InvalidFieldError("url", "plain http is not allowed; use https")
@@ -44,25 +44,25 @@ def validate_url(text: str, policy: EndpointPolicy) -> str:
 
 
 def validate_headers(headers: Mapping[str, str], policy: EndpointPolicy) -> tuple[tuple[str, str], ...]:
-    """Return the headers in the order in which they are sent."""
+    """Validate custom headers and return them in the order in which they are sent."""
     if len(headers) > MAX_HEADERS or sum(map(len, (*headers, *headers.values()))) > MAX_HEADER_BYTES:
         raise InvalidFieldError("headers", f"at most {MAX_HEADERS} are allowed, with {MAX_HEADER_BYTES} bytes in total")
-    taken = {
+    used_names = {
         name.lower()
-        for each, _ in policy.signatures
-        for name in (each.header or "", each.timestamp_header or "", *dict(each.default_headers))
+        for signature, _ in policy.signatures
+        for name in (signature.header or "", signature.timestamp_header or "", *dict(signature.default_headers))
     }
     for name, value in headers.items():
-        if fault := header_error(name, value):
-            raise InvalidFieldError("headers", fault)
-        if name.lower() in taken:
+        if error := header_error(name, value):
+            raise InvalidFieldError("headers", error)
+        if name.lower() in used_names:
             raise InvalidFieldError("headers", f"header {name!r} would be sent twice")
-        taken.add(name.lower())
+        used_names.add(name.lower())
     return tuple(headers.items())
 
 
 def validate_secret(text: str) -> str:
-    """Return a secret that is imported from another sender."""
+    """Validate and return a signing secret that is imported from another webhook sender."""
     try:
         endpoint_key(text)
     except ValueError as error:
@@ -71,9 +71,9 @@ def validate_secret(text: str) -> str:
 
 
 def validate_filter(text: str, *, stored: bool = False) -> Filter:
-    """Return the filter in JSON text, whose numbers keep all their digits.
+    """Parse and validate a filter given as JSON text. Numbers keep their full precision.
 
-    A filter that is `stored` was accepted when it was stored. If it repeats a key, the last value counts.
+    Pass `stored` for a filter that was already accepted and saved. Duplicate keys are then allowed, and the last wins.
     """
     try:
         return parse_filter(read_json(text, keep_duplicates=not stored))
@@ -82,7 +82,7 @@ def validate_filter(text: str, *, stored: bool = False) -> Filter:
 
 
 def format_filter(text: str | None) -> str:
-    """Return a stored filter for its author: a valid one on one line, any other as it is, and "" for none."""
+    """Format a stored filter for display: on one line if valid, unchanged if invalid, and "" if there is none."""
     try:
         return printable_json(validate_filter(text).text) if text else ""
     except InvalidFieldError:

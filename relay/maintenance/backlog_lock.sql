@@ -1,10 +1,10 @@
--- Whether this replica may begin a count of the backlog now; see sample_lock.sql.
+-- Tries to take the lock that allows this replica to start a full count of the backlog; see sample_lock.sql.
 --
--- `stamp` changes whenever a job is inserted, changed or deleted. It is null if the server keeps no statistics. The
--- sequences show a new job or an operation at once. The statistics show every other change, such as a late commit or an
--- UPDATE by hand, when its session reports them, which usually takes up to 10 s. TRUNCATE changes the table's file.
+-- `stamp` is a change token: it changes whenever a job is inserted, updated or deleted. It is null if the server
+-- collects no statistics. The sequences reflect a new job or operator action immediately. The table statistics reflect
+-- all other changes, such as a late commit or a manual UPDATE, usually within 10 s. The filenode reflects a TRUNCATE.
 --
--- locks   an advisory lock of the transaction. Its number is that of sample_lock.sql plus one.
+-- locks   a transaction-level advisory lock. Its key is the key in sample_lock.sql plus one.
 SELECT outbox.try_lock(122550254464890) AS locked,
        CASE WHEN current_setting('track_counts')::boolean AND s.changes > 0
             THEN concat_ws(' ', s.changes, pg_relation_filenode(t.oid), pg_sequence_last_value('outbox.job_id_seq'),

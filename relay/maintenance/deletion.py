@@ -1,4 +1,4 @@
-"""Deletes finished jobs, failed attempts and dead jobs that are past their age, a batch at a time."""
+"""Deletes finished jobs, failed attempts and dead letters that are past their retention, one batch per call."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -12,14 +12,14 @@ from relay.engine.lanes import locking as lanes
 from relay.engine.lanes.repair import DeadJob
 from relay.model.claim import DeletedBatch
 
-#: How many attempts one batch may read beyond those that it deletes.
+#: The maximum number of attempts that one batch scans without deleting them.
 MAX_SKIPPED_ATTEMPTS = 20_000
-#: How many dead letters one batch may read beyond those that it deletes.
+#: The maximum number of dead letters that one batch scans without deleting them.
 MAX_SKIPPED_DEAD = 2_000
 
 
 class OldDeadLetters(NamedTuple):
-    """Dead letters to delete. `continue_after` is set if spared dead letters used up the scan before it ended."""
+    """Dead letters to delete. `continue_after` is the cursor to resume from if the scan hit its row limit."""
 
     jobs: list[DeadJob]
     continue_after: datetime | None
@@ -30,11 +30,11 @@ async def prune_jobs(
 ) -> DeletedBatch:
     """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
 
-    If `destinations` are given, it reads the next `limit` finished jobs of all destinations, and deletes those
-    that belong to the given ones. The result then counts the jobs that were read.
+    If `destinations` is not empty, scans the next `limit` finished jobs of all destinations, and deletes only the jobs
+    of the given destinations. The result then counts the scanned jobs rather than the deleted ones.
     """
-    name = "prune_destination_jobs" if destinations else "prune_jobs"
-    return (await _retain(database, name, age_s, limit, after, destinations)).into(DeletedBatch)
+    statement = "prune_destination_jobs" if destinations else "prune_jobs"
+    return (await _run_prune(database, statement, age_s, limit, after, destinations)).into(DeletedBatch)
 
 
 async def prune_attempts(
@@ -44,14 +44,14 @@ async def prune_attempts(
 
     A dead letter keeps its last attempt, without the response.
     """
-    return (await _retain(database, "prune_attempts", age_s, limit, after, ())).into(DeletedBatch)
+    return (await _run_prune(database, "prune_attempts", age_s, limit, after, ())).into(DeletedBatch)
 
 
-async def _retain(
-    database: Database, name: str, age_s: float, limit: int, after: datetime | None, of: Sequence[str]
+async def _run_prune(
+    database: Database, statement: str, age_s: float, limit: int, after: datetime | None, destinations: Sequence[str]
 ) -> Row:
-    parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(of)}
-    [[row]] = await database.transact((name, {**parameters, "scanned": limit + MAX_SKIPPED_ATTEMPTS}))
+    parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(destinations)}
+    [[row]] = await database.transact((statement, {**parameters, "scanned": limit + MAX_SKIPPED_ATTEMPTS}))
     return row
 
 
@@ -64,7 +64,7 @@ async def find_old_dead(
     limit: int,
     after: datetime | None = None,
 ) -> OldDeadLetters:
-    """Selects at most `limit` dead letters older than `age_s`, sparing other deployments; see old_dead.sql."""
+    """Selects at most `limit` dead letters older than `age_s`, except those of other deployments; see old_dead.sql."""
     scan = {"age_s": float(age_s), "limit": limit, "scanned": limit + MAX_SKIPPED_DEAD, "after": after}
     [rows] = await database.transact(("old_dead", {**scan, "configured": list(configured), "endpoints": endpoints}))
     continue_after = next((row.continue_after for row in rows if row.id is None), None)
@@ -77,10 +77,10 @@ async def delete_dead(database: Database, jobs: Sequence[DeadJob], age_s: float)
     Returns the counts by destination. Locked jobs and lanes are left for a later call.
     """
 
-    async def delete(some: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
-        holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
-        ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
-        async with lanes.lock(database, set(holding.values()), wait_for_locks=wait_for_locks) as transaction:
+    async def delete(batch: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
+        lane_by_job_id = {job.id: (job.destination, job.entity_key) for job in batch if job.entity_key is not None}
+        ids = {"ids": [job.id for job in batch], "holding_ids": list(lane_by_job_id)}
+        async with lanes.lock(database, set(lane_by_job_id.values()), wait_for_locks=wait_for_locks) as transaction:
             return await transaction.fetch("prune_dead", {**ids, "age_s": float(age_s)})
 
     return Counter(destination for (destination,) in await apply_skipping_locked(jobs, delete))

@@ -1,4 +1,4 @@
-"""The gauge of the topics that findings name as failing."""
+"""Produces the gauge relay.topic.failing, which reports the topics that findings identify as failing."""
 
 import math
 import time
@@ -12,31 +12,33 @@ from relay.telemetry.counters import Gauge
 
 
 class TopicGauges:
-    """Applies the rules of the findings themselves, so that an alert and `relay status` cannot disagree."""
+    """Derives the gauges from the findings, so that an alert and `relay status` cannot disagree."""
 
     def __init__(self, read: Callable[[], Awaitable[Sequence[Finding] | None]]) -> None:
         self._read = read
         self._read_s = -math.inf
-        #: What the next sample has.
+        #: The gauges to include in the next sample.
         self.gauges: list[Gauge] = []
 
     async def refresh(self, sample: Sequence[Gauge], *, every_s: float) -> None:
-        """Reads the findings if that is due, and if the last `sample` shows failures. Samples come `every_s`."""
+        """Rereads the findings periodically while `sample` shows failures. `every_s` is the sample interval."""
         if not _has_failures(sample):
             self.gauges, self._read_s = [], -math.inf
         elif time.monotonic() - self._read_s >= SAMPLES_PER_READ * every_s:
             self._read_s = time.monotonic()
             if (findings := await self._read()) is not None:
                 self.gauges = [
-                    Gauge("relay.topic.failing", each.subject, topic, 1.0) for each in findings for topic in each.topics
+                    Gauge("relay.topic.failing", finding.subject, topic, 1.0)
+                    for finding in findings
+                    for topic in finding.topics
                 ]
 
 
 def _has_failures(sample: Sequence[Gauge]) -> bool:
-    """Whether a destination fails, or has a retry among as many jobs as a finding needs to name their topics."""
+    """Whether a destination is failing or has retries, and has enough jobs for a finding to report their topics."""
     jobs = Counter[str]()
-    for each in sample:
-        if each.name in {"relay.backlog.retrying", "relay.backlog.due"}:
-            jobs[each.destination] += int(each.value)
-    signs = {"relay.backlog.retrying", "relay.destination.failing"}
-    return any(each.name in signs and jobs[each.destination] >= MIN_FAILURES for each in sample)
+    for gauge in sample:
+        if gauge.name in {"relay.backlog.retrying", "relay.backlog.due"}:
+            jobs[gauge.destination] += int(gauge.value)
+    failure_gauges = {"relay.backlog.retrying", "relay.destination.failing"}
+    return any(gauge.name in failure_gauges and jobs[gauge.destination] >= MIN_FAILURES for gauge in sample)

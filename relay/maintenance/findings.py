@@ -1,4 +1,4 @@
-"""Reads the findings for the sampler. One read serves both the gauge of failing topics and the incidents."""
+"""Reads the findings (diagnosed problems) for the sampler, which uses them for failing topics and for incidents."""
 
 import contextlib
 import math
@@ -15,13 +15,13 @@ from relay.operator.findings.diagnosis import diagnose
 from relay.operator.findings.facts import ExpectedConfig
 from relay.telemetry.counters import Gauge
 
-#: The findings cost as much as the dashboard's overview, so they are read only for every third sample.
+#: Reading the findings is as expensive as the dashboard's overview, so they are read only once per this many samples.
 SAMPLES_PER_READ = 3
 
 
 @dataclass(frozen=True, slots=True)
 class IncidentHints:
-    """The columns of sample_scope.sql that say whether the incidents need a check."""
+    """The columns of sample_scope.sql that determine whether an incident check is needed."""
 
     subscribed: bool
     has_next_check: bool
@@ -31,7 +31,7 @@ class IncidentHints:
 
 
 class FindingsReader:
-    """Decides from the sample alone whether to check the incidents, so a healthy database costs no statement."""
+    """Reads the findings and checks incidents only if the sample suggests a problem, which saves queries otherwise."""
 
     def __init__(self, database: Database, tracker: IncidentTracker | None) -> None:
         self._database, self._tracker = database, tracker
@@ -40,7 +40,7 @@ class FindingsReader:
         self._failed_s = -math.inf
 
     def set_hints(self, hints: IncidentHints) -> None:
-        """Keeps the hints of a sample that this replica is taking, until `check_incidents`."""
+        """Stores the hints from the sample that this replica is taking, for the next `check_incidents`."""
         self._hints, self._is_tracking = hints, hints.subscribed or hints.has_next_check
 
     async def read(self) -> Sequence[Finding] | None:
@@ -49,13 +49,13 @@ class FindingsReader:
             status, _ = await self._tracker.check()
             self._failed_s = -math.inf if status else time.monotonic()
             return status.findings if status else None
-        # The other gauges must not be lost. The sample itself reports a database that is unavailable.
+        # Ignore database errors so that the other gauges are still sampled. The sample reports an unavailable database.
         with contextlib.suppress(*DATABASE_ERRORS):
             return (await diagnose(self._database, ExpectedConfig({}, 0))).findings
         return None
 
     async def check_incidents(self, sample: Sequence[Gauge], *, every_s: float, before_sleep: bool) -> None:
-        """Checks the incidents if this replica's new sample calls for it, and no replica has just done so."""
+        """Runs an incident check if the sample just taken shows the need, and no replica has run one recently."""
         hints, self._hints = self._hints, None
         period_s = SAMPLES_PER_READ * every_s
         if not (hints and self._tracker and self._is_tracking) or time.monotonic() - self._failed_s < period_s:

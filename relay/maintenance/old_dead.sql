@@ -1,8 +1,8 @@
 -- Selects up to `limit` dead letters that are past their retention. `entity_key` is null unless the job blocks its
 -- lane. Selects nothing during a backfill, which may copy dead letters.
 --
--- Dead letters that belong to another deployment are spared: those of a registered, unretired destination that is not
--- in `configured`, and those of endpoints unless the replica serves `endpoints`.
+-- Skips dead letters that belong to another deployment: those of a registered, unretired destination that is not in
+-- `configured`, and those of endpoints unless `endpoints` is true.
 --
 -- The statement reads at most `scanned` dead letters after the time `after`, plus any that tie with the last one. If it
 -- reads that many without reaching `limit`, it adds a row whose `continue_after` is the next value for `after`. The
@@ -32,4 +32,5 @@ selected AS MATERIALIZED (
 SELECT s.id, s.destination, s.entity_key, NULL::timestamptz AS continue_after FROM selected s
  UNION ALL
 SELECT NULL, NULL, NULL, (SELECT max(s.finished_at) FROM scanned s)
- WHERE CASE WHEN (SELECT count(*) FROM selected) < %(limit)s THEN (SELECT count(*) FROM scanned) >= %(scanned)s::bigint END
+ WHERE CASE WHEN (SELECT count(*) FROM selected) < %(limit)s
+            THEN (SELECT count(*) FROM scanned) >= %(scanned)s::bigint END

@@ -1,19 +1,22 @@
--- Deletes failed attempts past their retention, at most `limit`, and returns where the next batch starts; see
--- prune_jobs.sql. The last attempt of a dead letter is its reason: that stays, and loses only the response.
+-- Deletes up to `limit` failed attempts that are past their retention, and returns the cursor for the next batch; see
+-- prune_jobs.sql. A dead letter's last attempt records why it failed, so that row is kept and only its response is
+-- cleared.
 --
--- Last attempts that have already lost their response are passed over, among `scanned` attempts. They do not count for
--- `limit`, since a replica starts at the oldest row, and one that lives briefly would never get past them. `rows` is
--- `limit` if more may follow.
+-- Reads at most `scanned` attempts. Kept rows whose response is already cleared do not count toward `limit`. Every
+-- replica starts at the oldest row, so a short-lived replica would otherwise never get past them. `rows` equals `limit`
+-- if more may follow.
 --
--- locks   SKIP LOCKED, so that two replicas can delete at once.
--- index   attempt_failed_at, then attempt_pkey; job_pkey. Without IS TRUE a planner may choose an index of dead letters.
+-- locks   SKIP LOCKED, so that two replicas can delete concurrently.
+-- index   attempt_failed_at, then attempt_pkey; job_pkey. Without IS TRUE, the planner may choose an index of dead
+--         letters.
 -- order   oldest first.
 WITH scanned AS MATERIALIZED (
     SELECT b.job_id, b.claim, b.failed_at, b.response <> '' AS has_response,
            (SELECT true
               FROM outbox.job j
              WHERE j.id = b.job_id AND (j.status = 'dead') IS TRUE
-               AND b.claim = (SELECT k.claim FROM outbox.attempt k WHERE k.job_id = b.job_id ORDER BY k.claim DESC LIMIT 1)
+               AND b.claim = (SELECT k.claim FROM outbox.attempt k WHERE k.job_id = b.job_id
+                                ORDER BY k.claim DESC LIMIT 1)
            ) IS NOT NULL AS is_reason
       FROM (SELECT a.job_id, a.claim, a.failed_at, a.response
               FROM outbox.attempt a

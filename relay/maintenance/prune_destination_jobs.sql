@@ -1,6 +1,7 @@
--- Deletes finished jobs of some destinations, which keep them for a shorter time than the others. Scans `limit` finished
--- jobs of any destination after the time `after`, and those that finished at the same time as the last one. Returns the
--- number scanned, at most `limit`, and where the next batch starts. It keeps what prune_jobs.sql keeps.
+-- Deletes the finished jobs of `destinations`, whose retention is shorter than the default. Scans `limit` jobs of any
+-- destination that finished after the time `after`, plus any that tie with the last one. Returns the number scanned,
+-- capped at `limit`, and the cursor for the next batch. Like prune_jobs.sql, keeps jobs that a replay or backfill
+-- needs.
 --
 -- locks   SKIP LOCKED, as in prune_jobs.sql.
 -- index   job_finished, then job_pkey.

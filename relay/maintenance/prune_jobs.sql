@@ -1,9 +1,9 @@
--- Deletes finished jobs past their retention, at most `limit`, and returns where the next batch starts. It skips what
--- finished before `after`: the rows that earlier batches deleted stay in the index until vacuum removes them, which any
--- open transaction can delay. It keeps the jobs that a replay or a backfill needs; see outbox.needed_since.
+-- Deletes up to `limit` finished jobs that are past their retention, and returns the cursor for the next batch. The
+-- scan starts at `after` to skip the rows that earlier batches deleted, which stay in the index until vacuum removes
+-- them. Any open transaction can delay that. Keeps the jobs that a replay or backfill needs; see outbox.needed_since.
 --
--- locks   SKIP LOCKED, so that it never waits and two replicas can delete at once. Claims and settles do not touch a
---         finished row. A redrive of one waits for this transaction, which is one batch.
+-- locks   SKIP LOCKED, so that it never waits and two replicas can delete concurrently. Claims and settles never touch
+--         a finished job. A redrive may have to wait, but only for this one batch.
 -- index   job_finished, then job_pkey.
 -- order   oldest first.
 WITH deleted AS (

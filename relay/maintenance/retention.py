@@ -1,6 +1,6 @@
-"""Deletes old jobs and attempts, in batches that wait for no lock.
+"""Retention: deletes old jobs and attempts in batches, skipping locked rows.
 
-Finished jobs and attempts are deleted database-wide. The dead letters of other deployments are spared.
+Finished jobs and attempts are deleted database-wide. Dead letters that belong to other deployments are kept.
 """
 
 import logging
@@ -23,10 +23,10 @@ from relay.telemetry import event
 
 # While there is nothing to delete, the pause is this many times `sweep_s`.
 _IDLE_FACTOR = 12
-_DEAD_AT_ONCE = 100
-# Rows that were locked or committed late are passed over until deletion starts again at the oldest row.
+_DEAD_BATCH_SIZE = 100
+# Deletion restarts from the oldest row at this interval, to pick up rows that were locked or committed late.
 _RESTART_S = 600.0
-# The scan for orphaned responses reads every attempt and rarely finds any.
+# The interval between scans for the stored responses of deleted jobs. A scan reads every attempt and rarely finds any.
 _ORPHAN_SCAN_S = 3_600.0
 
 
@@ -35,17 +35,17 @@ class _Delete(Protocol):
 
 
 class _Deletion:
-    """Deletes the rows of one kind from the oldest on, a batch at a time, and remembers how far it has come.
+    """Deletes one kind of row in batches, oldest first, and keeps a cursor between batches.
 
-    Without `restarts` it never goes back to the oldest row. `covered_s` is the time in which the rows of a full batch
-    were written, and infinite after the last batch.
+    If `restarts` is true, the cursor is periodically reset to the oldest row. `covered_s` is the time span between the
+    timestamps at which the last batch started and ended, or infinity if that batch was not full.
     """
 
-    def __init__(self, delete: _Delete, age_s: float, batch: int, *, restarts: bool = True) -> None:
+    def __init__(self, delete: _Delete, age_s: float, batch_size: int, *, restarts: bool = True) -> None:
         self._restarts = restarts
         self._delete = delete
         self._age_s = age_s
-        self._batch = batch
+        self._batch_size = batch_size
         self._up_to: datetime | None = None
         self._restart_s = 0.0
         self.covered_s = math.inf
@@ -55,19 +55,19 @@ class _Deletion:
         now_s = time.monotonic()
         if self._restarts and now_s >= self._restart_s:
             self._up_to, self._restart_s = None, now_s + _RESTART_S
-        deleted = await self._delete(self._age_s, limit=self._batch, after=self._up_to)
+        deleted = await self._delete(self._age_s, limit=self._batch_size, after=self._up_to)
         self.covered_s = math.inf
-        if deleted.rows == self._batch and deleted.up_to and self._up_to:
+        if deleted.rows == self._batch_size and deleted.up_to and self._up_to:
             self.covered_s = (deleted.up_to - self._up_to).total_seconds()
         self._up_to = deleted.up_to or self._up_to
         return deleted.rows
 
 
 class _OrphanScan:
-    """Clears the responses of deleted jobs that did not fire the trigger on outbox.job, for example after a TRUNCATE.
+    """Clears the stored responses of jobs that were deleted without firing the cleanup trigger, as by a TRUNCATE.
 
-    If the database `sleeps`, a scan ends after one batch. The position is not stored, so every wake-up and every cron
-    run would otherwise read all attempts.
+    If `sleeps` is true (the database sleeps when idle), a scan ends after one batch. The cursor is not persisted, so
+    every wake-up and every cron run would otherwise read all attempts.
     """
 
     def __init__(self, database: Database, *, sleeps: bool) -> None:
@@ -88,7 +88,7 @@ class _OrphanScan:
 
 
 class Pruner:
-    """Deletes one batch of each kind per step: finished jobs, failed attempts, and dead letters if they have an age."""
+    """The retention loop. Deletes finished jobs, failed attempts and, if `dead_s` is set, dead letters."""
 
     def __init__(
         self,
@@ -108,11 +108,11 @@ class Pruner:
         self._rng = rng
         self._serves_endpoints = serves_endpoints
         self._orphans = _OrphanScan(database, sleeps=sleeps)
-        # The position after a backlog of spared dead letters, so that the backlog is not read on every step.
+        # A cursor past the dead letters of other deployments, so that they are not rescanned in every step.
         self._dead_after: datetime | None = None
         self._dead_restart_s = 0.0
         self._deletions: Sequence[_Deletion] = ()
-        # The settings for which the deletions were made; None if they have to be made again.
+        # The settings from which `_deletions` was built, or None if it must be rebuilt.
         self._planned_for: RetentionSection | None = None
         destinations.watch(self._on_replaced)
 
@@ -120,26 +120,26 @@ class Pruner:
         self._planned_for = None
 
     def _plan(self, retention: RetentionSection) -> None:
-        """Starts a deletion for each kind of rows and each age, at the oldest row."""
+        """Builds one `_Deletion` per kind of row and retention period. Each starts at the oldest row."""
         self._planned_for = retention
         self._dead_after = None
-        shorter: dict[float, list[str]] = {}
-        for each in self._destinations.values():
-            if each.retention.done_s is not None and each.retention.done_s < retention.done_s:
-                shorter.setdefault(each.retention.done_s, []).append(each.name)
+        names_by_age: dict[float, list[str]] = {}
+        for destination in self._destinations.values():
+            if destination.retention.done_s is not None and destination.retention.done_s < retention.done_s:
+                names_by_age.setdefault(destination.retention.done_s, []).append(destination.name)
         delete_jobs = partial(prune_jobs, self._database)
         self._deletions = (
             _Deletion(delete_jobs, retention.done_s, retention.batch),
             _Deletion(partial(prune_attempts, self._database), retention.attempt_s, retention.batch),
-            # These deletions also read the jobs that other destinations keep, so they never restart.
+            # Per-destination deletions never restart, because they would rescan all jobs that other destinations keep.
             *(
                 _Deletion(partial(delete_jobs, destinations=names), age_s, retention.batch, restarts=False)
-                for age_s, names in shorter.items()
+                for age_s, names in names_by_age.items()
             ),
         )
 
     async def step(self) -> float:
-        """Deletes one batch of each kind; returns the seconds until the next, with jitter to keep replicas apart."""
+        """Deletes one batch of each kind; returns the seconds until the next step, with jitter to spread replicas."""
         retention, began_s = self._retention(), time.monotonic()
         if retention != self._planned_for:
             self._plan(retention)
@@ -162,14 +162,14 @@ class Pruner:
             age_s,
             configured=self._destinations,
             endpoints=self._serves_endpoints,
-            limit=min(self._retention().batch, _DEAD_AT_ONCE),
+            limit=min(self._retention().batch, _DEAD_BATCH_SIZE),
             after=self._dead_after,
         )
         deleted = await delete_dead(self._database, old.jobs, age_s)
         if old.continue_after is not None:
             self._dead_after = old.continue_after
         elif not deleted and time.monotonic() >= self._dead_restart_s:
-            # Restarting only at the end lets the scan get past a backlog of any size.
+            # Reset the cursor only once the scan has reached the end, so that it can get past any number of kept rows.
             self._dead_after, self._dead_restart_s = None, time.monotonic() + _RESTART_S
         for destination, jobs in sorted(deleted.items()):
             event(logging.WARNING, "dead_letters_deleted", destination=destination, jobs=jobs, older_than_s=age_s)

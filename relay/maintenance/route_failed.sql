@@ -1,12 +1,12 @@
--- Routes the first `batch_size` jobs of outbox.routing_failure, and records the operations. Returns one row: how many jobs
--- were found, how many of them are resolved, and the ids and the destinations of those that were routed.
+-- Routes the first `batch_size` jobs listed in outbox.routing_failure, and records this in the audit log. Returns one
+-- row: the numbers of jobs found and resolved, and the ids and destinations of the routed jobs.
 --
--- A job is resolved, and its row in routing_failure deleted, once it is routed, has no subscriber, or was routed or
--- cancelled by an operator. A job stays in two cases, and the later jobs of its entity stay with it, since their copies
--- would otherwise have lower ids than its own:
---   * Another session has locked it, most often another replica that routes it.
---   * An unfinished backfill copies the jobs up to its id, and might or might not copy this one as well.
--- No job is routed while route_skipped.sql has work, since it may bring an earlier job of any entity.
+-- A job is resolved, and removed from routing_failure, once it is routed, has no subscriber, or was routed or canceled
+-- by an operator. A job is postponed if:
+--   * another session has locked it, usually another replica that is routing it; or
+--   * its id is in the range of an unfinished backfill, which might or might not copy it.
+-- The later jobs of its entity are postponed too, because their routed copies would otherwise get lower ids. Nothing is
+-- routed while route_skipped.sql has work left, because that statement may add an earlier job of any entity.
 --
 -- locks   the jobs, SKIP LOCKED; their rows in routing_failure.
 -- index   routing_failure_pkey; job_pkey; job_due, at its end.
@@ -19,7 +19,7 @@ WITH failure AS MATERIALIZED (
      ORDER BY f.job_id
      LIMIT %(batch_size)s
 ),
-held AS MATERIALIZED (
+postponed AS MATERIALIZED (
     SELECT f.job_id, f.entity_key
       FROM failure f
       LEFT JOIN LATERAL (SELECT j.id FROM outbox.job j WHERE j.id = f.job_id FOR UPDATE SKIP LOCKED) locked ON true
@@ -35,7 +35,7 @@ resolved AS MATERIALIZED (
     SELECT ARRAY(SELECT f.job_id
                    FROM failure f
                   WHERE NOT EXISTS (SELECT
-                                      FROM held h
+                                      FROM postponed h
                                      WHERE h.job_id = f.job_id
                                         OR (h.entity_key = f.entity_key AND h.job_id < f.job_id))) AS ids
 ),
@@ -48,10 +48,10 @@ recorded AS (
            jsonb_build_object('destinations', r.destinations,
                               'why', 'routing failed at the INSERT of this job, or of an earlier one of its entity')
       FROM routed r
-        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        -- The id sequence may lag behind the table (see sequences.sql). Skip the audit entry rather than fail.
         ON CONFLICT (id) DO NOTHING
 ),
-forgotten AS (
+deleted AS (
     DELETE FROM outbox.routing_failure f USING resolved s WHERE f.job_id = ANY (s.ids)
 )
 SELECT (SELECT count(*) FROM failure) AS found,

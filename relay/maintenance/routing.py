@@ -1,4 +1,4 @@
-"""Routes the jobs whose INSERT failed to route them or fired no trigger. Any replica may do it for all of them."""
+"""Routes the jobs for which the INSERT trigger failed or did not fire. Any replica can route any job."""
 
 import logging
 import math
@@ -8,18 +8,18 @@ from relay.database.connection.pool import Database
 from relay.database.wake import notify_replicas
 from relay.telemetry import event
 
-# Each job can become one row for each subscriber of its topic.
+# Jobs per step. Kept small, because routing can turn each job into one row per subscriber.
 _BATCH_SIZE = 200
-# An open transaction may have inserted another job behind one that was just routed. The entity's jobs are routed by
-# their INSERT again only when none waits any more, so the loop keeps looking for this long, and this often.
+# How long and how often to keep polling after routing a job. An open transaction may have inserted a later job of the
+# same entity, and INSERT resumes routing an entity's jobs only once none of them is waiting for this loop.
 _WATCH_S = 5.0
 _WATCH_POLL_S = 0.1
-# The pause between two checks of jobs that a lock or a backfill holds.
-_HELD_POLL_S = 1.0
+# The polling interval while a row lock or a backfill prevents the remaining jobs from being routed.
+_BLOCKED_POLL_S = 1.0
 
 
 class Router:
-    """The loop "route". It sleeps until a heartbeat sees such jobs, so an idle replica sends no statement for them."""
+    """The "route" loop. It sleeps until a heartbeat finds jobs to route, so it runs no queries on an idle replica."""
 
     def __init__(self, database: Database, *, actor: str) -> None:
         self._database = database
@@ -27,7 +27,7 @@ class Router:
         self._found_s = -math.inf
 
     async def step(self) -> float:
-        """Routes the oldest of these jobs; returns the seconds until the next step."""
+        """Routes one batch of jobs, oldest first; returns the seconds until the next step."""
         [(skipped,)], [(found, resolved, routed, destinations)] = await self._database.transact(
             ("route_skipped", {"batch_size": _BATCH_SIZE}),
             ("route_failed", {"batch_size": _BATCH_SIZE, "actor": self._actor}),
@@ -37,5 +37,5 @@ class Router:
             event(logging.WARNING, "jobs_routed_late", jobs=len(routed), first=routed[0], last=routed[-1])
         if found or skipped:
             self._found_s = time.monotonic()
-            return 0.0 if resolved or skipped else _HELD_POLL_S
+            return 0.0 if resolved or skipped else _BLOCKED_POLL_S
         return _WATCH_POLL_S if time.monotonic() - self._found_s < _WATCH_S else math.inf

@@ -1,6 +1,7 @@
--- Whether this replica may take the sample now. The lock lasts until the end of the transaction, and nobody waits for
--- it. While a producer holds the lock, two replicas may take the same sample, which only costs time.
+-- Tries, without waiting, to take the lock that allows this replica to sample the gauges. If an unprivileged session
+-- such as a producer holds the lock, outbox.try_lock still returns true. Two replicas may then take the same sample,
+-- which only wastes time.
 --
--- locks   an advisory lock of the transaction, which works through a pooler. Its number is that of `relay migrate` plus
+-- locks   a transaction-level advisory lock, which works through a pooler. Its key is the key of `relay migrate` plus
 --         one.
 SELECT outbox.try_lock(122550254464889)

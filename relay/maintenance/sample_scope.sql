@@ -1,8 +1,11 @@
--- What a sample has to cover: the number of registered destinations, and whether fingerprints.sql can find anything.
--- It also has the gauges of the timers, so that they cost no statement. The count stops at `cap`.
+-- Returns several inputs of a sample in one statement, to save round trips:
+--   * the number of registered destinations;
+--   * `compared`: whether any live replica has configuration fingerprints for fingerprints.sql to compare;
+--   * the timer gauges, with the count capped at `cap`;
+--   * the columns that determine whether an incident check is needed.
 --
--- For the same reason, it says whether the incidents need a check. Looking for broken captures scans pg_trigger, so only
--- the first sample of each minute does that, and only if the events have a subscriber and a table was ever captured.
+-- The check for broken captures scans pg_trigger. It therefore runs only in the first sample of each minute, and only
+-- if incident events have a subscriber and a table has ever been captured.
 --
 -- locks   none.
 -- index   destination_pkey; replica_pkey; timer_due and timer_failed, each from its start.

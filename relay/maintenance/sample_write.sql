@@ -1,6 +1,6 @@
 -- Replaces the latest sample, and deletes old rows of outbox.traffic.
 --
--- locks   the rows. Nobody waits for them, since sample_lock.sql has the advisory lock.
+-- locks   the rows. They are uncontended, because the caller holds the advisory lock from sample_lock.sql.
 -- index   sample_pkey; traffic_pkey.
 WITH deleted AS (
     DELETE FROM outbox.traffic t

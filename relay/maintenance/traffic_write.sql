@@ -1,11 +1,12 @@
--- Adds to the current minute and the current hour of each destination in `rows`: attempts and discards are added
--- up, and of the backlog and the dead letters the largest number is kept. `capped` goes with the largest numbers.
+-- Upserts the rows for the current minute and hour of each destination in `rows`. Attempt and discard counts are
+-- summed. For `backlog` and `dead`, the maximum is kept, and `capped` records whether that maximum is only a lower
+-- bound.
 --
 -- locks   the rows. Other replicas update them too, and wait until this transaction ends.
 -- index   traffic_pkey. The update changes no index (HOT).
--- order   that of the index, so that two replicas cannot deadlock.
-INSERT INTO outbox.traffic AS t (step, at, destination, delivered, failed, backlog, dead, durations, expired, superseded,
-                                 filtered, capped)
+-- order   index order, so that two replicas cannot deadlock.
+INSERT INTO outbox.traffic AS t (step, at, destination, delivered, failed, backlog, dead, durations, expired,
+                                 superseded, filtered, capped)
 SELECT s.step, date_trunc(s.step, now(), 'UTC') AS at, n.destination, coalesce(n.delivered, 0), coalesce(n.failed, 0),
        coalesce(n.backlog, 0), coalesce(n.dead, 0), coalesce(n.durations, '{}'), coalesce(n.expired, 0),
        coalesce(n.superseded, 0), coalesce(n.filtered, 0), coalesce(n.capped, 0) > 0

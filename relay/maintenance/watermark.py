@@ -1,7 +1,7 @@
-"""Moves the mark of the sample, from which the gauges, the sweep and `relay status` find the unfinished jobs.
+"""Advances the sample's watermark, which the gauges, the sweep and `relay status` use to find unfinished jobs.
 
-A mark has the ids of the unfinished jobs, and the id after which newer jobs begin. While a long transaction holds
-vacuum back, it saves readers a scan over the dead rows.
+A watermark contains the ids of the unfinished jobs, and the id after which newer jobs begin. While a long transaction
+blocks vacuum, it lets readers avoid scanning the dead tuples.
 """
 
 import time
@@ -13,39 +13,45 @@ from relay.engine.vacuum.full_scan import full_scan
 from relay.engine.vacuum.positions import FullScanSchedule, advance_watermark, resume_position
 from relay.model.watermarks import UnfinishedListing, Watermark
 
-#: After so many new jobs, a full pass replaces reading each of them.
+#: If more jobs than this were inserted since the watermark, a full scan is used instead of reading each new job.
 MAX_NEW_JOBS = 500_000
 
 
 class WatermarkUpdater:
-    """Continues from the last mark where it can, and otherwise makes a full pass."""
+    """Advances the watermark incrementally if possible, and otherwise rebuilds it with a full scan."""
 
     def __init__(self) -> None:
-        self._full_passes = FullScanSchedule()
+        self._full_scans = FullScanSchedule()
         self._has_failed = False
 
     async def advance(
-        self, transaction: Transaction, mark: Watermark | None
+        self, transaction: Transaction, previous: Watermark | None
     ) -> tuple[Watermark, UnfinishedListing | None]:
-        """Returns the new mark and the unfinished jobs; None in their place if the caller has to read the indexes."""
+        """Returns the new watermark and the unfinished jobs. If the jobs are None, the caller must scan the indexes."""
         [(last_id,)] = await transaction.fetch("last_id", {})
-        # A sequence that has given no id yet shows its first one.
+        # Subtract 1, because an unused sequence reports its first id although that id has not been assigned yet.
         position = last_id - 1
         sessions = await watermarks.read_sessions(transaction)
-        new = advance_watermark(mark, sessions, position)
+        advanced = advance_watermark(previous, sessions, position)
         if sessions.era is None:
-            return new, None
-        listing, after, is_due = None, resume_position(mark, sessions), self._full_passes.is_due(time.monotonic())
-        if mark and mark.ids is not None and after is not None and position - after <= MAX_NEW_JOBS and not is_due:
-            listing = await watermarks.list_unfinished(transaction, mark.ids, after, mark.left_out)
-        # A pass that has failed is not repeated before its time, so that the samples go on without a list.
+            return advanced, None
+        listing, after, is_due = None, resume_position(previous, sessions), self._full_scans.is_due(time.monotonic())
+        if (
+            previous
+            and previous.ids is not None
+            and after is not None
+            and position - after <= MAX_NEW_JOBS
+            and not is_due
+        ):
+            listing = await watermarks.list_unfinished(transaction, previous.ids, after, previous.left_out)
+        # After a failed full scan, wait until the next one is due. Sampling continues without a listing meanwhile.
         if listing is None and (is_due or not self._has_failed):
-            listing = await self._full_pass(transaction, position)
+            listing = await self._run_full_scan(transaction, position)
         if listing is None:
-            return new, None
-        return replace(new, ids=[job.id for job in listing.jobs], left_out=listing.excluded), listing
+            return advanced, None
+        return replace(advanced, ids=[job.id for job in listing.jobs], left_out=listing.excluded), listing
 
-    async def _full_pass(self, transaction: Transaction, position: int) -> UnfinishedListing | None:
+    async def _run_full_scan(self, transaction: Transaction, position: int) -> UnfinishedListing | None:
         began_s, listing = time.monotonic(), None
         try:
             if found := await full_scan(transaction):
@@ -53,4 +59,4 @@ class WatermarkUpdater:
             return listing
         finally:
             self._has_failed = listing is None
-            self._full_passes.record(time.monotonic(), took_s=time.monotonic() - began_s)
+            self._full_scans.record(time.monotonic(), took_s=time.monotonic() - began_s)

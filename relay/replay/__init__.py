@@ -1,13 +1,15 @@
-"""Replay and backfill: a replay sends delivered jobs again, and a backfill copies one destination's jobs to another.
+"""Replay and backfill: a replay resends delivered jobs, and a backfill copies one destination's jobs to another.
 
-Neither enters the engine: both only make jobs pending. `relay.runtime.outbox` adds the loop that carries out replays.
-A backfill runs in its command, and not in a replica. The backfill of an already registered destination is a *merge*.
+Both only make jobs pending, so the engine contains no code for them. Replays run in a loop that `relay.runtime.outbox`
+starts. A backfill runs in the CLI process, not in a replica. A backfill of an already registered destination is called
+a *merge*.
 
-| files     | for                                                             |
-|-----------|-----------------------------------------------------------------|
-| replayer  | the loop that collects a replay's jobs, and makes them due      |
-| backfills | reading how far each backfill has come                          |
-| sql/      | the statements of both, including those that the commands run   |
+| File      | Purpose                                                   |
+|-----------|-----------------------------------------------------------|
+| replayer  | The loop that collects a replay's jobs and makes them due |
+| scan      | Finds the delivered jobs that a replay selects            |
+| backfills | Reads the progress of backfills                           |
+| sql/      | The statements of these modules                           |
 
-Its other parts are named `replay` too, in cli and operator. The dashboard's part is `relay.web.admin.replay`.
+See also `relay.cli.replay`, `relay.operator.replay` and `relay.web.admin.replay`.
 """

@@ -1,4 +1,4 @@
-"""Reads how far each backfill has come. Many operations are refused until a destination's backfill has ended."""
+"""Reads the progress of backfills. Many operations are rejected while a destination's backfill is unfinished."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -9,11 +9,14 @@ from relay.database.connection.pool import Database
 
 @dataclass(frozen=True, slots=True)
 class Backfill:
-    """A backfill of `destination` with the jobs of `source`, and which of its steps are done.
+    """The progress of a backfill, which copies the jobs of `source` to `destination`.
 
-    Only a merge has a `phase`, and `late` copies; see `relay.operator.replay.backfill_merge`. `pause_why` is the
-    reason of the pause that the destination has after the backfill. `lacking` counts the selected jobs that were not
-    copied, since a rule had discarded them at the source.
+    `cut` is true once the cutoff id is set. `lacking` counts the selected jobs that were not copied because a discard
+    rule had discarded them at the source. `pause_why` is the reason for which the destination stays paused after the
+    backfill.
+
+    `phase` and `late` (the number of out-of-order copies) apply only to a merge, which is a backfill of an already
+    registered destination; see `relay.operator.replay.backfill_merge`.
     """
 
     destination: str
@@ -32,7 +35,7 @@ class Backfill:
 
     @property
     def remedy(self) -> str:
-        """What to do if its command was interrupted."""
+        """Advice on how to continue if `relay backfill` was interrupted."""
         command = f"relay backfill {self.destination}"
         if self.aborted:
             return f"run `{command} --abort` again"
@@ -43,11 +46,11 @@ class Backfill:
 
 
 async def list_backfills(database: Database) -> list[Backfill]:
-    """Returns every backfill, also ended ones."""
+    """Returns all backfills, including finished ones."""
     [rows] = await database.transact(("backfills", {}))
     return [row.into(Backfill) for row in rows]
 
 
 async def backfilling_destinations(database: Database) -> set[str]:
     """Returns the destinations whose backfill has not ended."""
-    return {each.destination for each in await list_backfills(database) if not each.ended}
+    return {backfill.destination for backfill in await list_backfills(database) if not backfill.ended}

@@ -1,4 +1,4 @@
-"""One step of the search for a replay's jobs, for its plan and for the replica that collects them."""
+"""Scans one batch of delivered jobs for a replay. Used both to plan a replay and to collect its jobs."""
 
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
@@ -6,9 +6,9 @@ from relay.database.statements import Parameters
 
 
 async def scan_delivered(source: Database | Transaction, scan: Parameters) -> list[Row]:
-    """Returns the rows of replay_scan.sql. With job_entity, an entity with few jobs needs only one step."""
+    """Returns the rows of replay_scan.sql. The optional index job_entity finds a small entity's jobs in one batch."""
     ids = None
     if scan["entity_key"] is not None and await source.fetch("entity_index", {}) == [(True,)]:
-        found = await source.fetch("replay_entity", scan)
-        ids = None if len(found) == scan["batch_size"] else [row.id for row in found]
+        rows = await source.fetch("replay_entity", scan)
+        ids = None if len(rows) == scan["batch_size"] else [row.id for row in rows]
     return await source.fetch("replay_scan", {**scan, "ids": ids})

@@ -1,12 +1,8 @@
-"""Timers: events that an application schedules, and that become jobs unless it takes them back.
+"""Timers: events that an application schedules, and that become jobs unless it cancels them first.
 
-They do not enter the engine: a firing inserts ordinary jobs. schema/timers.sql has the table, and the functions that
-decide under its locks. `relay.runtime.outbox` adds the loop.
+Firing a timer inserts ordinary jobs, so the engine contains no timer code. schema/timers.sql defines the table, and the
+functions that lock and change timers. `firing` contains the loop that fires due timers, which `relay.runtime.outbox`
+starts.
 
-| files  | for                                                        |
-|--------|------------------------------------------------------------|
-| firing | the loop that fires the due timers                         |
-| *.sql  | its statements, and those that the commands run            |
-
-Its other parts are named `timers` too, in cli and operator.
+See also `relay.cli.timers` and `relay.operator.timers`.
 """

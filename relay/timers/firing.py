@@ -1,4 +1,4 @@
-"""Fires the timers that are due. Any replica may do it for all of them."""
+"""Fires due timers. Any replica can fire any timer."""
 
 import logging
 import math
@@ -7,15 +7,17 @@ from collections.abc import Callable
 from relay.database.connection.pool import Database
 from relay.telemetry import event
 
-# Timers that become due in quick succession share a firing. A timer that is due but locked is tried this often.
-_SHORTEST_PAUSE_S = 0.25
+# Minimum pause between steps. It batches timers that become due close together, and is the retry interval for a due
+# timer that is locked.
+_MIN_PAUSE_S = 0.25
 
 
 class TimerLoop:
-    """The loop "timers". It sends no statement unless it `has_timers`, which the heartbeat finds out for it.
+    """The "timers" loop. It runs no query unless `has_timers` returns true, which the heartbeat determines.
 
-    A heartbeat looks further ahead than the next one, and wakes this loop. So a timer is late only if it becomes due
-    before the first heartbeat after its commit. `on_fired` is called when there are new jobs.
+    Each heartbeat checks for timers that are due until after the next heartbeat, and wakes this loop. A timer is
+    therefore late only if it becomes due before the first heartbeat after its commit. `on_fired` is called when timers
+    have created jobs.
     """
 
     def __init__(self, database: Database, *, has_timers: Callable[[], bool], on_fired: Callable[[], None]) -> None:
@@ -35,4 +37,4 @@ class TimerLoop:
             event(logging.ERROR, "timer_set_aside", timers=set_aside, advice=advice)
         if due_in_s is None:
             return math.inf
-        return 0.0 if due_in_s <= 0 and (fired or set_aside) else max(due_in_s, _SHORTEST_PAUSE_S)
+        return 0.0 if due_in_s <= 0 and (fired or set_aside) else max(due_in_s, _MIN_PAUSE_S)

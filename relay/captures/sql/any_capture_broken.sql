@@ -1,4 +1,5 @@
--- Included by other statements: whether any capture may have the finding capture_broken. Reads the catalog only.
+-- Included by other statements: whether any capture may be broken (the finding capture_broken). Reads only the system
+-- catalog.
 EXISTS (SELECT
           FROM outbox.captures() c
          GROUP BY c.topic

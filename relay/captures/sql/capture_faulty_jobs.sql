@@ -1,4 +1,5 @@
--- Counts the jobs at the destination that nobody serves, up to `cap`. No claim reaches them, so they stay pending.
+-- Counts, up to `cap`, the jobs for rows that could not be captured. Their `destination`, capture-fault, is not served
+-- by any replica, so they always stay pending.
 --
 -- locks   none.
 -- index   job_due.

@@ -1,8 +1,9 @@
--- Counts by topic the events of the last day whose payload is marked as omitted instead of containing the row, among
--- the newest `jobs` jobs, with the reason of the newest as JSON. The copies of an event share its idempotency key.
+-- Counts, per topic, the last day's events whose payload contains an "omitted" marker instead of the row. Reads only
+-- the newest `jobs` jobs. `why` is the reason given in the newest such event, as JSON. The jobs of one event share an
+-- idempotency key, so each event counts once.
 --
--- The payload is matched as text, since a producer's job of the same topic may have \u0000, which no JSON operator
--- reads. A marked payload is small unless its key is large, so larger ones are not read.
+-- The payload is matched as text, because a producer's job with the same topic may contain \u0000, which JSON operators
+-- reject. Large payloads are skipped: a payload with the marker is small unless the row's key is large.
 --
 -- locks   none.
 -- index   job_pkey, backwards: at most `jobs` rows.

@@ -1,15 +1,13 @@
--- The warnings about each capture that follow from the catalog. captures.sql has the faults.
+-- Returns the warnings for each capture that can be derived from the system catalog. captures.sql returns the errors.
 --
---   renamed      the table has another name than at its definition, and no other table has taken its place
---   parent       the table of which it has become a partition under its own name
---   children     the tables that inherit from it and make no events
---   subscribed   logical replication writes the table but not outbox.job, and the triggers do not fire for that
---   unsorted     no B-tree has the key's order, which the index of WITHOUT OVERLAPS lacks; then the key, as SQL needs
---                it
---   untracked    the tables, among this one and its partitions, whose deletes are captured but whose TRUNCATE is not
---                recorded
+--   renamed      The table was renamed after it was captured, and no other table has replaced it.
+--   parent       The partitioned table to which the table has since been attached, if it kept its name.
+--   children     The tables that inherit from the table and produce no events.
+--   subscribed   Logical replication writes to the table but not to outbox.job, and does not fire the triggers.
+--   unsorted     The quoted key columns, if no B-tree index has the key's order (as with WITHOUT OVERLAPS).
+--   untracked    The table and those of its partitions whose deletes are captured, but whose TRUNCATE is not recorded.
 --
--- locks   none that lasts; see outbox.capture_size_warning.
+-- locks   none that outlasts the statement; see outbox.capture_size_warning.
 SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warning,
        to_jsonb(parse_ident(c.tbl::text)) <> outbox.capture_definition(c.tbl) -> 'source'
        AND outbox.capture_successor(c.tbl) IS NULL AS renamed,
@@ -29,7 +27,8 @@ SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warnin
                 WHERE c.tbl IN (s.srrelid, pg_partition_root(s.srrelid)) AND t.tgenabled = 'O'
                   AND t.tgname IN ('outbox_capture_insert', 'outbox_capture_update', 'outbox_capture_delete'))
        AND NOT EXISTS (SELECT FROM pg_subscription_rel s WHERE s.srrelid = to_regclass('outbox.job')) AS subscribed,
-       (SELECT (SELECT string_agg(quote_ident(k.name), ', ' ORDER BY k.place) FROM unnest(c.key) WITH ORDINALITY k (name, place))
+       (SELECT (SELECT string_agg(quote_ident(k.name), ', ' ORDER BY k.place)
+                  FROM unnest(c.key) WITH ORDINALITY k (name, place))
           FROM pg_index p
          WHERE p.indrelid = c.tbl AND p.indisprimary AND c.key_is_primary
            AND NOT EXISTS (SELECT
@@ -38,7 +37,7 @@ SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warnin
                              JOIN pg_am m ON m.oid = x.relam
                             WHERE i.indrelid = c.tbl AND m.amname = 'btree' AND i.indisvalid AND i.indpred IS NULL
                               AND i.indkey[0:p.indnkeyatts - 1] = p.indkey[0:p.indnkeyatts - 1])) AS unsorted,
-       -- pg_partition_tree would wait for a migration of the table, so this follows the inherited row triggers.
+       -- Follow the inherited row triggers, because pg_partition_tree would block while the table is being migrated.
        ARRAY(WITH RECURSIVE family AS (
                  SELECT t.oid, t.tgrelid, t.tgenabled
                    FROM pg_trigger t

@@ -1,4 +1,4 @@
--- The captured tables, with their definitions and faults. The name of each is as SQL needs it, with its schema.
+-- Returns the captured tables with their definitions and error conditions. Table names are schema-qualified and quoted.
 --
 -- locks   none.
 -- index   truncation_pkey: one row per capture. Everything else comes from the catalog.

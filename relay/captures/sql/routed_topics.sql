@@ -1,4 +1,4 @@
--- The topics whose jobs reach the endpoints of their tenant.
+-- Returns the topics whose jobs are routed to their tenant's endpoints.
 --
 -- locks   none.
 -- index   none: a few rows.

@@ -1,4 +1,4 @@
--- The last snapshot of each capture for each destination, without the keys at which it stands.
+-- Returns the latest snapshot of each capture and destination. Omits the key values that record its position.
 --
 -- locks   none.
 -- index   snapshot_pkey.

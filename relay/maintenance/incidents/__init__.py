@@ -1,1 +1,4 @@
-"""Reports lasting findings as `relay.job.delayed` and `relay.job.recovered`; see docs/design/fleet.md."""
+"""Incidents: reports persistent findings (diagnosed problems) as `relay.job.delayed` and `relay.job.recovered` events.
+
+See docs/design/fleet.md.
+"""

@@ -1,7 +1,7 @@
--- Returns the `destinations` whose findings are caused by relay events: events are waiting, and no other job has
--- waited for `late_s`. It samples `cap` jobs at each end of each range.
+-- Returns the `destinations` at which only the relay's own events (relay.* topics) can be late: such events are
+-- waiting, and no other job has waited for `late_s`. Samples `cap` jobs at both ends of each index range.
 --
--- Running jobs are read only with `running`, for the reason in finding_jobs.sql.
+-- Running jobs are read only if `running` is true; finding_jobs.sql explains why.
 --
 -- locks   none.
 -- index   job_due, job_running.

@@ -1,9 +1,9 @@
--- Replaces the incidents and writes their `events`, unless another replica has stored a check since `previous`.
--- Returns one row per event written.
+-- Replaces the stored incidents and emits `events`. Does nothing if `checked_at` no longer equals `previous`, which
+-- means that another replica has stored a check in the meantime. Returns one row per event emitted.
 --
--- locks   the row of outbox.incident_state, which also orders a subject's events.
+-- locks   the row of outbox.incident_state. This lock also keeps the events about each subject in order.
 -- index   incident_state_pkey.
--- order   none: a check has at most one event per subject.
+-- order   none: a check emits at most one event per subject.
 WITH stored AS (
     INSERT INTO outbox.incident_state AS i (checked_at, next_check_at, incidents)
     VALUES (%(checked_at)s::timestamptz, to_timestamp(%(next_check_s)s::float8), %(incidents)s::jsonb)

@@ -8,7 +8,7 @@ from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.incidents import BacklogSample, Problem, Waiting
 from relay.text.escaping import printable
 
-#: The findings that open an incident. Each needs a symptom below, or in sample_scope.sql.
+#: The findings that open an incident. Each must be detectable from `_SYMPTOM_THRESHOLDS` or from sample_scope.sql.
 INCIDENT_CODES: frozenset[FindingCode] = frozenset(
     {
         "jobs_failing",
@@ -22,10 +22,10 @@ INCIDENT_CODES: frozenset[FindingCode] = frozenset(
         "capture_rows_unusable",
     }
 )
-# These findings have their own events, and hide the destination's other findings about waiting jobs.
+# These findings are reported by their own events, and suppress the destination's other findings about waiting jobs.
 _ESCALATED: frozenset[FindingCode] = frozenset({"destination_failing", "destination_paused"})
-# The value from which each gauge suggests one of the opening findings.
-_SYMPTOMS = {
+# For each gauge, the value at or above which a finding in INCIDENT_CODES is likely.
+_SYMPTOM_THRESHOLDS = {
     "relay.backlog.age": LATE_S,
     "relay.backlog.lateness": LATE_S,
     "relay.jobs.orphaned": 1.0,
@@ -36,49 +36,54 @@ _SYMPTOMS = {
 
 
 def has_symptoms(sample: Collection[tuple[str, str, str, float]], *, before_sleep: bool) -> bool:
-    """Whether a sample of the gauges justifies reading the findings.
+    """Whether the sampled gauges suggest a problem, so that the findings are worth reading.
 
-    Before the database sleeps, any retry counts, because no later sample would show it becoming late.
+    If the database is about to sleep, any retrying job counts, because no later sample would show it becoming late.
     """
-    limits = _SYMPTOMS | {"relay.backlog.retrying": 1.0} if before_sleep else _SYMPTOMS
+    thresholds = _SYMPTOM_THRESHOLDS | {"relay.backlog.retrying": 1.0} if before_sleep else _SYMPTOM_THRESHOLDS
     paused = {destination for name, destination, _, _ in sample if name == "relay.destination.paused"}
     return any(
-        name in limits and value >= limits[name] and (destination not in paused or name == "relay.jobs.orphaned")
+        name in thresholds
+        and value >= thresholds[name]
+        and (destination not in paused or name == "relay.jobs.orphaned")
         for name, destination, _, value in sample
     )
 
 
 def affected_destinations(findings: Iterable[Finding]) -> list[str]:
-    """Returns the destinations that have an opening finding."""
-    return [each.subject for each in findings if each.destination and each.code in INCIDENT_CODES]
+    """Returns the destinations that have a finding that opens an incident."""
+    return [finding.subject for finding in findings if finding.destination and finding.code in INCIDENT_CODES]
 
 
 def observe(status: Status, *, only_events: Collection[str], now_s: float) -> dict[str, Problem | Waiting]:
-    """Returns the observations by subject. The late jobs of the destinations in `only_events` are all relay events."""
+    """Returns the observation for each incident subject, such as a destination or a captured table.
+
+    `only_events` lists the destinations whose late jobs are all the relay's own events. They open no incident.
+    """
     destinations = {each.name: each for each in status.destinations}
-    found: dict[str, Problem | Waiting] = {}
-    # The worst finding of a subject comes first.
+    observations: dict[str, Problem | Waiting] = {}
+    # Findings are sorted by severity, so `setdefault` keeps the worst finding of each subject.
     for each in status.findings:
         if each.code in INCIDENT_CODES and each.destination is None:
-            found.setdefault(_subject(each), Problem(each))
+            observations.setdefault(_subject(each), Problem(each))
         elif each.code in INCIDENT_CODES and each.subject not in only_events:
-            found.setdefault(each.subject, _of_destination(each, destinations[each.subject], status, now_s))
+            observations.setdefault(each.subject, _observe_destination(each, destinations[each.subject], status, now_s))
         elif each.code in _ESCALATED or (each.code == "dead_letters" and _blocks_jobs(destinations[each.subject])):
-            found.setdefault(each.subject, Waiting())
-    return found
+            observations.setdefault(each.subject, Waiting())
+    return observations
 
 
 def _subject(finding: Finding) -> str:
-    # A destination can be named `routing`, but its name cannot contain a colon.
+    # The prefix prevents collisions with destination names such as `routing`, which cannot contain a colon.
     return f"table:{printable(finding.subject)}" if finding.code == "capture_broken" else f"outbox:{finding.subject}"
 
 
 def _blocks_jobs(destination: DestinationStatus) -> bool:
-    behind = destination.outlook.stuck if destination.outlook else destination.blocked
-    return bool(destination.standing_lanes and behind)
+    blocked_jobs = destination.outlook.stuck if destination.outlook else destination.blocked
+    return bool(destination.standing_lanes and blocked_jobs)
 
 
-def _of_destination(
+def _observe_destination(
     finding: Finding, destination: DestinationStatus, status: Status, now_s: float
 ) -> Problem | Waiting:
     if not _is_working_through_backlog(finding, destination, now_s):
@@ -90,14 +95,14 @@ def _of_destination(
 
 
 def _is_working_through_backlog(finding: Finding, destination: DestinationStatus, now_s: float) -> bool:
-    # Nothing is delivered between two scheduled runs, which can be an hour apart.
+    # A sleeping database delivers nothing between scheduled runs, which can be an hour apart, so use the longer window.
     is_between_runs = destination.condition is not None and destination.condition.asleep
     traffic = destination.last_hour if is_between_runs else destination.last_5_min
     if not (destination.done_per_s or (traffic and traffic.success_ratio)):
         return False
     if finding.code != "jobs_failing":
         return finding.code == "jobs_overdue"
-    # After an outage, `jobs_failing` remains until the last retry has had its turn, although nothing fails anymore.
+    # After an outage, `jobs_failing` persists until the last retry has been sent, although nothing fails anymore.
     error = destination.last_error
     has_stopped_failing = error is None or now_s - error.at.timestamp() >= LATE_S
     return has_stopped_failing and (destination.oldest_due_age_s or 0.0) >= LATE_S

@@ -20,8 +20,8 @@ from relay.telemetry import event
 
 #: How many jobs incident_only_events.sql reads at each end of an index range.
 JOBS_CAP = 25
-# Five long topics would exceed the message limits of chat and paging services.
-_HEADLINE_CHARACTERS = 400
+# Headlines are truncated, because one that lists five long topics would exceed the limits of chat and paging services.
+_MAX_HEADLINE_LENGTH = 400
 _FIELDS = frozenset(each.name for each in fields(Incident))
 
 Event = dict[str, object]
@@ -35,13 +35,16 @@ class IncidentCheck(NamedTuple):
 
 
 class IncidentTracker:
-    """Keeps no state in memory, so any replica can continue an incident. `name` is "" for a single database."""
+    """Opens and closes one database's incidents. All state is in the database, so any replica can run the next check.
+
+    `name` is the database's name, or "" if the relay serves a single database.
+    """
 
     def __init__(self, database: Database, name: str, settings: Callable[[], Settings]) -> None:
         self._database, self._name, self._settings = database, name, settings
 
     async def check(self) -> IncidentCheck:
-        """Runs one check. A database error is only logged, because the next check makes up for this one."""
+        """Runs one check. A database error is only logged, because the next check catches up."""
         try:
             return await self._check()
         except DATABASE_ERRORS as error:
@@ -50,25 +53,27 @@ class IncidentTracker:
             return IncidentCheck(None)
 
     async def _check(self) -> IncidentCheck:
-        # The state is read first, so that the write is rejected if another replica has stored a check since.
+        # Read the state before the findings, so that the write is rejected if another replica stores a check meanwhile.
         [state] = await self._database.fetch("incident_read", {})
-        # Without this replica's configuration, all replicas see the same findings.
+        # Pass an empty configuration instead of this replica's, so that all replicas compute the same findings.
         status = await diagnose(self._database, ExpectedConfig({}, 0))
         if not status.is_served:
             return IncidentCheck(status)  # `no_replica` hides other findings, which would look like a recovery
         incidents: dict[str, Incident] = {}
         events: list[Event] = []
-        now_s, follows_up = state.now.timestamp(), False
+        now_s, needs_next_check = state.now.timestamp(), False
         if state.subscribed:
             observed = observe(status, only_events=await self._only_events(status), now_s=now_s)
-            incidents, events = self._advance(_loaded(state.incidents), observed, now_s)
-            follows_up = bool(incidents) or any(each.retrying and not each.paused_why for each in status.destinations)
+            incidents, events = self._advance(_deserialize(state.incidents), observed, now_s)
+            needs_next_check = bool(incidents) or any(
+                each.retrying and not each.paused_why for each in status.destinations
+            )
         written = await self._database.fetch(
             "incident_write",
             {
                 "previous": state.checked_at,
                 "checked_at": state.now,
-                "next_check_s": next_check_s(incidents.values(), now_s) if follows_up else None,
+                "next_check_s": next_check_s(incidents.values(), now_s) if needs_next_check else None,
                 "incidents": as_jsonb({subject: asdict(each) for subject, each in incidents.items()}),
                 "events": as_jsonb(events),
             },
@@ -87,28 +92,28 @@ class IncidentTracker:
         incidents, events = dict[str, Incident](), list[Event]()
         for subject in sorted({*stored, *observed}):
             before, observation = stored.get(subject), observed.get(subject)
-            after, kind = decide(before, observation, now_s=now_s, after_s=self._after_s(subject, before))
+            after, kind = decide(before, observation, now_s=now_s, after_s=self._failing_after_s(subject, before))
             if after:
                 incidents[subject] = after
             if kind and (incident := after or before):
-                data = self._data(subject, incident, observation)
+                data = self._event_data(subject, incident, observation)
                 events.append({"event": f"job.{kind}", "destination": incident.destination, "data": data})
         return incidents, events
 
-    def _after_s(self, subject: str, incident: Incident | None) -> float:
+    def _failing_after_s(self, subject: str, incident: Incident | None) -> float:
         settings = self._settings()
         if subject in settings.destinations:
             return settings.destinations[subject].failing_after_s
-        # Replicas of another service may have stored the threshold of their destination.
+        # A destination missing from this configuration belongs to another deployment, so keep the stored threshold.
         return incident.after_s if incident and incident.destination else settings.defaults.failing_after_s
 
-    def _data(self, subject: str, incident: Incident, observation: Observation) -> Event:
+    def _event_data(self, subject: str, incident: Incident, observation: Observation) -> Event:
         since = datetime.fromtimestamp(incident.since_s, UTC).isoformat()
         data: Event = {"subject": subject, "code": incident.code, "since": since}
         if isinstance(observation, Problem):
-            # The finding's cause is left out, because it can quote a receiver's response.
+            # Omit the finding's cause, because it can quote a receiver's response.
             finding = observation.finding.in_database(self._name)
-            headline = finding.headline[:_HEADLINE_CHARACTERS]
+            headline = finding.headline[:_MAX_HEADLINE_LENGTH]
             data |= {"headline": headline, "remedy": finding.remedy, "topics": finding.topics}
         return data
 
@@ -118,6 +123,6 @@ def report_failure(error: Exception) -> None:
     event(logging.WARNING, "incident_check_failed", why=" ".join(str(error).split()) or type(error).__name__)
 
 
-def _loaded(stored: Mapping[str, Mapping[str, Any]]) -> dict[str, Incident]:
-    """Ignores the keys that only a later version knows."""
+def _deserialize(stored: Mapping[str, Mapping[str, Any]]) -> dict[str, Incident]:
+    """Deserializes the stored incidents, ignoring unknown keys written by a newer relay version."""
     return {name: Incident(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in stored.items()}

@@ -1,4 +1,5 @@
--- Every backfill and its progress. `registered` and `cut` are the steps that it has reached; a merge has a `phase`.
+-- Returns every backfill and its progress. `cut` is true once the cutoff id is set. `phase` is null unless the
+-- destination was already registered (a merge).
 --
 -- locks   none.
 -- index   none: one row for each destination that was backfilled.

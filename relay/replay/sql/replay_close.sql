@@ -1,11 +1,13 @@
--- Removes ended jobs from a replay, and counts them. Scans `batch_size` jobs after a position. While the replay is stopping,
--- it also removes the jobs that were never due.
+-- Removes finished jobs from a replay, and counts them. Scans `batch_size` jobs after a keyset cursor (the `after_*`
+-- parameters). If the replay is stopping, also removes the jobs that were never made due.
 --
--- Returns the number of delivered and of dead jobs; the entity keys and ids of waiting jobs, if the replay is stopping;
--- the number of jobs scanned, and the last of them; and the ids of jobs that are still held, perhaps by a replica that
--- has died (replay_due.sql).
+-- Returns one row:
+--   * the numbers of delivered and dead jobs;
+--   * if the replay is stopping, the entity keys and ids of its waiting jobs;
+--   * the number of jobs scanned, and the next cursor;
+--   * the ids of jobs that replay_due.sql postponed and that were not released yet, perhaps because a replica died.
 --
--- locks   the rows of outbox.replay_job, which only the owner of the replay's lock changes, or a redrive of their job.
+-- locks   the outbox.replay_job rows. Only the session that has locked the replay, or a redrive, changes them.
 -- index   replay_job_pkey; job_pkey.
 -- order   due, entity key, id.
 WITH found AS MATERIALIZED (
@@ -17,11 +19,12 @@ WITH found AS MATERIALIZED (
      LIMIT %(batch_size)s
 ),
 state AS MATERIALIZED (
-    -- A delivered job may be deleted already.
+    -- A missing job was delivered and has since been deleted.
     SELECT f.*, CASE WHEN f.due THEN coalesce(j.status, 'done') END AS status, j.held
       FROM found f
       LEFT JOIN LATERAL (
-           SELECT k.status, k.status = 'pending' AND k.attempts = 0 AND k.run_at > k.scheduled_at AND k.run_at > now() AS held
+           SELECT k.status,
+                  k.status = 'pending' AND k.attempts = 0 AND k.run_at > k.scheduled_at AND k.run_at > now() AS held
              FROM outbox.job k
             WHERE f.due AND k.id = f.job_id
            ) j ON true
@@ -34,7 +37,8 @@ removed AS (
 )
 SELECT count(*) FILTER (WHERE s.status = 'done') AS delivered,
        count(*) FILTER (WHERE s.status = 'dead') AS dead,
-       array_agg(s.entity_key) FILTER (WHERE s.status IN ('pending', 'blocked') AND %(stopping)s::boolean) AS entity_keys,
+       array_agg(s.entity_key) FILTER (WHERE s.status IN ('pending', 'blocked') AND %(stopping)s::boolean)
+           AS entity_keys,
        array_agg(s.job_id) FILTER (WHERE s.status IN ('pending', 'blocked') AND %(stopping)s::boolean) AS ids,
        count(*) AS found,
        (SELECT l.entity_key FROM found l ORDER BY l.ordinal DESC LIMIT 1) AS last_entity_key,

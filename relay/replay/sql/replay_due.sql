@@ -1,23 +1,21 @@
--- Makes the next jobs of a replay due: `batch_size` of them, and the others of the last one's entity. They get the lowest
--- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's
--- rate, in tenths of a second. They are `revived`, so no rule discards them. Their deliveries are kept in
--- outbox.delivery.
+-- Makes the next `batch_size` jobs of a replay due, plus the remaining jobs of the last entity. The jobs get the lowest
+-- priority, a reset attempt count and the redrive flag. Their due times are spread at the replay's rate, in steps of
+-- 0.1 s. `revived` exempts them from the discard rules. Their previous deliveries are saved in outbox.delivery.
 --
--- All jobs of an entity become pending in one transaction. They have lower ids than its waiting jobs, so each of them
--- is the lane's holder before any of those. But a claim or a settle that began earlier does not see them, and could
--- start a waiting job between two of them. So the first job of each entity becomes due `hold_s` later than planned,
--- unless replay_release.sql finds earlier that all such transactions have ended.
+-- All jobs of an entity become pending in one transaction. They have lower ids than the entity's waiting jobs, so they
+-- are sent first. However, a claim or settle that began earlier does not see them, and could start a waiting job
+-- between two of them. The first job of each entity is therefore postponed ("held") by `hold_s`. replay_release.sql
+-- ends the delay as soon as all such transactions have ended.
 --
--- Like a redrive (redrive.sql), this needs no lock of the lanes: the jobs are due and never blocked, so the next claim
--- finds them.
+-- As in redrive.sql, the lanes need no lock: the jobs are pending rather than blocked, so the next claim finds them.
 --
--- Returns the number of jobs taken, the ids of those that are held, and the time up to which jobs are scheduled.
+-- Returns the number of jobs processed, the ids of the postponed jobs, and the time up to which jobs are scheduled.
 --
--- locks   the delivered jobs, waited for: only retention or a redrive locks one. A job that one of them has changed is
---         left as it is, and leaves the replay: a stop must not undo a redrive.
--- index   replay_job_pkey; job_pkey. Without IS TRUE a planner may choose job_finished for each job.
+-- locks   the delivered jobs, waiting if necessary. Only retention or a redrive can hold such a lock. A job that either
+--         has changed is dropped from the replay unmodified, because stopping the replay must not undo a redrive.
+-- index   replay_job_pkey; job_pkey. Without IS TRUE, the planner may choose job_finished for each job.
 -- order   entity key, id.
-WITH front AS MATERIALIZED (
+WITH batch AS MATERIALIZED (
     SELECT r.entity_key, r.job_id, r.finished_at
       FROM outbox.replay_job r
      WHERE r.replay_id = %(id)s AND NOT r.due
@@ -25,10 +23,10 @@ WITH front AS MATERIALIZED (
      LIMIT %(batch_size)s
 ),
 taken AS MATERIALIZED (
-    SELECT f.entity_key, f.job_id, f.finished_at FROM front f
+    SELECT f.entity_key, f.job_id, f.finished_at FROM batch f
      UNION ALL
     SELECT rest.entity_key, rest.job_id, rest.finished_at
-      FROM (SELECT f.entity_key, f.job_id FROM front f ORDER BY f.entity_key DESC, f.job_id DESC LIMIT 1) last
+      FROM (SELECT f.entity_key, f.job_id FROM batch f ORDER BY f.entity_key DESC, f.job_id DESC LIMIT 1) last
      CROSS JOIN LATERAL (
            SELECT r.entity_key, r.job_id, r.finished_at
              FROM outbox.replay_job r
@@ -63,7 +61,7 @@ made_due AS (
            attempts = 0,
            priority = 3,
            run_at = p.due_at + CASE WHEN p.held THEN %(hold_s)s::float8 * interval '1 s' ELSE interval '0' END,
-           -- Ages and waits are counted from here, or the job would seem to have waited since it was inserted.
+           -- Reset the start of the job's age, which would otherwise count from the original INSERT.
            scheduled_at = p.due_at,
            finished_at = NULL,
            locked_by = NULL,
@@ -72,15 +70,15 @@ made_due AS (
      WHERE j.id = p.id
     RETURNING j.id, p.held
 ),
-kept AS (
+saved_deliveries AS (
     INSERT INTO outbox.delivery (job_id, delivered_at, attempt, status, duration_s)
     SELECT f.id, f.finished_at, f.attempts, f.locked_by::integer,
            CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
       FROM found f
-        -- The row exists if an earlier release has stopped a replay of the job.
+        -- The row already exists if an older relay version stopped a replay of this job.
         ON CONFLICT DO NOTHING
 ),
-noted AS (
+marked_due AS (
     UPDATE outbox.replay_job r
        SET due = true
       FROM found f

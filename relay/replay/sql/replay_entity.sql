@@ -1,7 +1,8 @@
--- The ids of up to `batch_size` finished jobs of an entity. It needs the optional index; see entity_index.sql.
+-- Returns the ids of up to `batch_size` finished jobs of an entity. Requires the optional index job_entity; see
+-- entity_index.sql.
 --
 -- locks   none.
--- index   job_entity. A comparison of rows can only be read from that index.
+-- index   job_entity. The row comparison forces that index.
 -- order   id.
 SELECT j.id
   FROM outbox.job j

@@ -1,9 +1,9 @@
--- The next replay after the id `after` that has not ended, locked for one step. `ahead_s` is the time until the last
--- job that earlier steps have scheduled becomes due. `waiting` is the number of the destination's due jobs with the
--- lowest priority, up to `cap`.
+-- Locks and returns the first unfinished replay with an id above `after`. `ahead_s` is the time until the last job
+-- scheduled so far becomes due. `waiting` counts, up to `cap`, the destination's due first attempts at the lowest
+-- priority, which replayed jobs use.
 --
--- locks   the replay's row, with SKIP LOCKED: another replica advances that replay.
--- index   replay_running, since few replays run; job_due.
+-- locks   the replay's row, SKIP LOCKED: another replica is advancing a locked replay.
+-- index   replay_running, which is small because few replays run concurrently; job_due.
 -- order   id.
 SELECT r.id, r.destination, r.topic, r.entity_key, r.until, r.job_limit - r.jobs AS "left", r.rate_per_s, r.refused,
        r.collected_up_to, r.collected, r.stopped_at IS NOT NULL AS stopping,

@@ -1,4 +1,4 @@
--- Writes the progress of a replay, and its end once it has no jobs left.
+-- Records the progress of a replay, and marks it as ended once it has no jobs left.
 --
 -- locks   the replay's row, which replay_next.sql has locked in this transaction.
 -- index   replay_pkey; replay_job_pkey.

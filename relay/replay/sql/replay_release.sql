@@ -1,9 +1,9 @@
--- Makes the first jobs of replayed entities due as planned, once no transaction is left that could overlook them; see
--- replay_due.sql.
+-- Restores the planned due time of the jobs that replay_due.sql postponed (the first job of each entity). Runs once all
+-- transactions that might not see these jobs have ended.
 --
--- `run_at` is now or later, since claims may already have passed its old position in the due index.
+-- `run_at` is never set in the past, because claims may already have scanned past that position in the index job_due.
 --
--- locks   the rows, waited for; their state is checked again.
+-- locks   the jobs, waiting if necessary. Their status is rechecked.
 -- index   job_pkey.
 UPDATE outbox.job j
    SET run_at = greatest(now(), j.scheduled_at)

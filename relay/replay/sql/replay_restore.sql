@@ -1,12 +1,12 @@
--- Restores the waiting jobs of a stopped replay: they are delivered jobs again, with their original times and answers.
+-- Restores the waiting jobs of a stopped replay to delivered jobs, with their original timestamps and HTTP statuses.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Running jobs are
--- left alone.
+-- Runs between lock_lanes.sql and settle_lanes.sql in one transaction; discard.sql explains why. Running jobs are
+-- skipped.
 --
--- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
---         again.
+-- locks   the jobs, after the first job (holder) of each lane. If a claim has locked a job, waits and rechecks the
+--         status.
 -- index   job_pkey; replay_job_pkey; delivery_pkey.
--- order   id, as given: jobs without an entity key have no holder that is locked already.
+-- order   id, as passed in. This is the lock order for jobs without an entity key, which no lane lock covers.
 WITH found AS MATERIALIZED (
     SELECT j.id, r.*
       FROM unnest(%(entity_keys)s::text[], %(ids)s::bigint[]) AS i (entity, id)
@@ -28,12 +28,12 @@ restored AS (
            scheduled_at = f.scheduled_at,
            finished_at = f.finished_at,
            locked_by = f.answer,
-           -- The snapshot may have the job as running; see claim.sql.
+           -- Clear the lease, because this statement's snapshot may still show the job as running; see claim.sql.
            locked_until = NULL
       FROM found f
      WHERE j.id = f.id
 ),
-latest_again AS (
+deleted_deliveries AS (
     DELETE FROM outbox.delivery d
      USING found f
      WHERE d.job_id = ANY (%(ids)s::bigint[]) AND d.job_id = f.id AND d.delivered_at = f.finished_at

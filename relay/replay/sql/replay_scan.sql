@@ -1,14 +1,14 @@
--- The delivered jobs that a replay would send: scans `batch_size` finished jobs after the time `after`, and those that
--- finished at the same time as the last of them. With a `replay_id` it adds the matching ones to the replay, at most
--- `left`. Unless `ids` is null, it scans these jobs instead.
+-- Finds the delivered jobs that a replay selects. Scans `batch_size` jobs that finished after the time `after`, plus
+-- any that tie with the last one. If `ids` is not null, scans those jobs instead. If `replay_id` is not null, adds up
+-- to `left` matching jobs to that replay.
 --
--- Returns their number, how many are past their `expires_at` or `max_age_s`, and the first and last time of delivery;
--- without a `replay_id` one row for each entity key. The last row, whose `jobs` is null, has the number of rows scanned
--- and the time after which the next scan continues.
+-- Returns the number of matching jobs, how many are past their `expires_at` or `max_age_s`, and the first and last
+-- delivery time. Without a `replay_id`, there is one such row per entity key. A final row, in which `jobs` is null,
+-- contains the number of rows scanned and the next value for `after`.
 --
--- locks   none. Only a redrive or retention changes a finished job; replay_due.sql checks it again.
--- index   job_finished, or job_pkey for `ids`. IS TRUE keeps job_finished out of that plan.
--- order   finished_at, id; so id within a lane.
+-- locks   none. Only a redrive or retention changes a finished job, and replay_due.sql rechecks each job.
+-- index   job_finished, or job_pkey for `ids`. IS TRUE keeps job_finished out of the plan for `ids`.
+-- order   finished_at, id, which is id order within a lane.
 WITH scanned AS MATERIALIZED (
     SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.redrive, j.attempts, j.priority, j.run_at,
            j.scheduled_at, j.finished_at, j.locked_by,

@@ -1,8 +1,8 @@
--- The open transactions that may be starting a job: claims and settles both read and write outbox.job. Producers only
--- write that table, and may keep their transactions open for long.
+-- Returns the open transactions that may be starting a job. Claims and settles are recognized by holding both read and
+-- write locks on outbox.job. This excludes producers, which only write to the table and may have long transactions.
 --
--- A statement locks its tables before it takes its snapshot. So a transaction that is not listed here sees everything
--- that was committed before.
+-- A statement locks its tables before it takes its snapshot, so a transaction that is not listed here will see
+-- everything that has been committed so far.
 --
 -- locks   none.
 SELECT l.virtualtransaction

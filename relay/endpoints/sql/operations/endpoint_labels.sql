@@ -1,4 +1,4 @@
--- What lists show of the endpoints with these names. A deleted endpoint has no row.
+-- Returns the description and URL origin of the named endpoints, for display in lists. Deleted endpoints have no row.
 --
 -- locks   none.
 -- index   endpoint_pkey.

@@ -1,5 +1,6 @@
--- Notes that a tenant was erased, and the transactions that may still commit a job of it. Runs after the commit that
--- deleted its endpoints, and after transactions.sql has listed these.
+-- Records that a tenant was erased. `awaited` lists the open transactions, which may still commit jobs for the tenant.
+-- Must run after the deletion of the tenant's endpoints has committed, and after transactions.sql has produced that
+-- list.
 --
 -- locks   the tenant's row.
 -- index   erasure_pkey.

@@ -1,5 +1,5 @@
--- The live replicas at which the proxy of the endpoints has failed its last test, and why. Each replica publishes that
--- with its heartbeat.
+-- Returns the error of each live replica whose last test of the endpoint proxy failed. Replicas publish the error with
+-- their heartbeat.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

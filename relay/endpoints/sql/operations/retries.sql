@@ -1,12 +1,13 @@
--- Scans `batch_size` retries of one destination and priority after (after_run_at, after_id), and returns those that are still
--- waiting. If there may be `more`, it also returns the last job scanned, where the next batch starts. Due jobs are
--- scanned too, because a job whose early try is due still waits for its planned attempt.
+-- Scans `batch_size` retries of one destination and priority after the cursor (`after_run_at`, `after_id`), and returns
+-- those still in backoff. If the batch is full, also returns the last job scanned, with `more` set, as the next cursor.
+-- Due jobs are scanned too, because a job can be due for an early try (an uncounted retry) while its planned attempt is
+-- still in the future.
 --
--- Jobs that failed after `started_at` are left out: the caller has already retried them.
+-- Jobs that failed after `started_at` are excluded, because the caller has already retried them.
 --
 -- locks   none.
 -- index   job_due; attempt_pkey.
--- order   run_at, id. `run_at` is returned as text too, which is exact.
+-- order   run_at, id. `run_at` is returned as text, which represents any timestamp exactly.
 WITH scanned AS MATERIALIZED (
     SELECT j.id, j.run_at, greatest(j.run_at, j.planned_at) > now() AS waits
       FROM outbox.job j
@@ -16,7 +17,7 @@ WITH scanned AS MATERIALIZED (
      ORDER BY j.run_at, j.id
      LIMIT %(batch_size)s
 ),
-described AS MATERIALIZED (
+annotated AS MATERIALIZED (
     SELECT s.*, a.failed_at, row_number() OVER (ORDER BY s.run_at, s.id) AS ordinal
       FROM scanned s
       LEFT JOIN LATERAL (
@@ -28,7 +29,8 @@ described AS MATERIALIZED (
            ) a ON true
 )
 SELECT d.id, f.matches, d.ordinal = %(batch_size)s AS more, d.run_at::text AS exact_run_at
-  FROM described d
- CROSS JOIN LATERAL (SELECT d.waits AND (d.failed_at IS NULL OR d.failed_at <= %(started_at)s::timestamptz) AS matches) f
+  FROM annotated d
+ CROSS JOIN LATERAL (
+       SELECT d.waits AND (d.failed_at IS NULL OR d.failed_at <= %(started_at)s::timestamptz) AS matches) f
  WHERE f.matches OR d.ordinal = %(batch_size)s
  ORDER BY d.ordinal

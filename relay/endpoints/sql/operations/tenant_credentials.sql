@@ -1,4 +1,4 @@
--- The columns of a tenant's endpoints, or of the one with `name`, that outbox_reader may not read.
+-- Returns the credential columns, which outbox_reader may not read, of a tenant's endpoints or only of endpoint `name`.
 --
 -- locks   none.
 -- index   endpoint_slot.

@@ -1,11 +1,12 @@
--- The endpoints of a tenant, or the one with `name`, and what their jobs wait for. The counts stop at `cap`.
--- `retried_topics` are those of the next 25 retries of each priority, the most frequent first.
+-- Returns a tenant's endpoints, or only endpoint `name`, with the state of their jobs. Counts are capped at `cap`.
+-- `retried_topics` lists the topics of the next 25 retries of each priority, most frequent first.
 --
--- Blocked jobs are only in job_lane, and unordered ones only in job_due, so `waiting` reads both. Each subquery states
--- the order of its index, and BETWEEN keeps job_pkey out of its plan; see claim.sql.
+-- Blocked jobs are indexed only in job_lane, and unordered jobs only in job_due, so `waiting` reads both. Each subquery
+-- orders by its index, and BETWEEN keeps job_pkey out of the plan; see claim.sql.
 --
--- outbox_reader runs this statement too. So it reads no credential, which leaves `sealed` true for an endpoint that SQL
--- has changed since it was sealed; tenant_credentials.sql knows better. Nor does it call outbox.first_run_at.
+-- The role outbox_reader also runs this statement, so it cannot read credentials or call outbox.first_run_at. As a
+-- result, `sealed` stays true for an endpoint with a change that is not encrypted yet. tenant_credentials.sql returns
+-- the accurate value.
 --
 -- locks   none.
 -- index   endpoint_slot; job_due, job_lane, job_dead, job_standing.

@@ -1,6 +1,6 @@
 -- Deletes all endpoints of a tenant. Returns a row for each.
 --
--- locks   the rows, waited for.
+-- locks   the rows, waiting if necessary.
 -- index   endpoint_slot, then endpoint_pkey.
 -- order   slot.
 SELECT outbox.delete_endpoint(e.tenant, e.name, %(actor)s::text, %(why)s::text) AS deleted

@@ -1,10 +1,10 @@
 -- Deletes jobs of a tenant's deleted endpoints, and its discarded jobs without a destination. erase_attempts.sql
 -- follows in the same transaction.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql, for the reason in discard.sql.
+-- Runs between lock_lanes.sql and settle_lanes.sql; discard.sql explains why.
 --
--- locks   the rows, after their lanes' holders. It waits for them, and then checks the status again. Running jobs are
---         left alone.
+-- locks   the jobs, after the first job (holder) of each lane. Waits for locked jobs, and then rechecks their status.
+--         Running jobs are skipped.
 -- index   job_pkey. IS TRUE keeps job_tenant out of the plan.
 -- order   id, as given.
 WITH found AS MATERIALIZED (

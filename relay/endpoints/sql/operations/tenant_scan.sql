@@ -1,8 +1,8 @@
--- The next `batch_size` jobs of a tenant after the id `after`, for an erasure. If that was made at `erased_at`, the jobs of
--- a later tenant of the same name are `spared`.
+-- Returns a tenant's next `batch_size` jobs after the id `after`, for an erasure. If `erased_at` is given, `spared`
+-- marks the jobs that belong to a newer tenant with the same name, which must be kept.
 --
 -- locks   none.
--- index   job_tenant, since a comparison of rows can only be read from that index; endpoint_pkey.
+-- index   job_tenant, which the row comparison forces; endpoint_pkey.
 -- order   id.
 SELECT j.id, j.destination, j.entity_key, j.status, j.holds_lane,
        %(erased_at)s::timestamptz IS NOT NULL

@@ -1,5 +1,5 @@
--- Deletes up to `limit` timers of a tenant, and returns their number. If the tenant was erased at `erased_at`, the timers
--- of a later tenant of the same name stay.
+-- Deletes up to `limit` timers of a tenant, and returns their number. If `erased_at` is given, timers created after
+-- that time are kept, because they belong to a newer tenant with the same name.
 --
 -- locks   the rows, SKIP LOCKED: waiting for one while holding others could deadlock with a producer.
 -- index   timer_pkey.

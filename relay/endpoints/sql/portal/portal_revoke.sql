@@ -1,6 +1,6 @@
--- Deletes all links and sessions of a tenant. Returns the number of those that had not expired.
+-- Deletes all of a tenant's portal links and sessions. Returns how many of them had not expired.
 --
--- locks   their rows. It waits for a link that is being opened, and deletes its session.
+-- locks   the deleted rows. If a link is being opened concurrently, waits and then deletes the resulting session.
 -- index   portal_session_tenant.
 WITH revoked AS (
     DELETE FROM outbox.portal_session s WHERE s.tenant = %(tenant)s RETURNING s.expires_at

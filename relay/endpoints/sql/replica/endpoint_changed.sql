@@ -1,7 +1,8 @@
--- Takes at most `limit` endpoints that were added or changed. One that is `unsealed` stays changed until it is sealed,
--- so a replica that dies in between loses nothing.
+-- Returns up to `limit` endpoints that were added or changed, and clears their `changed` flag. An endpoint with
+-- plaintext credentials (`unsealed`) keeps the flag until they are encrypted, so a replica crash in between loses
+-- nothing.
 --
--- locks   the rows, SKIP LOCKED: another replica takes them, or an application is changing them again.
+-- locks   the rows, SKIP LOCKED: another replica is processing a locked row, or an application is changing it again.
 -- index   endpoint_changed; endpoint_pkey.
 -- order   name.
 WITH taken AS MATERIALIZED (
@@ -13,6 +14,7 @@ WITH taken AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ),
 cleared AS (
-    UPDATE outbox.endpoint e SET changed = false WHERE e.name = ANY (ARRAY(SELECT t.name FROM taken t WHERE NOT t.unsealed))
+    UPDATE outbox.endpoint e SET changed = false
+     WHERE e.name = ANY (ARRAY(SELECT t.name FROM taken t WHERE NOT t.unsealed))
 )
 SELECT t.name, t.unsealed, outbox.first_run_at(t.name) <= now() AS due FROM taken t

@@ -1,9 +1,9 @@
 -- Deletes the maintenance tasks of an endpoint, unless work is left: an unfinished or dead job of a deleted endpoint,
 -- or a dead job that blocks its lane although `on_dead` is `skip`.
 --
--- locks   the rows, which only another replica with the same statement locks.
--- index   endpoint_chore_pkey; endpoint_pkey; job_due, job_running, job_dead and job_standing. A blocked job stands
---         behind one of these.
+-- locks   the task rows. Only another replica running this statement can contend for them.
+-- index   endpoint_chore_pkey; endpoint_pkey; job_due, job_running, job_dead and job_standing. Blocked jobs need no
+--         check, because each waits behind a pending, running or dead job.
 DELETE FROM outbox.endpoint_chore c
  WHERE c.name = %(name)s::text AND c.added_at = ANY (%(added)s::timestamptz[])
    AND CASE (SELECT e.on_dead FROM outbox.endpoint e WHERE e.name = %(name)s::text)

@@ -1,5 +1,5 @@
--- Disables at most `limit` endpoints that have been paused for `disable_after_s`, and deletes as many allowances whose
--- period is over. Returns whether there may be more of either.
+-- Disables up to `limit` endpoints that have been paused for `disable_after_s`. Also deletes up to `limit` quota
+-- counters (outbox.tenant_allowance) whose period has ended. Returns whether there may be more of either.
 --
 -- locks   the rows, SKIP LOCKED: the next call tries again.
 -- index   endpoint_paused and endpoint_pkey; tenant_allowance_end and tenant_allowance_pkey.
@@ -18,11 +18,12 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'endpoint disable', d.name, jsonb_build_object('tenant', d.tenant, 'why', d.state_why)
       FROM disabled d
-        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        -- The id sequence may lag behind the table (see sequences.sql). Skip the audit entry rather than fail.
         ON CONFLICT (id) DO NOTHING
 ),
 ended AS MATERIALIZED (
-    SELECT k.tenant, k.kind FROM outbox.tenant_allowance k WHERE k.ends_at < now() LIMIT %(limit)s FOR UPDATE SKIP LOCKED
+    SELECT k.tenant, k.kind FROM outbox.tenant_allowance k WHERE k.ends_at < now() LIMIT %(limit)s
+       FOR UPDATE SKIP LOCKED
 ),
 deleted AS (
     DELETE FROM outbox.tenant_allowance a USING ended o WHERE a.tenant = o.tenant AND a.kind = o.kind

@@ -1,20 +1,20 @@
--- Returns those of these endpoints to which jobs can be sent now, and at most `probes` others whose probe is due.
+-- Returns the endpoints in `names` that can receive jobs now, plus up to `probes` other endpoints whose probe is due.
 --
--- A failing endpoint that `sifts` gets first attempts between its probes, from any replica. But only one replica gets a
--- probe: this statement moves its `probe_at` a lease ahead, and the probe's settle sets the next time. If no job is
--- due, `probe_at` becomes null, so that the endpoint costs nothing until one is.
+-- Only one replica gets each probe (a test request to a failing endpoint): this statement moves `probe_at` ahead by one
+-- lease, and settling the probe sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint
+-- costs nothing until a job is due. If `sifts` is true, any replica may also send first attempts between probes.
 --
--- A name without a row belongs to a deleted endpoint, so a maintenance task is added to discard its late jobs.
+-- A name without a row belongs to a deleted endpoint, so a maintenance task is added to discard its remaining jobs.
 --
--- `sifting` tells whether an endpoint that sifts is one of a crowd, in which none may. It counts the sifting endpoints
--- among the next 2,000 probes. No probe of a sifting endpoint is more than a quarter of an hour away.
+-- `sifting` lets the caller detect a mass failure, during which endpoints get only probes. It counts the sifting
+-- endpoints among the next 2,000 probes. A sifting endpoint's next probe is at most 15 minutes away.
 --
--- `default_range_only` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves
--- the claim seven of its eight ranges.
+-- `default_range_only` means that all pending jobs are first attempts at the default priority. Computing it costs two
+-- index lookups, and lets the claim skip seven of its eight index ranges.
 --
--- locks   the endpoints that are probing, SKIP LOCKED.
+-- locks   the endpoints that are being probed, SKIP LOCKED.
 -- index   endpoint_pkey; endpoint_probe; endpoint_chore_pkey; job_due.
--- commit  does not wait for the disk, since a crash would only repeat a probe.
+-- commit  asynchronous, because a crash would only repeat a probe.
 WITH settings AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
 ),

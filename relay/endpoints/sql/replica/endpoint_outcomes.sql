@@ -1,22 +1,24 @@
--- Writes what the attempts of a settle say about their endpoints; see relay/endpoints/outcome.py. A healthy endpoint
--- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any,
--- and for how many seconds those had been failing that have now taken a job.
+-- Updates the health of endpoints from the attempts in a settle batch; see relay/endpoints/outcome.py. A healthy
+-- endpoint's row is not written. Triggers emit the events. Returns one row: the seconds until the earliest probe of
+-- these endpoints, if any, and how long each recovered endpoint had been failing.
 --
--- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next
--- probe comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far
--- off is rounded to 30 s, so that those of many endpoints share their statements.
+-- After `failures_to_probe` consecutive failures or a Retry-After, an endpoint is probing (its circuit breaker is open)
+-- until it responds. The delay until its next probe is a quarter of the time that it has been failing, clamped between
+-- 1 s and `probe_cap_s`. Distant probe times are rounded up to 30 s, so that many endpoints' probes can share
+-- statements.
 --
--- If the endpoint has `job_failed`, it may still accept other jobs. So it sifts, which means that it gets first attempts
--- between its probes, until it has failed for an hour; see relay/engine/flow/breaker.py. A learned limit is
--- written at most every ten seconds for its own sake.
+-- If `job_failed` is true, the failure may be specific to the job. The endpoint then still gets first attempts between
+-- its probes ("sifting") until it has been failing for an hour; see relay/engine/flow/breaker.py. A change of the
+-- adaptive limits alone updates the row at most every 10 s.
 --
--- The time for which it has failed grows only up to `retry_at`, when the next attempt was planned. So an outage of the
--- relay, or a missing key, brings no endpoint closer to being disabled.
+-- `failed_for_s` grows only until `retry_at`, the planned time of the next attempt. A relay outage or a missing
+-- encryption key therefore does not bring an endpoint closer to being disabled.
 --
--- fence   the version that the replica had cached, so an attempt at a former URL counts for nothing. Each failure that
---         leaves the endpoint probing makes a new version, by which the other replicas stop sending; unless the
---         endpoint sifts before and after it.
--- locks   the rows that change, SKIP LOCKED: an application may hold one for long, and the next attempt counts instead.
+-- fence   the endpoint version that the replica had cached, so an attempt at an outdated URL is ignored. Each failure
+--         that leaves the endpoint probing increments the version, which stops other replicas from sending. The
+--         exception is an endpoint that is sifting both before and after the failure.
+-- locks   the changed rows, SKIP LOCKED: an application may hold a lock for a long time. The next attempt's outcome is
+--         then recorded instead.
 -- index   endpoint_pkey.
 WITH counted AS MATERIALIZED (
     SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.job_failed, o.at_once, o.per_s, n.failures,
@@ -30,7 +32,8 @@ WITH counted AS MATERIALIZED (
       FROM unnest(%(names)s::text[], %(versions)s::bigint[], %(delivered)s::boolean[], %(responded)s::boolean[],
                   %(gone)s::boolean[], %(failures)s::integer[], %(errors)s::text[], %(waits_s)s::float8[],
                   %(retries_s)s::float8[], %(job_failed)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
-           AS o (name, version, delivered, responded, gone, failures, error, wait_s, retry_s, job_failed, at_once, per_s)
+           AS o (name, version, delivered, responded, gone, failures, error, wait_s, retry_s, job_failed,
+                 at_once, per_s)
      CROSS JOIN LATERAL (
            SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at, k.failing_since
              FROM outbox.endpoint k
@@ -76,7 +79,9 @@ written AS (
            learned_at_once = coalesce(p.at_once, e.learned_at_once),
            learned_per_s = coalesce(p.per_s, e.learned_per_s),
            learned_at = CASE WHEN p.at_once IS NULL THEN e.learned_at ELSE now() END,
-           version = e.version + (p.probing AND (e.probing AND e.sifts_until > now() AND p.sifts_until > now()) IS NOT TRUE)::integer,
+           version = e.version
+                     + (p.probing
+                        AND (e.probing AND e.sifts_until > now() AND p.sifts_until > now()) IS NOT TRUE)::integer,
            state = CASE WHEN p.disabled_why IS NULL THEN e.state ELSE 'disabled' END,
            state_by = CASE WHEN p.disabled_why IS NULL THEN e.state_by ELSE 'relay' END,
            state_why = coalesce(p.disabled_why, e.state_why)
@@ -89,7 +94,7 @@ recorded AS (
     SELECT %(actor)s::text, 'endpoint disable', w.name, jsonb_build_object('tenant', w.tenant, 'why', w.disabled_why)
       FROM written w
      WHERE w.disabled_why IS NOT NULL
-        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        -- The id sequence may lag behind the table (see sequences.sql). Skip the audit entry rather than fail.
         ON CONFLICT (id) DO NOTHING
 )
 SELECT extract(epoch FROM min(w.probe_at) - now())::float8 AS probe_in_s,

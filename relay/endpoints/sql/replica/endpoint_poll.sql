@@ -1,13 +1,13 @@
--- The poll for endpoints. Returns one row. `names` are the endpoints of the newest `limit` jobs that became due in the
--- last `lookback_s` seconds, and `more` says that there may be other such jobs. The next job becomes due in
--- `next_due_s` seconds, and the next probe in `probe_in_s`. `changed` and `has_maintenance` say that endpoint_changed.sql and
--- endpoint_chore.sql have work.
+-- Polls for endpoint work, and returns one row. `names` are the endpoints of the newest `limit` jobs that became due in
+-- the last `lookback_s` seconds, and `more` means that the limit was reached. `next_due_s` and `probe_in_s` are the
+-- seconds until the next job and the next probe are due. `changed` and `has_maintenance` mean that endpoint_changed.sql
+-- and endpoint_chore.sql, respectively, have work.
 --
--- Its cost depends on how many jobs arrive, and neither on the number of endpoints nor on their backlogs.
+-- The cost depends on the rate of new jobs, but not on the number of endpoints or the size of their backlogs.
 --
 -- locks   none.
 -- index   job_endpoint_due, in both directions from now; endpoint_probe; endpoint_changed; endpoint_chore_pkey.
--- order   the names by their newest job, the latest last.
+-- order   `names` is sorted by each endpoint's newest due job, ascending.
 WITH newest AS MATERIALIZED (
     SELECT j.destination, j.run_at
       FROM outbox.job j

@@ -1,14 +1,14 @@
--- One step of the slow walk, which finds the due jobs that the poll has missed: late commits, and old backlogs. It
--- visits the next `limit` endpoints that have a pending job, after the name `after`, and stops early at the
--- `wanted`-th that can be sent to. Returns these, each with whether a job is `overdue`, and the last one of a full step
--- with `more`.
+-- One batch of the background scan, which finds due jobs that the poll has missed: late commits and old backlogs. A
+-- loose index scan visits up to `limit` endpoints with pending jobs after the name `after`, and stops early once
+-- `wanted` of them have a job that can be sent. Returns those endpoints, each with whether a job is overdue. If the
+-- scan stopped at either limit, the last row has `more` set.
 --
--- An endpoint that waits for a probe, is paused or is disabled costs two index steps, however long its backlog is. One
--- that is deleted is returned, so that endpoint_load.sql has its jobs discarded. If the parameter `sifts` is true, a
--- failing endpoint that sifts can be sent its first attempts between its probes.
+-- An endpoint that is paused, disabled or waiting for a probe costs two index lookups, regardless of its backlog. A
+-- deleted endpoint is returned, so that endpoint_load.sql schedules the discarding of its jobs. If the parameter
+-- `sifts` is true, failing endpoints that may get first attempts between their probes are returned too.
 --
 -- locks   none.
--- index   job_due, from one destination to the next; endpoint_pkey. endpoints_end.sql explains the bound.
+-- index   job_due, skipping from one destination to the next; endpoint_pkey. endpoints_end.sql explains the bound.
 -- order   name.
 WITH RECURSIVE walk AS (
     SELECT 0 AS step, 0 AS found, %(after)s::text AS name, NULL::timestamptz AS run_at
@@ -39,7 +39,8 @@ WITH RECURSIVE walk AS (
                                     SELECT j.run_at
                                       FROM outbox.job j
                                      WHERE j.status = 'pending' AND j.destination = n.destination
-                                       AND j.priority = p.priority AND (j.attempts > 0) = k.retries AND j.run_at <= now()
+                                       AND j.priority = p.priority AND (j.attempts > 0) = k.retries
+                                       AND j.run_at <= now()
                                      ORDER BY j.run_at, j.id
                                      LIMIT 1) f)
                        WHEN NOT starts_with(n.destination, 'ep.') OR e.waits THEN NULL

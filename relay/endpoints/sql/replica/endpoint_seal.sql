@@ -1,5 +1,5 @@
--- Writes the encrypted credentials of endpoints in place of all that they had. The commit waits for the disk, so a new
--- secret cannot be lost after it was used or shown.
+-- Replaces the endpoints' credentials with newly encrypted ones, and clears the plaintext. The commit is synchronous,
+-- so a new secret cannot be lost after it has been used or shown.
 --
 -- locks   the rows, which the transaction has locked before it read them.
 -- index   endpoint_pkey.

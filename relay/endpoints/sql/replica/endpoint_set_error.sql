@@ -1,4 +1,5 @@
--- Drops the change of an endpoint whose sealed credentials cannot be decrypted, and says why nothing is sent to it.
+-- Handles an endpoint whose stored credentials cannot be decrypted: drops its pending plaintext change, and records the
+-- error, which stops deliveries to it.
 --
 -- locks   the row, which the transaction has locked.
 -- index   endpoint_pkey.

@@ -1,7 +1,8 @@
--- Those of these endpoints that have credentials in clear, unless their other credentials need a key that the caller
--- lacks. endpoint_seal.sql follows in the same transaction.
+-- Locks and returns the endpoints in `names` that have plaintext credentials. Skips those whose existing credentials
+-- are encrypted with a key that is not in `key_ids`. endpoint_seal.sql follows in the same transaction.
 --
--- locks   the rows, SKIP LOCKED: an application's transaction may hold one for long, or another replica seals it.
+-- locks   the rows, SKIP LOCKED: an application may hold a lock for a long time, or another replica is encrypting the
+--         row.
 -- index   endpoint_pkey.
 SELECT e.*
   FROM unnest(%(names)s::text[]) AS n (name)

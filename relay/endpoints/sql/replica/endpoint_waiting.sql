@@ -1,7 +1,7 @@
--- Jobs of a deleted endpoint that wait or are dead: at most `limit` of each kind.
+-- Returns a deleted endpoint's waiting and dead jobs, at most `limit` from each of three indexes.
 --
 -- locks   none; discard_waiting.sql checks again.
--- index   job_lane, job_due and job_dead. BETWEEN and the orders keep job_pkey out of the plan; see claim.sql.
+-- index   job_lane, job_due and job_dead. BETWEEN and ORDER BY keep job_pkey out of the plan; see claim.sql.
 SELECT l.id, l.entity_key
   FROM (SELECT j.id, j.entity_key, j.status
           FROM outbox.job j

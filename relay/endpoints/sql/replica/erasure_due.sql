@@ -1,4 +1,5 @@
--- The first unfinished erasure after the tenant `after` that waits for none of the `open` transactions.
+-- Returns the first unfinished erasure after the tenant name `after` whose awaited transactions have all ended. `open`
+-- lists the transactions that are still in progress.
 --
 -- locks   none. Two replicas may finish the same erasure, which is harmless.
 -- index   erasure_unfinished.
