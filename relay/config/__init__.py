@@ -1,12 +1,18 @@
-"""The configuration: `load` makes one frozen tree of settings from `relay.yaml` and the environment.
+"""Configuration: `load` builds one immutable tree of settings from `relay.yaml` and the environment.
 
-The `yaml_` modules read the file, `environment` overrides its keys, `secrets` reads what it refers to,
-`settings` validates the result with `sections` and `value_types`, `cross_checks` compares keys with each other, and
-`resolve` makes the plain values that the rest of the relay uses. After a reload, `changes` lists what is different.
-`warnings`, `invisible`, `yaml_ambiguities` and `library_files` find the likely mistakes that validation does not.
-`shared_variables` keeps a setting from taking over a variable that the file refers to.
+Loading has these steps:
 
-Only this package reads environment variables, except those of OpenTelemetry, and those that shell completion needs.
+- The `yaml_*` modules parse the file.
+- `environment` applies overrides from `RELAY_*` variables. `shared_variables` handles a variable that is both named
+  after a setting and used in an `{env: NAME}` reference.
+- `secrets` reads the variables and files that the configuration references.
+- `settings` validates each key, using `sections` and `value_types`, and `cross_checks` validates combinations of keys.
+- `resolve` converts the settings to the `relay.model` objects that the rest of the relay uses.
+
+After a reload, `changes` lists the changed keys. `warnings`, `invisible`, `yaml_ambiguities` and `library_files` detect
+likely mistakes that pass validation.
+
+Only this package reads environment variables, except for the variables of OpenTelemetry and shell completion.
 """
 
 import os
@@ -47,64 +53,71 @@ _KNOWN_KEYS = {*Settings.model_fields, *(key for section in Section.__subclasses
 def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> Settings:
     """Return the settings in the file at `path`, overridden by `environ` (default: the process's environment).
 
-    Without `path`, the file is RELAY_CONFIG, or `relay.yaml` if it exists. Raises ConfigError with one line for each
-    problem. Secrets of destinations are read here, but a secret that cannot be read is reported only by
-    `Settings.resolved_destinations`, since commands that send nothing do not need it.
+    Without `path`, the file is RELAY_CONFIG, or `relay.yaml` if it exists. Raises ConfigError with one line per
+    problem. Destination secrets are read here, but an unreadable secret is reported only by
+    `Settings.resolved_destinations`, because commands that send no requests do not need it.
     """
     environ = os.environ if environ is None else environ
     file = path or Path(environ.get(FILE_VARIABLE) or DEFAULT_FILE)
     must_exist = path is not None or bool(environ.get(FILE_VARIABLE))
     if not (must_exist or file.exists()):
-        return _read({}, ConfigOrigin(), environ)
+        return _build_settings({}, ConfigOrigin(), environ)
     text = yaml_file.read_text(file)
-    invisible = tuple(f"{file}:{line}: {sentence}" for line, sentence in find_invisible_characters(text))
+    invisible = tuple(f"{file}:{line}: {message}" for line, message in find_invisible_characters(text))
     try:
         content, origin = yaml_file.parse_mapping(str(file), text, _KNOWN_KEYS)
-        return _read(content, replace(origin, text=text, warnings=(*invisible, *origin.warnings)), environ)
+        return _build_settings(content, replace(origin, text=text, warnings=(*invisible, *origin.warnings)), environ)
     except ConfigError:
         if not invisible:
             raise
-    # The other errors most likely follow from these characters, and would point to the wrong lines.
+    # The invisible characters probably caused the other errors, whose line numbers would be misleading.
     raise ConfigError("\n".join(invisible))
 
 
 def refresh_secrets(settings: Settings, destinations: Iterable[Destination]) -> tuple[Destination, ...]:
-    """Return the `destinations` of these settings with their secrets as they are now, whatever the file now contains.
+    """Return `destinations` with their secrets reread, without rereading the configuration file.
 
-    A destination stays as it is if one of its secrets cannot be used. Raises ConfigError if a secret of another section
+    A destination is returned unchanged if one of its secrets is unusable. Raises ConfigError if a database secret
     cannot be read.
     """
-    current = _read(settings.origin.content, settings.origin, os.environ).destinations
-    found = []
-    for each in destinations:
+    current = _build_settings(settings.origin.content, settings.origin, os.environ).destinations
+    refreshed = []
+    for destination in destinations:
         problems: list[KeyProblem] = []
-        new = resolve_destination(each.name, current[each.name], problems) if each.name in current else each
-        found.append(each if problems else replace(new, tls=each.tls))
-    return tuple(found)
+        new = (
+            resolve_destination(destination.name, current[destination.name], problems)
+            if destination.name in current
+            else destination
+        )
+        refreshed.append(destination if problems else replace(new, tls=destination.tls))
+    return tuple(refreshed)
 
 
-def _read(content: Mapping[str, Any], origin: ConfigOrigin, environ: Mapping[str, str]) -> Settings:
+def _build_settings(content: Mapping[str, Any], origin: ConfigOrigin, environ: Mapping[str, str]) -> Settings:
     environ = apply_chart_variables(environ)
-    every = Environment(Settings, environ)
-    withheld = reference_only_variables(content, every.overrides, every())
-    environment = Environment(Settings, {name: value for name, value in environ.items() if name not in withheld})
+    full_environment = Environment(Settings, environ)
+    reference_only = reference_only_variables(content, full_environment.overrides, full_environment())
+    environment = Environment(Settings, {name: value for name, value in environ.items() if name not in reference_only})
     references = ReferenceResolver(environ)
     raw = references.resolve(environment.override(content))
     origin = replace(origin, content=content, variables=environment.overrides, secret_files=references.files)
-    origin = replace(origin, warnings=(*origin.warnings, *shared_variable_warnings(content, every.overrides, withheld)))
+    origin = replace(
+        origin,
+        warnings=(*origin.warnings, *shared_variable_warnings(content, full_environment.overrides, reference_only)),
+    )
     if problems := list(environment.problems()):
         raise origin.error(problems)
-    referred = references.variables | {name for _, name in find_env_references(content)}
-    if faults := list(
-        unknown_variable_errors(environ, {FILE_VARIABLE, *setting_variables(Settings), *referred}, Settings)
+    referenced = references.variables | {name for _, name in find_env_references(content)}
+    if errors := list(
+        unknown_variable_errors(environ, {FILE_VARIABLE, *setting_variables(Settings), *referenced}, Settings)
     ):
-        raise ConfigError("\n".join(faults))
-    settings = _validated(raw, origin)
-    return settings.skip_broken([*_unreadable(settings), *find_conflicts(settings)])
+        raise ConfigError("\n".join(errors))
+    settings = _validate(raw, origin)
+    return settings.skip_broken([*_check_database_secrets(settings), *find_conflicts(settings)])
 
 
-def _validated(raw: dict[str, Any], origin: ConfigOrigin) -> Settings:
-    problems = _no_database(raw)
+def _validate(raw: dict[str, Any], origin: ConfigOrigin) -> Settings:
+    problems = _check_database_is_set(raw)
     try:
         settings = Settings(**raw).set_origin(origin)
     except ValidationError as error:
@@ -114,23 +127,27 @@ def _validated(raw: dict[str, Any], origin: ConfigOrigin) -> Settings:
     invalid = {problem.destination for problem in problems}
     if None in invalid:
         raise origin.error(problems)
-    valid = {name: each for name, each in raw["destinations"].items() if name not in invalid}
+    valid = {name: section for name, section in raw["destinations"].items() if name not in invalid}
     return Settings(**{**raw, "destinations": valid}).set_origin(origin).skip_broken(problems)
 
 
-def _no_database(raw: Mapping[str, Any]) -> list[KeyProblem]:
-    one, several = raw.get("database") or {}, raw.get("databases") or {}
-    if not (isinstance(one, dict) and isinstance(several, dict)) or one.get("dsn") is not None or any(several.values()):
+def _check_database_is_set(raw: Mapping[str, Any]) -> list[KeyProblem]:
+    database, databases = raw.get("database") or {}, raw.get("databases") or {}
+    if (
+        not (isinstance(database, dict) and isinstance(databases, dict))
+        or database.get("dsn") is not None
+        or any(databases.values())
+    ):
         return []
     text = "not set: set RELAY_DATABASE_DSN, or set this key to a connection string, {env: NAME} or {file: PATH}"
     return [KeyProblem(("database", "dsn"), text)]
 
 
-def _unreadable(settings: Settings) -> list[KeyProblem]:
+def _check_database_secrets(settings: Settings) -> list[KeyProblem]:
     secrets = {key: getattr(settings.database, key) for key in ("dsn", "listen_dsn", "password")}
     return [KeyProblem(("database", key), secret.error) for key, secret in secrets.items() if secret and secret.error]
 
 
 def is_color_disabled() -> bool:
-    """Whether the user set NO_COLOR to anything (no-color.org)."""
+    """Whether NO_COLOR is set to a non-empty value (see no-color.org)."""
     return bool(os.environ.get("NO_COLOR"))

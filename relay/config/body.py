@@ -1,4 +1,4 @@
-"""The `body` of an entry of `requests`, whose values may be secrets."""
+"""Parses the `body` template of a `requests` entry. Values in the template may be secrets."""
 
 import re
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from relay.model.body import BodySecret, BodyTemplate
 from relay.rules.requests.body_syntax import is_one_field, parse_body
 
 _PASTED_JSON = re.compile(r'\s*\{+\s*"')
-_NO_TEXT = (
+_STRING_BODY_ERROR = (
     "is a string, so it would be sent as one quoted JSON string; write the JSON as a mapping or a list (without "
     'quotes, | or >), or use exactly one field, as in "{$.row}"'
 )
@@ -17,32 +17,35 @@ _NO_TEXT = (
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredBody:
-    """A body, and its secrets with their key paths in it. One that cannot be read is empty in `parsed`."""
+    """A parsed body template and its secrets, each with its key path within the body.
+
+    An unreadable secret is an empty string in `parsed`.
+    """
 
     parsed: BodyTemplate
     secrets: tuple[tuple[KeyPath, Secret], ...]
 
 
-def read_body(written: object) -> ConfiguredBody:
-    """Return the body; raises ValueError."""
-    if written is None:
+def read_body(template: object) -> ConfiguredBody:
+    """Parse the value of a `body` setting. Raises ValueError if the template is invalid."""
+    if template is None:
         raise ValueError("is empty; write the body, remove the key to send the payload, or set send_body to false")
     secrets: list[tuple[KeyPath, Secret]] = []
 
-    def plain(value: object, path: KeyPath) -> object:
+    def convert_secrets(value: object, path: KeyPath) -> object:
         match value:
             case Secret():
                 secrets.append((path, value))
                 return BodySecret(value.get_secret_value())
             case dict():
-                return {key: plain(each, (*path, key)) for key, each in value.items()}
+                return {key: convert_secrets(item, (*path, key)) for key, item in value.items()}
             case list():
-                return [plain(each, (*path, index)) for index, each in enumerate(value)]
+                return [convert_secrets(item, (*path, index)) for index, item in enumerate(value)]
         return value
 
-    if isinstance(written, str) and _PASTED_JSON.match(written):
-        raise ValueError(_NO_TEXT)
-    parsed = parse_body(plain(written, ()))
-    if isinstance(written, str) and not is_one_field(parsed):
-        raise ValueError(_NO_TEXT)
+    if isinstance(template, str) and _PASTED_JSON.match(template):
+        raise ValueError(_STRING_BODY_ERROR)
+    parsed = parse_body(convert_secrets(template, ()))
+    if isinstance(template, str) and not is_one_field(parsed):
+        raise ValueError(_STRING_BODY_ERROR)
     return ConfiguredBody(parsed, tuple(secrets))

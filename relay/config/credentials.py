@@ -1,4 +1,4 @@
-"""Reads what proves to a receiver who sends: its secret URL, signing keys, headers and tokens."""
+"""Resolves a destination's credentials: its URL (which may be secret), signing keys, headers and tokens."""
 
 import base64
 import json
@@ -18,12 +18,12 @@ from relay.rules.requests.signing import signing_key
 
 
 def resolve(name: str, settings: DestinationSettings, path: KeyPath, problems: list[KeyProblem]) -> dict[str, Any]:
-    """Return a destination's credentials, by the fields of its plain value; adds a problem for each unusable one."""
-    return _Reader(problems).destination(name, settings, path)
+    """Return the credentials as keyword arguments for `model.Destination`. Appends any errors to `problems`."""
+    return _CredentialReader(problems).destination(name, settings, path)
 
 
-class _Reader:
-    """Reads secrets, and collects the problems of those that are unusable."""
+class _CredentialReader:
+    """Reads a destination's secrets, and records a problem for each unusable secret."""
 
     def __init__(self, problems: list[KeyProblem]) -> None:
         self._problems = problems
@@ -36,7 +36,7 @@ class _Reader:
             headers.append(("Authorization", ""))
         resolved = {
             "url": url,
-            "secrets": tuple(self._keys(name, settings, (*path, "secrets"))),
+            "secrets": tuple(self._signing_keys(name, settings, (*path, "secrets"))),
             "signatures": tuple(self._signatures(settings, (*path, "signatures"))),
             "headers": tuple(headers),
             "auth": None if auth is None else self._auth(auth, url, (*path, "auth")),
@@ -47,14 +47,16 @@ class _Reader:
         return resolved
 
     def _text(self, value: str | Secret, path: KeyPath) -> str:
-        """Return a value as text, empty if it is a secret that cannot be read."""
+        """Return the text of a string or secret. For an unreadable secret, record a problem and return ""."""
         try:
             return value.text() if isinstance(value, Secret) else value
         except ValueError as error:
             self._problems.append(KeyProblem(path, str(error)))
             return ""
 
-    def _keys(self, name: str, settings: DestinationSettings, path: KeyPath) -> Iterator[bytes | model.PrivateKey]:
+    def _signing_keys(
+        self, name: str, settings: DestinationSettings, path: KeyPath
+    ) -> Iterator[bytes | model.PrivateKey]:
         for index, secret in enumerate(settings.secrets):
             try:
                 yield signing_key(secret.text(), name)
@@ -63,37 +65,39 @@ class _Reader:
                 self._problems.append(KeyProblem((*path, index), text))
 
     def _signatures(self, settings: DestinationSettings, path: KeyPath) -> Iterator[model.Signature]:
-        for index, each in enumerate(settings.signatures):
-            key = self._text(each.secret, (*path, index, "secret")).encode()
-            added = tuple(PRESET_HEADERS.get(each.preset, {}).items())
-            yield model.Signature(**each.model_dump(exclude={"preset", "secret"}), secret=key, default_headers=added)
+        for index, signature in enumerate(settings.signatures):
+            key = self._text(signature.secret, (*path, index, "secret")).encode()
+            preset_headers = tuple(PRESET_HEADERS.get(signature.preset, {}).items())
+            yield model.Signature(
+                **signature.model_dump(exclude={"preset", "secret"}), secret=key, default_headers=preset_headers
+            )
 
     def _headers(self, settings: DestinationSettings, path: KeyPath) -> Iterator[tuple[str, str]]:
         for name, value in settings.headers.items():
-            yield name, self._header(name, self._text(value, (*path, name)), (*path, name))
+            yield name, self._check_header(name, self._text(value, (*path, name)), (*path, name))
 
-    def _header(self, name: str, value: str, path: KeyPath) -> str:
-        if fault := header_error(name, value):
-            self._problems.append(KeyProblem(path, fault))
+    def _check_header(self, name: str, value: str, path: KeyPath) -> str:
+        if error := header_error(name, value):
+            self._problems.append(KeyProblem(path, error))
         return value
 
     def _auth(self, auth: Auth, url: str, path: KeyPath) -> model.Auth | None:
         if auth.bearer is not None:
             token = self._text(auth.bearer, (*path, "bearer"))
-            self._header("Authorization", f"Bearer {token}" if token else "", (*path, "bearer"))
+            self._check_header("Authorization", f"Bearer {token}" if token else "", (*path, "bearer"))
             return model.StaticAuth("Bearer", token)
         if auth.basic is not None:
             return self._basic(auth.basic, (*path, "basic"))
         if auth.oauth2 is not None:
             return self._oauth2(auth.oauth2, (*path, "oauth2"))
-        identity = _identity(auth, url)
-        if identity is not None and (fault := missing_extra_error(identity.cloud)):
-            self._problems.append(KeyProblem((*path, identity.cloud), fault))
+        identity = _cloud_identity(auth, url)
+        if identity is not None and (error := missing_extra_error(identity.cloud)):
+            self._problems.append(KeyProblem((*path, identity.cloud), error))
         return identity
 
     def _httpx(self, section: HttpxSection, path: KeyPath, *, insecure_http: bool) -> model.HttpxAuth:
-        for place, secret in find_secrets(section.arguments, (*path, "arguments")):
-            self._text(secret, place)
+        for secret_path, secret in find_secrets(section.arguments, (*path, "arguments")):
+            self._text(secret, secret_path)
         return model.HttpxAuth(section.auth, json.dumps(section.arguments, default=secret_text), insecure_http)
 
     def _basic(self, basic: Basic, path: KeyPath) -> model.StaticAuth:
@@ -114,8 +118,8 @@ class _Reader:
         return model.OAuth2(**texts, parameters=tuple(parameters))
 
 
-def _identity(auth: Auth, url: str) -> model.Identity | None:
-    """Returns the cloud identity in `auth`, if any. `url` is empty if it is a secret that cannot be read."""
+def _cloud_identity(auth: Auth, url: str) -> model.Identity | None:
+    """Return the cloud identity configured in `auth`, if any. `url` is empty if it is an unreadable secret."""
     if auth.aws is not None:
         return model.AwsIdentity(**auth.aws.model_dump())
     if auth.google is not None:

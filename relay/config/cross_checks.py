@@ -1,4 +1,4 @@
-"""The rules between keys: each problem names both of them."""
+"""Cross-field validation: rules that involve several settings. An error about two conflicting keys names both."""
 
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
@@ -22,39 +22,39 @@ from relay.rules.requests.method_and_path import PING_TOPIC, field_names
 if TYPE_CHECKING:
     from relay.config.settings import Settings
 
-_CREDENTIALS = {"authorization", "cookie"}
-# A lease must outlast the longest attempt and its settle.
+_CREDENTIAL_HEADERS = {"authorization", "cookie"}
+# A lease must exceed the request timeout by more than this margin, to leave time for recording the outcome.
 LEASE_MARGIN_S = 5
 
 
 def find_conflicts(settings: "Settings") -> Iterator[KeyProblem]:
-    """Yield a problem for each rule between keys that is broken."""
+    """Yield a problem for each violation of a rule that involves several settings."""
     replica = settings.replica
     for key, dsn in (("dsn", settings.database.dsn), ("listen_dsn", settings.database.listen_dsn)):
         if settings.database.password and dsn and contains_secret(dsn.get_secret_value()):
             text = "{other} contains a password too; remove one of the two"
             yield KeyProblem(("database", "password"), text, ("database", key))
-    yield from _database_identity(settings)
+    yield from _check_database_identity(settings)
     yield from databases.find_problems(settings.database, settings.databases)
-    for path, each in _webhooks(settings):
-        yield from _inheritable(each, path)
+    for path, section in _defaults_and_destinations(settings):
+        yield from _check_inheritable_keys(section, path)
         if settings.databases.is_present:
-            yield from _totals(each, path)
-        yield from _deadline(each.deadline_s, (*path, "deadline_s"), replica)
+            yield from _reject_total_limits(section, path)
+        yield from _check_deadline(section.deadline_s, (*path, "deadline_s"), replica)
     if settings.endpoints.is_present:
-        yield from _endpoints(settings.endpoints)
-        yield from _deadline(settings.endpoints.deadline_s, ("endpoints", "deadline_s"), replica)
+        yield from _check_endpoints(settings.endpoints)
+        yield from _check_deadline(settings.endpoints.deadline_s, ("endpoints", "deadline_s"), replica)
     if settings.portal.is_present:
-        yield from _portal(settings)
-    yield from _grace(replica)
-    yield from _web(settings.web)
+        yield from _check_portal(settings)
+    yield from _check_grace_period(replica)
+    yield from _check_web(settings.web)
     for name, destination in settings.destinations.items():
-        yield from _own(destination, ("destinations", name))
-        yield from _database_field(destination.key_suffix, ("destinations", name, "key_suffix"), settings)
-        yield from _requests(destination, ("destinations", name, "requests"), settings)
+        yield from _check_destination_keys(destination, ("destinations", name))
+        yield from _check_database_field(destination.key_suffix, ("destinations", name, "key_suffix"), settings)
+        yield from _check_requests(destination, ("destinations", name, "requests"), settings)
 
 
-def _grace(replica: ReplicaSection) -> Iterator[KeyProblem]:
+def _check_grace_period(replica: ReplicaSection) -> Iterator[KeyProblem]:
     grace_s, path = replica.termination_grace_s, ("replica", "termination_grace_s")
     if grace_s < MIN_GRACE_S:
         yield KeyProblem(path, f"{grace_s:.15g} s is too short for a graceful shutdown; allow at least {MIN_GRACE_S} s")
@@ -65,7 +65,7 @@ def _grace(replica: ReplicaSection) -> Iterator[KeyProblem]:
         )
 
 
-def _web(web: WebSection) -> Iterator[KeyProblem]:
+def _check_web(web: WebSection) -> Iterator[KeyProblem]:
     if web.trusted_user_header and not web.trusted_proxies:
         text = "requires {other}, which is not set"
         yield KeyProblem(("web", "trusted_user_header"), text, ("web", "trusted_proxies"))
@@ -73,7 +73,7 @@ def _web(web: WebSection) -> Iterator[KeyProblem]:
         yield KeyProblem(("web", "wake_url"), "needs {other}; set that, or remove this key", ("web", "wake_token"))
 
 
-def _database_identity(settings: "Settings") -> Iterator[KeyProblem]:
+def _check_database_identity(settings: "Settings") -> Iterator[KeyProblem]:
     database, path = settings.database, ("database", "identity")
     for key, provider in (("aws_role_arn", "aws"), ("azure_client_id", "azure")):
         if getattr(database, key) and database.identity != provider:
@@ -88,19 +88,19 @@ def _database_identity(settings: "Settings") -> Iterator[KeyProblem]:
         yield KeyProblem(("databases", "listed", "hosts"), text, path)
 
 
-def _deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iterator[KeyProblem]:
+def _check_deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iterator[KeyProblem]:
     limits = [("lease_s", replica.lease_s, LEASE_MARGIN_S)]
     if replica.has_explicit_drain:
         limits.append(("drain_s", replica.drain_s, SETTLE_MARGIN_S))
-    for key, limit_s, more_s in limits:
-        if deadline_s + more_s >= limit_s:
-            text = f"{deadline_s:.15g} s + {more_s} s must be less than {{other}}, {limit_s:.15g} s"
+    for key, limit_s, required_margin_s in limits:
+        if deadline_s + required_margin_s >= limit_s:
+            text = f"{deadline_s:.15g} s + {required_margin_s} s must be less than {{other}}, {limit_s:.15g} s"
             yield KeyProblem(path, text, ("replica", key))
 
 
-def _totals(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
+def _reject_total_limits(section: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
     for key in ("max_in_flight", "rate_per_s"):
-        if getattr(each, f"{key}_total") is not None:
+        if getattr(section, f"{key}_total") is not None:
             text = (
                 "cannot be used with {other}, because the limit is tracked in a single database; use the "
                 f"per-replica {key} instead"
@@ -108,24 +108,24 @@ def _totals(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
             yield KeyProblem((*path, f"{key}_total"), text, ("databases",))
 
 
-def _database_field(template: str, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
+def _check_database_field(template: str, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
     if DATABASE_FIELD in template and not settings.databases.is_present:
         text = "contains {database}, but {other} is not set, so the database has no name; use a literal name instead"
         yield KeyProblem(path, text, ("databases",))
 
 
-def _requests(each: DestinationSettings, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
-    for topic, entry in each.requests.items():
-        yield from _condition(entry, (*path, topic))
-    for key, request in each.all_requests().items():
-        yield from _database_field(request.path, (*path, *key, "path"), settings)
+def _check_requests(destination: DestinationSettings, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
+    for topic, entry in destination.requests.items():
+        yield from _check_condition(entry, (*path, topic))
+    for key, request in destination.all_requests().items():
+        yield from _check_database_field(request.path, (*path, *key, "path"), settings)
         for name, value in request.query.items():
-            yield from _database_field(value, (*path, *key, "query", name), settings)
-        yield from _body(request, (*path, *key), settings)
-    yield from _ping(each, path)
+            yield from _check_database_field(value, (*path, *key, "query", name), settings)
+        yield from _check_body(request, (*path, *key), settings)
+    yield from _check_ping(destination, path)
 
 
-def _condition(entry: RequestEntry, path: KeyPath) -> Iterator[KeyProblem]:
+def _check_condition(entry: RequestEntry, path: KeyPath) -> Iterator[KeyProblem]:
     if entry.when and not entry.otherwise:
         text = "requires otherwise, the request for payloads that do not match; to discard those jobs, use filter"
         yield KeyProblem((*path, "when"), text)
@@ -139,7 +139,7 @@ def _condition(entry: RequestEntry, path: KeyPath) -> Iterator[KeyProblem]:
         yield KeyProblem((*path, "otherwise"), text)
 
 
-def _body(request: Request, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
+def _check_body(request: Request, path: KeyPath, settings: "Settings") -> Iterator[KeyProblem]:
     for key in ("body", "content_type"):
         if getattr(request, key) and not request.send_body:
             yield KeyProblem((*path, key), "has no effect, since {other} is false; remove one", (*path, "send_body"))
@@ -150,12 +150,12 @@ def _body(request: Request, path: KeyPath, settings: "Settings") -> Iterator[Key
         )
         yield KeyProblem((*path, "body"), text, (*path, "content_type"))
     if request.body and "database" in required_fields(request.body.parsed):
-        yield from _database_field(DATABASE_FIELD, (*path, "body"), settings)
+        yield from _check_database_field(DATABASE_FIELD, (*path, "body"), settings)
 
 
-def _ping(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that a test delivery can neither delete nor overwrite what jobs have written."""
-    if (ping := each.requests.get(PING_TOPIC)) is None:
+def _check_ping(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
+    """Check that a test delivery (`relay ping`) cannot delete or overwrite real data at the receiver."""
+    if (ping := destination.requests.get(PING_TOPIC)) is None:
         return
     if ping.method == "DELETE":
         yield KeyProblem((*path, PING_TOPIC, "method"), "a test delivery cannot use DELETE; use POST, PUT or PATCH")
@@ -169,19 +169,19 @@ def _ping(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
     if ping.body and any(name.startswith(("entity_", "tenant")) for name in required_fields(ping.body.parsed)):
         text = "a test delivery has no entity key or tenant; remove the field, or give it a default"
         yield KeyProblem((*path, PING_TOPIC, "body"), text)
-    taken = {"", "/", *(other.path for key, other in each.all_requests().items() if key[0] != PING_TOPIC)}
-    if ping.method in {"PUT", "PATCH"} and ping.path in taken:
+    paths_in_use = {"", "/", *(other.path for key, other in destination.all_requests().items() if key[0] != PING_TOPIC)}
+    if ping.method in {"PUT", "PATCH"} and ping.path in paths_in_use:
         text = "a test delivery would overwrite the resource at this path; use a dedicated path, such as /relay-ping"
         yield KeyProblem((*path, PING_TOPIC, "path"), text)
 
 
-def _retry(retry: Retry, path: KeyPath) -> Iterator[KeyProblem]:
+def _check_retry(retry: Retry, path: KeyPath) -> Iterator[KeyProblem]:
     if retry.cap_s < retry.base_s:
         text = f"{retry.cap_s:.15g} s is less than {{other}}, {retry.base_s:.15g} s"
         yield KeyProblem((*path, "cap_s"), text, (*path, "base_s"))
 
 
-def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
+def _check_endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     if not section.keys:
         yield KeyProblem(
             ("endpoints", "keys"),
@@ -189,8 +189,8 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
         )
     if not section.topics:
         yield KeyProblem(("endpoints", "topics"), "no topic is set: list the topics that customers may receive")
-    yield from _retry(section.retry, ("endpoints", "retry"))
-    yield from _endpoint_proxy(section)
+    yield from _check_retry(section.retry, ("endpoints", "retry"))
+    yield from _check_endpoint_proxy(section)
     if section.collect_disabled_s > section.discard_after_s:
         text = f"must be at most {{other}}, {section.discard_after_s:.15g} s, or the collected jobs would expire"
         yield KeyProblem(("endpoints", "collect_disabled_s"), text, ("endpoints", "discard_after_s"))
@@ -198,7 +198,7 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
         if signature.header is None and not _only_adds_headers(signature):
             text = "is required, unless the entry has only id_header or topic_header"
             yield KeyProblem(("endpoints", "signatures", index, "header"), text)
-    yield from _repeated(
+    yield from _check_duplicate_headers(
         (name, ("endpoints", "signatures", index, key))
         for index, signature in enumerate(section.signatures)
         for key in ("header", "timestamp_header", "id_header", "topic_header")
@@ -206,7 +206,7 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     )
 
 
-def _endpoint_proxy(section: EndpointsSection) -> Iterator[KeyProblem]:
+def _check_endpoint_proxy(section: EndpointsSection) -> Iterator[KeyProblem]:
     if section.proxy is not None and section.proxy_test_url is None:
         text = (
             "is required with {other}: set it to a URL that you control and that responds through the proxy, such as "
@@ -220,11 +220,11 @@ def _endpoint_proxy(section: EndpointsSection) -> Iterator[KeyProblem]:
 
 
 def _only_adds_headers(signature: EndpointSignature) -> bool:
-    written = set(signature.model_dump(exclude_unset=True, exclude_none=True))
-    return bool(written) and written <= {"id_header", "topic_header"}
+    explicit_keys = set(signature.model_dump(exclude_unset=True, exclude_none=True))
+    return bool(explicit_keys) and explicit_keys <= {"id_header", "topic_header"}
 
 
-def _portal(settings: "Settings") -> Iterator[KeyProblem]:
+def _check_portal(settings: "Settings") -> Iterator[KeyProblem]:
     if settings.portal.url is None:
         yield KeyProblem(("portal", "url"), "is required: set it to the public URL of the portal")
     if not settings.endpoints.is_present:
@@ -234,106 +234,118 @@ def _portal(settings: "Settings") -> Iterator[KeyProblem]:
         yield KeyProblem(("portal", "port"), text, ("web", "port"))
 
 
-def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
+def _defaults_and_destinations(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
     yield ("defaults",), settings.defaults
     for name, destination in settings.destinations.items():
         yield ("destinations", name), destination
 
 
-def _inheritable(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
+def _check_inheritable_keys(section: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
     """Check the keys that `defaults` and destinations have in common."""
-    yield from _retry(each.retry, (*path, "retry"))
+    yield from _check_retry(section.retry, (*path, "retry"))
     for key in ("success_statuses", "rate_limit_statuses"):
-        if both := getattr(each, key) & each.permanent_statuses:
-            text = f"contains {min(both)}, which is also in {{other}}; remove it from one of the two"
+        if overlap := getattr(section, key) & section.permanent_statuses:
+            text = f"contains {min(overlap)}, which is also in {{other}}; remove it from one of the two"
             yield KeyProblem((*path, key), text, (*path, "permanent_statuses"))
-    if each.tls.client_key_file and not each.tls.client_certificate_file:
-        text = f"{each.tls.client_key_file} has no certificate; {{other}} is not set"
+    if section.tls.client_key_file and not section.tls.client_certificate_file:
+        text = f"{section.tls.client_key_file} has no certificate; {{other}} is not set"
         yield KeyProblem((*path, "tls", "client_key_file"), text, (*path, "tls", "client_certificate_file"))
-    for name, value in each.headers.items():
-        if name.lower() in _CREDENTIALS and not isinstance(value, Secret):
+    for name, value in section.headers.items():
+        if name.lower() in _CREDENTIAL_HEADERS and not isinstance(value, Secret):
             yield KeyProblem((*path, "headers", name), f"is a credential; use a secret reference: {REFERENCE_SYNTAX}")
 
 
-def _own(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
+def _check_destination_keys(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
     """Check the keys that only destinations have."""
-    yield from _reachable(each, secret_text(each.url), path, (*path, "url"))
-    if each.auth is not None:
-        forms = [name for name, form in each.auth if form is not None]
-        if len(forms) != 1:
+    yield from _check_url_allowed(destination, secret_text(destination.url), path, (*path, "url"))
+    if destination.auth is not None:
+        methods = [name for name, method in destination.auth if method is not None]
+        if len(methods) != 1:
             advice = "set exactly one of bearer, basic, oauth2, aws, google or azure"
-            if not forms and "google" in each.auth.model_fields_set:
+            if not methods and "google" in destination.auth.model_fields_set:
                 advice = "write `google: {}` for the default audience"
-            yield KeyProblem((*path, "auth"), f"has {' and '.join(forms) or 'no authentication method'}; {advice}")
-        if each.auth.oauth2 is not None:
-            yield from _reachable(
-                each, secret_text(each.auth.oauth2.token_url), path, (*path, "auth", "oauth2", "token_url")
+            yield KeyProblem((*path, "auth"), f"has {' and '.join(methods) or 'no authentication method'}; {advice}")
+        if destination.auth.oauth2 is not None:
+            yield from _check_url_allowed(
+                destination,
+                secret_text(destination.auth.oauth2.token_url),
+                path,
+                (*path, "auth", "oauth2", "token_url"),
             )
-    if each.httpx is not None and each.auth is not None:
+    if destination.httpx is not None and destination.auth is not None:
         text = "cannot be combined with {other}; remove one of the two"
         yield KeyProblem((*path, "httpx"), text, (*path, "auth"))
-    if each.httpx is not None and each.httpx.arguments and each.httpx.auth is None:
+    if destination.httpx is not None and destination.httpx.arguments and destination.httpx.auth is None:
         text = "requires {other}, the callable that takes these arguments; set it, or remove this key"
         yield KeyProblem((*path, "httpx", "arguments"), text, (*path, "httpx", "auth"))
-    if each.signed and not (each.secrets or each.signatures):
+    if destination.signed and not (destination.secrets or destination.signatures):
         text = "no signing secret: list one, or set {other} to false"
         yield KeyProblem((*path, "secrets"), text, (*path, "signed"))
-    for key, listed in (("secrets", each.secrets), ("signatures", each.signatures)):
-        if listed and not each.signed:
+    for key, listed in (("secrets", destination.secrets), ("signatures", destination.signatures)):
+        if listed and not destination.signed:
             text = f"{len(listed)} listed, but {{other}} is false; remove one of the two"
             yield KeyProblem((*path, key), text, (*path, "signed"))
-    yield from _headers(each, path)
-    yield from _checked_statuses(each, path)
+    yield from _check_headers(destination, path)
+    yield from _check_success_when(destination, path)
 
 
-def _checked_statuses(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that `success_when` lists only statuses that can count as delivered, since it ignores all others."""
+def _check_success_when(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
+    """Check that `success_when` lists only statuses that can count as delivered. It never applies to other statuses."""
     checks = [
-        ((*path, "requests", *key), one.success_when, one.also_delivered) for key, one in each.all_requests().items()
+        ((*path, "requests", *key), request.success_when, request.also_delivered)
+        for key, request in destination.all_requests().items()
     ]
-    checks.append((path, each.success_when, frozenset(status for _, _, also in checks for status in also)))
-    for at, check, also in checks:
-        if check and (unused := check.statuses.difference(also, each.success_statuses or range(200, 300))):
+    checks.append(
+        (
+            path,
+            destination.success_when,
+            frozenset(status for _, _, also_delivered in checks for status in also_delivered),
+        )
+    )
+    for check_path, check, also_delivered in checks:
+        if check and (
+            unused := check.statuses.difference(also_delivered, destination.success_statuses or range(200, 300))
+        ):
             setting = "success_statuses" if min(unused) < 300 else "also_delivered in requests"
             text = f"contains {min(unused)}, which never counts as delivered; remove it, or add it to {setting}"
-            yield KeyProblem((*at, "success_when", "statuses"), text)
+            yield KeyProblem((*check_path, "success_when", "statuses"), text)
 
 
-def _reachable(each: DestinationSettings, url: str, path: KeyPath, key: KeyPath) -> Iterator[KeyProblem]:
-    """Check whether the destination may send to the `url` at `key`; it is empty if it cannot be read."""
+def _check_url_allowed(destination: DestinationSettings, url: str, path: KeyPath, key: KeyPath) -> Iterator[KeyProblem]:
+    """Check the `url` at `key` against `insecure_http` and `egress`. `url` is empty if it is an unreadable secret."""
     if not url:
         return
     name = host(url)
-    if url[:7].lower() == "http://" and not each.insecure_http and not is_loopback(name):
+    if url[:7].lower() == "http://" and not destination.insecure_http and not is_loopback(name):
         text = f"plain http to {name}: use https, or set {{other}} to true (it is false)"
         yield KeyProblem(key, text, (*path, "insecure_http"))
-    if each.proxy is None and is_address(name) and (why := address_error(name, each.egress)):
-        yield KeyProblem(key, f"{why}; {{other}} does not allow it", (*path, "egress"))
+    if destination.proxy is None and is_address(name) and (error := address_error(name, destination.egress)):
+        yield KeyProblem(key, f"{error}; {{other}} does not allow it", (*path, "egress"))
 
 
-def _headers(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that no header has two values, and that receivers get each timestamp that is signed."""
-    written: list[tuple[str, KeyPath]] = [(name, (*path, "headers", name)) for name in each.headers]
-    if each.auth is not None:
-        added = ("Authorization", *(SIGNATURE_HEADERS if each.auth.aws is not None else ()))
-        written += [(name, (*path, "auth")) for name in added]
-    for index, signature in enumerate(each.signatures):
-        at: KeyPath = (*path, "signatures", index)
-        written.append((signature.header, (*at, "header")))
+def _check_headers(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
+    """Check that no header is set twice, and that every signed timestamp is also sent to the receiver."""
+    headers: list[tuple[str, KeyPath]] = [(name, (*path, "headers", name)) for name in destination.headers]
+    if destination.auth is not None:
+        added = ("Authorization", *(SIGNATURE_HEADERS if destination.auth.aws is not None else ()))
+        headers += [(name, (*path, "auth")) for name in added]
+    for index, signature in enumerate(destination.signatures):
+        signature_path: KeyPath = (*path, "signatures", index)
+        headers.append((signature.header, (*signature_path, "header")))
         if signature.timestamp_header is not None:
-            written.append((signature.timestamp_header, (*at, "timestamp_header")))
-        sent = each.secrets or signature.timestamp_header or "{timestamp}" in signature.prefix
-        if "{timestamp}" in signature.content and not sent:
+            headers.append((signature.timestamp_header, (*signature_path, "timestamp_header")))
+        sends_timestamp = destination.secrets or signature.timestamp_header or "{timestamp}" in signature.prefix
+        if "{timestamp}" in signature.content and not sends_timestamp:
             yield KeyProblem(
-                (*at, "content"),
+                (*signature_path, "content"),
                 "contains {timestamp}, but no header sends the timestamp: set {other}",
-                (*at, "timestamp_header"),
+                (*signature_path, "timestamp_header"),
             )
-    yield from _repeated(written)
+    yield from _check_duplicate_headers(headers)
 
 
-def _repeated(headers: Iterable[tuple[str, KeyPath]]) -> Iterator[KeyProblem]:
-    first: dict[str, KeyPath] = {}
+def _check_duplicate_headers(headers: Iterable[tuple[str, KeyPath]]) -> Iterator[KeyProblem]:
+    first_paths: dict[str, KeyPath] = {}
     for name, key in headers:
-        if (other := first.setdefault(name.lower(), key)) != key:
+        if (other := first_paths.setdefault(name.lower(), key)) != key:
             yield KeyProblem(key, "is the same header as {other}", other)

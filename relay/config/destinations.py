@@ -1,4 +1,4 @@
-"""The keys of destinations and of `defaults`; see `relay.config.sections`."""
+"""The settings of destinations and of `defaults`. See `relay.config.sections` for the other sections."""
 
 from typing import Annotated, Any, Literal
 
@@ -61,7 +61,7 @@ class Retry(Section):
 
     @property
     def explicit_delay_keys(self) -> set[str]:
-        """The keys that determine the delays, and that the configuration has set."""
+        """The backoff settings that the configuration sets explicitly."""
         return self.model_fields_set & {"base_s", "factor", "cap_s"}
 
 
@@ -153,7 +153,7 @@ class Defaults(Section):
     """Whether to sign requests. If `true`, you must set `secrets` or `signatures`."""
 
 
-# What each preset stands for; written keys override it.
+# The signature settings that each preset implies. Explicit settings override them.
 PRESETS: dict[str, dict[str, str]] = {
     "github": {"header": "X-Hub-Signature-256", "prefix": "sha256="},
     "shopify": {"header": "X-Shopify-Hmac-Sha256", "encoding": "base64"},
@@ -165,7 +165,8 @@ PRESETS: dict[str, dict[str, str]] = {
     },
     "stripe": {"header": "Stripe-Signature", "prefix": "t={timestamp},v1=", "content": "{timestamp}.{body}"},
 }
-# The service's own middleware refuses a request without these. The domain is one that no shop can have.
+# Extra headers that each service's verification middleware requires. The Shopify domain ends in .invalid so that it
+# cannot belong to a real shop.
 PRESET_HEADERS: dict[str | None, dict[str, str]] = {
     "github": {"X-GitHub-Event": "{topic}", "X-GitHub-Delivery": "{id}"},
     "shopify": {
@@ -202,10 +203,11 @@ class Signature(Section):
 
     @model_validator(mode="before")
     @classmethod
-    def _preset(cls, data: Any) -> Any:
+    def _apply_preset(cls, data: Any) -> Any:
         if not isinstance(data, dict) or not data.get("preset"):
             return data
-        # An unknown preset is reported by itself. It gets GitHub's keys, so that no missing key is reported too.
+        # Field validation reports an unknown preset. Fall back to GitHub's settings to avoid a second error about the
+        # missing `header`.
         return {**PRESETS.get(str(data["preset"]), PRESETS["github"]), **data}
 
 
@@ -243,7 +245,7 @@ class OAuth2(Section):
 
     @field_validator("parameters")
     @classmethod
-    def _no_client_secret(cls, parameters: dict[str, Any]) -> dict[str, Any]:
+    def _reject_client_secret(cls, parameters: dict[str, Any]) -> dict[str, Any]:
         if "client_secret" in parameters:
             raise ValueError("must not contain client_secret; remove it, and set auth_style to body")
         return parameters
@@ -346,7 +348,7 @@ class OtherwiseRequest(Request):
 
     @model_validator(mode="before")
     @classmethod
-    def _body_is_sent(cls, data: Any) -> Any:
+    def _body_implies_send_body(cls, data: Any) -> Any:
         return {"send_body": True, **data} if isinstance(data, dict) and "body" in data else data
 
 
@@ -402,10 +404,10 @@ class DestinationSettings(Defaults):
     """Allow http:// URLs for non-loopback hosts. Payloads are sent unencrypted."""
 
     def all_requests(self) -> dict[tuple[str, ...], Request]:
-        """Return every entry and every `otherwise` request, by its key path under `requests`."""
-        found: dict[tuple[str, ...], Request] = {}
+        """Return every `requests` entry and `otherwise` request, keyed by its path under `requests`."""
+        requests: dict[tuple[str, ...], Request] = {}
         for topic, entry in self.requests.items():
-            found[topic,] = entry
+            requests[topic,] = entry
             if entry.otherwise:
-                found[topic, "otherwise"] = entry.otherwise
-        return found
+                requests[topic, "otherwise"] = entry.otherwise
+        return requests

@@ -1,4 +1,4 @@
-"""The `RELAY_` environment variables, which override the file."""
+"""The `RELAY_*` environment variables, which override settings in the configuration file."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -15,7 +15,8 @@ from relay.config.yaml_file import MAX_DEPTH
 
 PREFIX = "RELAY_"
 FILE_VARIABLE = "RELAY_CONFIG"
-# Every release refuses a RELAY_ variable that it does not know, and the chart cannot tell the version of an image.
+# Aliases for the Helm chart. The relay rejects unknown RELAY_* variables, and the chart may deploy an older image, so
+# the chart passes newer settings under another prefix.
 _CHART_VARIABLES = {"OUTBOX_RELAY_WAKE_URL": "RELAY_WEB_WAKE_URL"}
 _SECRET_KEYS = {
     "dsn",
@@ -27,15 +28,16 @@ _SECRET_KEYS = {
     "endpoints_token",
     "wake_token",
 }
-# Kubernetes sets these in every pod for each Service of the namespace, and a Service may be named `relay`.
+# Kubernetes injects these variables into every pod for each Service in the namespace. For a Service named `relay`, they
+# begin with RELAY_.
 _SERVICE_LINK = re.compile(r"_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$")
 _SERVICE_URL = re.compile(r"(tcp|udp|sctp)://")
 
 
 class Environment(EnvSettingsSource):
-    """The variables `RELAY_<SECTION>_<KEY>`. Lists and mappings are JSON; an empty variable counts as not set.
+    """Reads the `RELAY_<SECTION>_<KEY>` variables. Lists and mappings are JSON, and an empty variable counts as unset.
 
-    `overriding` has the name of each variable that sets a key, by the key's path.
+    `overrides` maps the path of each overridden key to the name of its variable.
     """
 
     def __init__(self, tree: type[BaseSettings], environ: Mapping[str, str]) -> None:
@@ -43,53 +45,53 @@ class Environment(EnvSettingsSource):
         names = {
             name: path
             for name, path in setting_variables(tree).items()
-            if environ.get(name) and not _service_link(name, environ[name])
+            if environ.get(name) and not _is_service_link(name, environ[name])
         }
         self.env_vars = {name.lower(): environ[name] for name in names}
         self.overrides = {path: name for name, path in names.items()}
         self._environ = environ
 
     def decode_complex_value(self, field_name: str, field: FieldInfo, value: Any) -> Any:
-        """Return the decoded JSON. Text that is not JSON is returned as is, so that the field's own rule refuses it."""
+        """Decode a JSON value. Invalid or too deeply nested JSON is returned as is, for the field to reject."""
         try:
             decoded = super().decode_complex_value(field_name, field, value)
         except (ValueError, RecursionError):
             return value
-        return decoded if _fits(decoded, MAX_DEPTH) else value
+        return decoded if _is_within_depth(decoded, MAX_DEPTH) else value
 
     def override(self, content: Mapping[str, Any]) -> dict[str, Any]:
-        """Return `content` with the variables' values; each replaces the whole key that it names."""
+        """Return the file's `content` with the overrides applied. A variable replaces a key's entire value."""
         raw = dict(content)
         for section, values in self().items():
-            own = raw.get(section) or {}
-            if isinstance(own, dict):  # pydantic refuses anything else later
+            file_values = raw.get(section) or {}
+            if isinstance(file_values, dict):  # pydantic rejects other types later
                 secrets = {
                     key: from_variable(self.overrides[section, key], self._environ)
                     for key in values.keys() & _SECRET_KEYS
                 }
-                raw[section] = {**own, **values, **secrets}
+                raw[section] = {**file_values, **values, **secrets}
         return raw
 
     def problems(self) -> Iterator[KeyProblem]:
-        """Yield a problem for each variable that is not UTF-8; those of secrets are checked with the secrets."""
+        """Yield a problem for each variable that is not UTF-8. Secrets are skipped: `from_variable` checks them."""
         for path, name in self.overrides.items():
             if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
 
 
 def apply_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
-    """Return `environ` with the chart's values under the names of their settings, unless these are set."""
-    return {**{usual: environ[own] for own, usual in _CHART_VARIABLES.items() if own in environ}, **environ}
+    """Return `environ` with each Helm chart alias copied to its RELAY_* variable, unless that variable is set."""
+    return {**{name: environ[alias] for alias, name in _CHART_VARIABLES.items() if alias in environ}, **environ}
 
 
-def _fits(value: object, levels: int) -> bool:
+def _is_within_depth(value: object, levels: int) -> bool:
     """Whether `value` is nested less than `levels` deep."""
     items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return levels > 0 and all(_fits(item, levels - 1) for item in items)
+    return levels > 0 and all(_is_within_depth(item, levels - 1) for item in items)
 
 
 def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
-    """Return the name of every variable with the path of the key that it sets. Destinations have no variables."""
+    """Map the name of each supported variable to the path of the key that it sets. Destinations have no variables."""
     return {
         f"{PREFIX}{section}_{key}".upper(): (section, key)
         for section, field in tree.model_fields.items()
@@ -99,13 +101,13 @@ def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
 
 
 def unknown_variable_errors(environ: Mapping[str, str], names: set[str], tree: type[BaseModel]) -> Iterator[str]:
-    """Yield a sentence for each RELAY_ variable that is not in `names`."""
+    """Yield an error message for each RELAY_* variable that is not in `names`."""
     for name, value in sorted(environ.items()):
-        if not name.startswith(PREFIX) or name in names or _service_link(name, value):
+        if not name.startswith(PREFIX) or name in names or _is_service_link(name, value):
             continue
         yield f"{name}: unknown variable; {variable_hint(name, PREFIX, names, tree)}"
 
 
-def _service_link(name: str, value: str) -> bool:
-    """Whether Kubernetes set this variable for a Service, even if it has the name of a setting."""
+def _is_service_link(name: str, value: str) -> bool:
+    """Whether Kubernetes injected this variable for a Service. Its name can collide with a setting's variable."""
     return bool(_SERVICE_LINK.search(name) or (name.endswith("_PORT") and _SERVICE_URL.match(value)))

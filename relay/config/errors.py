@@ -1,4 +1,4 @@
-"""Errors of the configuration: where a key is written, its path, and a sentence that says what to do."""
+"""Formats configuration errors. Each error has a source location, a key path and a message that suggests a fix."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -34,7 +34,7 @@ NON_INHERITED_KEYS = {
         "insecure_http",
     )
 }
-# The values of these keys, and of all keys below them, are never shown.
+# Error messages never show the values of these keys, or of any key nested under them.
 _SECRET_KEYS = {
     "dsn",
     "listen_dsn",
@@ -56,14 +56,19 @@ _SECRET_KEYS = {
     "wake_token",
     "keys",
 }
-# Aliases can repeat a mistake thousands of times.
-_MOST_LINES = 100
-_EXPECTED = {"dict_type": "a mapping", "model_type": "a mapping", "tuple_type": "a list", "frozen_set_type": "a list"}
+# The maximum number of problems in one error. YAML aliases can repeat a mistake thousands of times.
+_MAX_PROBLEMS = 100
+_EXPECTED_TYPES = {
+    "dict_type": "a mapping",
+    "model_type": "a mapping",
+    "tuple_type": "a list",
+    "frozen_set_type": "a list",
+}
 
 
 @dataclass(frozen=True, slots=True)
 class KeyProblem:
-    """What is wrong with the key at `path`. In `text`, `{other}` stands for the path of a second key, `other`."""
+    """A validation error for the key at `path`. The placeholder `{other}` in `text` is replaced by the path `other`."""
 
     path: KeyPath
     text: str
@@ -71,16 +76,19 @@ class KeyProblem:
 
     @property
     def destination(self) -> str | None:
-        """The only destination that is affected, or None if there may be others."""
+        """The name of the affected destination, or None if the problem is not specific to one destination."""
         return str(self.path[1]) if self.path[:1] == ("destinations",) and len(self.path) > 1 else None
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigOrigin:
-    """Where settings were read from: the file (None if there was none), the line of each key, overriding variables.
+    """Where the settings were read from. Used to locate errors, and to detect changes on disk.
 
-    `mounted` holds the secret in each file that the configuration refers to, `text` and `content` what the file
-    contained, and `warnings` what is suspicious about its text.
+    - `file`: the configuration file, or None if there is no file. `text` and `content` are its raw and parsed contents.
+    - `lines`: the line number of each key.
+    - `variables`: the environment variable that overrides each key.
+    - `secret_files`: the secret that was read from each referenced file.
+    - `warnings`: likely mistakes that were found during loading.
     """
 
     file: str | None = None
@@ -92,23 +100,23 @@ class ConfigOrigin:
     warnings: tuple[str, ...] = ()
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
-        """Return an error with one line for each problem; a problem with an inherited key appears once."""
+        """Return a ConfigError with one line per problem. A problem that several destinations inherit appears once."""
         lines = list(dict.fromkeys(map(self.format_problem, problems)))
-        more = [f"and {pluralize(len(lines) - _MOST_LINES, 'more problem')}"] if len(lines) > _MOST_LINES else []
-        return ConfigError("\n".join([*lines[:_MOST_LINES], *more]))
+        more = [f"and {pluralize(len(lines) - _MAX_PROBLEMS, 'more problem')}"] if len(lines) > _MAX_PROBLEMS else []
+        return ConfigError("\n".join([*lines[:_MAX_PROBLEMS], *more]))
 
     def format_problem(self, problem: KeyProblem) -> str:
-        """Return the problem with its location and its key."""
+        """Format a problem as `location: key: message`."""
         path = self.defining_path(problem.path)
         text = problem.text.replace("{other}", format_key_path(self.defining_path(problem.other)))
         line = f"{self._location(path)}: {format_key_path(path)}: {text}" if path else f"{self._location(path)}: {text}"
-        # A key may contain line breaks and terminal escape sequences.
+        # Escape the line, because a key may contain line breaks and terminal escape sequences.
         return printable(line)
 
     def defining_path(self, path: KeyPath) -> KeyPath:
-        """Return the path where a key is written: below `defaults` if a destination inherits it."""
-        own = path in self.lines or path[2:3] in NON_INHERITED_KEYS
-        return ("defaults", *path[2:]) if path[:1] == ("destinations",) and len(path) > 2 and not own else path
+        """Return the path at which a key is defined, which is under `defaults` if a destination inherits the key."""
+        is_explicit = path in self.lines or path[2:3] in NON_INHERITED_KEYS
+        return ("defaults", *path[2:]) if path[:1] == ("destinations",) and len(path) > 2 and not is_explicit else path
 
     def _location(self, path: KeyPath) -> str:
         if variable := self.variables.get(path[:2]):
@@ -122,19 +130,19 @@ class ConfigOrigin:
 
 
 def is_in_body(path: KeyPath) -> bool:
-    """Whether a key is the `body` of an entry of `requests`, or a part of one."""
+    """Whether `path` is, or is nested under, the `body` of a `requests` entry."""
     return path_in_request(path)[:1] == ("body",)
 
 
 def is_in_query(path: KeyPath) -> bool:
-    """Whether a key is the `query` of an entry of `requests`, or one of its parameters."""
+    """Whether `path` is, or is nested under, the `query` of a `requests` entry."""
     return path_in_request(path)[:1] == ("query",)
 
 
 def is_in_filter(path: KeyPath) -> bool:
-    """Whether a key is a setting in the filter syntax, or a part of one."""
-    of_destination = path[:3:2] in {("destinations", "filter"), ("destinations", "success_when")}
-    return of_destination or path_in_request(path)[:1] in {("when",), ("success_when",)}
+    """Whether `path` is, or is nested under, a setting in filter syntax: `filter`, `when` or `success_when`."""
+    is_destination_filter = path[:3:2] in {("destinations", "filter"), ("destinations", "success_when")}
+    return is_destination_filter or path_in_request(path)[:1] in {("when",), ("success_when",)}
 
 
 def path_in_request(path: KeyPath) -> KeyPath:
@@ -152,58 +160,58 @@ def format_key_path(path: KeyPath) -> str:
 def validation_problems(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyProblem]:
     """Yield a problem for each error that pydantic found while it validated `tree`."""
     errors = error.errors(include_url=False)
-    unknown = {found["loc"] for found in errors if found["type"] == "extra_forbidden"}
-    for found in errors:
+    unknown = {details["loc"] for details in errors if details["type"] == "extra_forbidden"}
+    for details in errors:
         # Every destination inherits an unknown key from `defaults`, but only the hint for `defaults` applies.
-        location = found["loc"]
+        location = details["loc"]
         if location in unknown and location[0] == "destinations" and ("defaults", *location[2:]) in unknown:
             continue
-        # pydantic adds this part to the location when a mapping's key is wrong and not its value.
+        # pydantic appends "[key]" to the location if the error is in a mapping's key rather than its value.
         path = tuple(part for part in location if part != "[key]")
-        cause = found.get("ctx", {}).get("error")
-        within = cause.location if isinstance(cause, FilterError | BodySyntaxError) else ()
-        yield KeyProblem((*path, *within), _sentence(path, found, tree))
+        cause = details.get("ctx", {}).get("error")
+        subpath = cause.location if isinstance(cause, FilterError | BodySyntaxError) else ()
+        yield KeyProblem((*path, *subpath), _format_message(path, details, tree))
 
 
-def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) -> str:
-    kind, value, context = found["type"], found["input"], found.get("ctx", {})
+def _format_message(path: KeyPath, details: Mapping[str, Any], tree: type[BaseModel]) -> str:
+    kind, value, context = details["type"], details["input"], details.get("ctx", {})
     if kind == "extra_forbidden":
         return unknown_key_message(str(path[-1]), generic_path(path[:-1], tree), tree)
     if kind == "missing":
         return "not set, and there is no default"
     if kind == "value_error":
         text = str(context["error"])
-        return f"{_shown(value)}: {text}" if _showable(path, value) else text
-    if kind in _EXPECTED:
-        example = f"; write [{value}]" if _EXPECTED[kind] == "a list" and _showable(path, value) else ""
+        return f"{_format_value(value)}: {text}" if _is_safe_to_show(path, value) else text
+    if kind in _EXPECTED_TYPES:
+        example = f"; write [{value}]" if _EXPECTED_TYPES[kind] == "a list" and _is_safe_to_show(path, value) else ""
         if path[:3:2] == ("destinations", "requests") and path[4:] == ("otherwise",):
             example = ', such as {method: DELETE, path: "/{entity_id}"}'
-        return f"is {_kind_of(value)}; must be {_EXPECTED[kind]}{example}"
-    message = found["msg"].replace("Input should", "must").replace("String should", "must")
+        return f"is {_describe_type(value)}; must be {_EXPECTED_TYPES[kind]}{example}"
+    message = details["msg"].replace("Input should", "must").replace("String should", "must")
     if kind == "string_type" and value is None:
         message = "is empty; write text, in quotes if the text is null, or remove it"
     elif kind == "string_type" and isinstance(value, int | float):
         message = f"{message}; quote it"
     elif kind == "string_type" and isinstance(value, dict):
         message = f"{message}; quote it if it begins with {{"
-    return f"{_shown(value)}: {message}" if _showable(path, value) else message
+    return f"{_format_value(value)}: {message}" if _is_safe_to_show(path, value) else message
 
 
-def _showable(path: KeyPath, value: object) -> bool:
-    # A connection string may stand where the mapping of a named database belongs.
+def _is_safe_to_show(path: KeyPath, value: object) -> bool:
+    # A user may have written a connection string, with a password, in place of a named database's settings.
     is_database = path[:1] == ("databases",) and "=" in str(value)
     if is_database or not _SECRET_KEYS.isdisjoint(path) or not isinstance(value, str | int | float):
         return False
     text = str(value)
-    # A secret that was written below the wrong key is still a secret.
+    # Hide anything that looks like a secret, because a secret may have been put under the wrong key.
     return len(text) <= 80 and text.isprintable() and "whsec_" not in text and "://" not in text
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else repr(value)
 
 
-def _kind_of(value: object) -> str:
+def _describe_type(value: object) -> str:
     match value:
         case None:
             return "empty"

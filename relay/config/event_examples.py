@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 _TIME = "2026-01-31T09:30:00+00:00"
-_WHY = "503 Service Unavailable"
+_REASON = "503 Service Unavailable"
 _DESTINATION = "billing"
 _ENDPOINT = "ep." + "0" * 20
 _MANY_JOBS = {"count": 100, "job_ids": list(range(1, 101))}
@@ -21,24 +21,24 @@ _ADVICE = {"headline": "jobs are delayed", "remedy": "run `relay status`"}
 
 # The `destination` and `data` of each example, by topic.
 _EXAMPLES: Mapping[str, list[tuple[str | None, Mapping[str, object]]]] = {
-    "relay.job.dead": [(_DESTINATION, {**_MANY_JOBS, "why": _WHY}), (_DESTINATION, {**_ONE_JOB, "why": None})],
+    "relay.job.dead": [(_DESTINATION, {**_MANY_JOBS, "why": _REASON}), (_DESTINATION, {**_ONE_JOB, "why": None})],
     "relay.job.delayed": [
         (_DESTINATION, {**_DESTINATION_INCIDENT, **_ADVICE, "topics": list("abcde")}),
         (None, {**_ROUTING_INCIDENT, **_ADVICE, "topics": []}),
     ],
     "relay.job.recovered": [(_DESTINATION, _DESTINATION_INCIDENT), (None, _ROUTING_INCIDENT)],
     "relay.destination.paused": [
-        (_DESTINATION, {"why": _WHY, "until": _TIME}),
-        (_DESTINATION, {"why": _WHY, "until": None}),
+        (_DESTINATION, {"why": _REASON, "until": _TIME}),
+        (_DESTINATION, {"why": _REASON, "until": None}),
     ],
     "relay.destination.resumed": [(_DESTINATION, {})],
-    "relay.destination.failing": [(_DESTINATION, {"since": _TIME, "why": _WHY})],
+    "relay.destination.failing": [(_DESTINATION, {"since": _TIME, "why": _REASON})],
     "relay.destination.recovered": [(_DESTINATION, {})],
     "relay.entity.blocked": [(_DESTINATION, _MANY_JOBS), (_DESTINATION, _ONE_JOB)],
-    "relay.endpoint.failing": [(_ENDPOINT, {**_ENDPOINT_FIELDS, "since": _TIME, "why": _WHY})],
+    "relay.endpoint.failing": [(_ENDPOINT, {**_ENDPOINT_FIELDS, "since": _TIME, "why": _REASON})],
     "relay.endpoint.recovered": [(_ENDPOINT, _ENDPOINT_FIELDS)],
     "relay.endpoint.disabled": [
-        (_ENDPOINT, {**_ENDPOINT_FIELDS, "by": "relay", "why": _WHY, "collects_until": _TIME}),
+        (_ENDPOINT, {**_ENDPOINT_FIELDS, "by": "relay", "why": _REASON, "collects_until": _TIME}),
         (_ENDPOINT, {**_ENDPOINT_FIELDS, "by": "tenant", "why": None, "collects_until": None}),
     ],
     "relay.replay.finished": [(_DESTINATION, {"replay": 1, "jobs": 2, "delivered": 1, "dead": 1, "stopped": False})],
@@ -52,7 +52,7 @@ _EXAMPLES: Mapping[str, list[tuple[str | None, Mapping[str, object]]]] = {
 
 
 class ExampleEvent(NamedTuple):
-    """The parts of a job that a template can read. No relay event has a tenant, even if it is about an endpoint."""
+    """The job fields that a request template can read. Relay events never have a tenant, even endpoint events."""
 
     payload: Mapping[str, Any]
     entity_key: str | None = None
@@ -60,7 +60,7 @@ class ExampleEvent(NamedTuple):
 
 
 def example_events(topic: str) -> Iterator[ExampleEvent]:
-    """Yield the examples of an event topic, as outbox.write_event would write them."""
+    """Yield the example events of a topic, in the format that the SQL function outbox.write_event produces."""
     for destination, data in _EXAMPLES[topic]:
         payload = {"type": topic, "version": 1, "timestamp": _TIME, "destination": destination, "data": data}
         subject = str(data["subject"]) if "subject" in data else None

@@ -1,7 +1,8 @@
-"""Warnings about `requests` entries that require a field which a subscribed relay event lacks.
+"""Warns if a `requests` template requires a field that is missing from a relay event that the destination receives.
 
-A destination's `filter` and an entry's `when` can keep an event away from a template, so both are evaluated on the
-examples in `relay.config.event_examples`:
+Relay events are the jobs that the relay itself emits, such as `relay.job.dead`. A destination's `filter` or an entry's
+`when` can prevent an event from reaching a template, so both are evaluated on the examples in
+`relay.config.event_examples`:
 
 - If no event of a topic has the field, the warning appears unless the conditions exclude the whole topic.
 - If only some events lack the field, the warning appears if an example without the field satisfies the conditions.
@@ -36,7 +37,11 @@ _FIXED_VALUES = (("type",), ("version",))
 
 
 class _RequiredField(NamedTuple):
-    """A field without a default, in a `setting` of the request at `key`. `path` is set for a field of the payload."""
+    """A template field that has no default.
+
+    `key` identifies the request under `requests`, and `setting` is the part of the request that uses the field. `path`
+    is the JSON path of a payload field, and None for other fields.
+    """
 
     key: str
     setting: _Setting
@@ -46,7 +51,8 @@ class _RequiredField(NamedTuple):
     def is_missing_from(self, event: ExampleEvent) -> bool:
         if self.path is not None:
             return matches_predicate(Exists(self.path, wanted=False), event.payload)
-        # Other checks cover {database}, and every job has the fields that are not in `path_values`.
+        # {database} is validated elsewhere, so it gets a dummy value. Fields that `path_values` does not return exist
+        # on every job.
         return path_values(event, "any").get(self.name.removesuffix("_sha256"), "") is None
 
     @property
@@ -55,17 +61,17 @@ class _RequiredField(NamedTuple):
 
 
 def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[str]:
-    """Yield one warning for each required field that a relay event of this destination can lack."""
-    forms = resolve_requests(settings)
-    if not forms:
+    """Yield a warning for each required field that may be missing from a relay event sent to this destination."""
+    templates = resolve_requests(settings)
+    if not templates:
         return
     conditions = (settings.filter.predicate,) if settings.filter else ()
     affected = defaultdict[tuple[str, _RequiredField], list[str]](list)
     for topic in EVENT_TOPICS:
         if matches(settings.topics, topic):
-            entry = find_template(forms, topic)
-            for field, is_always in _missing_fields(entry, list(example_events(topic)), conditions).items():
-                affected[entry.topic, field].append(topic if is_always else f"some {topic}")
+            entry = find_template(templates, topic)
+            for field, is_always_missing in _missing_fields(entry, list(example_events(topic)), conditions).items():
+                affected[entry.topic, field].append(topic if is_always_missing else f"some {topic}")
     for (pattern, field), topics in affected.items():
         alternative = ", or add a separate entry for each of these topics" if pattern.endswith("*") else ""
         yield printable(
@@ -73,11 +79,14 @@ def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[s
             f"{join_names(topics, limit=len(EVENT_TOPICS))} events, so they become dead letters: "
             f"{_FIXES[field.setting]}{alternative} (docs/operate/events.md)"
         )
-    yield from _missing_ping_fields(name, find_template(forms, PING_TOPIC))
+    yield from _missing_ping_fields(name, find_template(templates, PING_TOPIC))
 
 
 def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
-    """Loading the configuration already rejects a ping that requires an entity key or a tenant."""
+    """Yield a warning for each payload field that the ping request requires but a test delivery lacks.
+
+    A required entity key or tenant needs no warning, because `cross_checks` rejects it.
+    """
     ping = ExampleEvent({"type": PING_TOPIC, "destination": name})
     for field in dict.fromkeys(_required_fields(PING_TOPIC, entry)):
         if field.is_missing_from(ping):
@@ -90,16 +99,16 @@ def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
 def _missing_fields(
     entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> dict[_RequiredField, bool]:
-    """Return the required fields that one topic's events can lack, each with whether all its events do."""
-    found = {}
-    for field, needed_if in _fields_with_conditions(entry, examples, conditions):
-        lacking = [each for each in examples if field.is_missing_from(each)]
+    """Map each required field that a topic's events can lack to True if all lack it, or False if only some do."""
+    missing = {}
+    for field, condition in _fields_with_conditions(entry, examples, conditions):
+        lacking = [example for example in examples if field.is_missing_from(example)]
         if len(lacking) == len(examples):
-            if any(_may_hold(needed_if, each) for each in examples):
-                found[field] = True
-        elif any(matches_predicate(needed_if, each.payload) for each in lacking):
-            found[field] = False
-    return found
+            if any(_can_match(condition, example) for example in examples):
+                missing[field] = True
+        elif any(matches_predicate(condition, example.payload) for example in lacking):
+            missing[field] = False
+    return missing
 
 
 def _fields_with_conditions(
@@ -109,24 +118,24 @@ def _fields_with_conditions(
     branches = [conditions]
     if entry.when:
         when = entry.when.predicate
-        for path in (path for each in examples for path in missing_paths(when, each.payload)):
+        for path in (path for example in examples for path in missing_paths(when, example.payload)):
             yield _RequiredField(entry.topic, "when", format_path(path), path), Junction("all", conditions)
         branches = [(*conditions, when), (*conditions, Junction("not", (when,)))]
-    for (key, form), branch in zip(entry.branches.items(), branches, strict=True):
-        yield from ((field, Junction("all", branch)) for field in _required_fields(key, form))
+    for (key, template), branch in zip(entry.branches.items(), branches, strict=True):
+        yield from ((field, Junction("all", branch)) for field in _required_fields(key, template))
 
 
-def _required_fields(key: str, form: RequestTemplate) -> Iterator[_RequiredField]:
-    path, _, query = form.path.partition("?")
+def _required_fields(key: str, template: RequestTemplate) -> Iterator[_RequiredField]:
+    path, _, query = template.path.partition("?")
     yield from (_RequiredField(key, "path", name) for name in field_names(path))
     yield from (_RequiredField(key, "query", name) for name in field_names(query))
-    for part in form.body.parts if form.body else ():
+    for part in template.body.parts if template.body else ():
         if isinstance(part, BodyField) and part.default is None:
             yield _RequiredField(key, "body", part.name, part.path)
 
 
-def _may_hold(predicate: Predicate, event: ExampleEvent) -> bool:
-    """Whether the predicate can hold for an event that has the example's fields, but other values."""
+def _can_match(predicate: Predicate, event: ExampleEvent) -> bool:
+    """Whether the predicate could be true for some event with the same fields as the example, but any values."""
 
     def results_of(test: Condition) -> set[bool]:
         return {True, False} if _depends_on_values(test, event) else {matches_predicate(test, event.payload)}

@@ -1,4 +1,4 @@
-"""Reads a filter that is given on its own, and not as a key of the configuration."""
+"""Parses a standalone payload filter, such as a command-line argument, outside the configuration file."""
 
 from collections.abc import Callable
 
@@ -11,12 +11,12 @@ from relay.rules.matching.filter_syntax import FilterError, parse_filter
 
 
 def read_filter(source: str, text: str, warn: Callable[[str], None]) -> Filter:
-    """Return the filter in YAML or JSON text. Raises ConfigError, which names `source` and the line."""
+    """Parse a filter from YAML or JSON. Raises ConfigError, whose message includes `source` and the line number."""
     if not is_utf8(text):
         raise ConfigError(f"{source}: not UTF-8 text")
     content, origin = yaml_file.parse_mapping(source, text, (), is_filter=True)
-    for each in origin.warnings:
-        warn(each)
+    for warning in origin.warnings:
+        warn(warning)
     try:
         return parse_filter(content)
     except FilterError as error:

@@ -1,4 +1,4 @@
-"""Checks the files that libpq and OpenSSL read themselves, since they skip faulty parts or fail without the cause."""
+"""Validates files that libpq and OpenSSL read directly. Both can skip invalid content or fail with unclear errors."""
 
 import contextlib
 import os
@@ -11,8 +11,9 @@ from relay.model.destination import Tls
 from relay.text.encoding import BOM, detect_encoding
 from relay.text.pem import MAX_FILE_BYTES, PemKind, has_block, is_binary, pem_error
 
-# Each parameter of libpq that names a file: its variable, its default below the home directory, and the kind of PEM.
-_LIBPQ: dict[str, tuple[str, str, PemKind | None]] = {
+# For each libpq file parameter: its environment variable, its default path under the home directory, and the expected
+# PEM content (None for plain text).
+_LIBPQ_FILES: dict[str, tuple[str, str, PemKind | None]] = {
     "sslrootcert": ("PGSSLROOTCERT", ".postgresql/root.crt", "certificate"),
     "sslcert": ("PGSSLCERT", ".postgresql/postgresql.crt", "certificate"),
     "sslkey": ("PGSSLKEY", ".postgresql/postgresql.key", "private key"),
@@ -20,7 +21,7 @@ _LIBPQ: dict[str, tuple[str, str, PemKind | None]] = {
     "passfile": ("PGPASSFILE", ".pgpass", None),
     "servicefile": ("PGSERVICEFILE", ".pg_service.conf", None),
 }
-_VARIABLES: dict[str, PemKind] = {
+_PEM_VARIABLES: dict[str, PemKind] = {
     "SSL_CERT_FILE": "certificate",
     **{
         f"OTEL_EXPORTER_OTLP_{signal}{name}": "private key" if name == "CLIENT_KEY" else "certificate"
@@ -31,43 +32,44 @@ _VARIABLES: dict[str, PemKind] = {
 
 
 def database_file_errors(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
-    """Return a sentence for each certificate, key, password file or service file that libpq cannot read completely."""
-    faults = []
+    """Return an error for each certificate, key, password file or service file that libpq cannot fully parse."""
+    errors = []
     for key, file, kind in database_files(settings, environ):
         data = file_content(file)
-        if not data or (key == "sslkey" and is_binary(data)):  # libpq reads keys in DER too
+        if not data or (key == "sslkey" and is_binary(data)):  # libpq also accepts binary (DER) keys
             continue
-        if fault := pem_error(data, kind) if kind else _text_fault(data):
-            faults.append(f"the database's {key} {file} {fault}")
-    return list(dict.fromkeys(faults))
+        if error := pem_error(data, kind) if kind else _encoding_error(data):
+            errors.append(f"the database's {key} {file} {error}")
+    return list(dict.fromkeys(errors))
 
 
 def database_files(
     settings: Settings, environ: Mapping[str, str] = os.environ
 ) -> Iterator[tuple[str, str, PemKind | None]]:
     """Yield the parameter, path and PEM kind of each file that libpq looks for."""
-    several = (dsn for _, dsn, _, _ in settings.databases.connections())
-    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn, *several)):
-        given = parse_dsn(dsn.get_secret_value()) or {}
-        for key, (variable, default, kind) in _LIBPQ.items():
-            yield key, given.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}", kind
+    multidb_dsns = (dsn for _, dsn, _, _ in settings.databases.connections())
+    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn, *multidb_dsns)):
+        parameters = parse_dsn(dsn.get_secret_value()) or {}
+        for key, (variable, default, kind) in _LIBPQ_FILES.items():
+            yield key, parameters.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}", kind
 
 
 def tls_file_errors(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
-    """Yield a sentence for each faulty file that a variable names, and each that a destination can use only in part.
+    """Yield an error message for each invalid TLS file that an environment variable or a destination names.
 
-    The sender reports the files that a destination cannot use at all.
+    A destination's file is reported only if it is partly valid. The HTTP sender reports files that are entirely
+    unusable.
     """
-    for variable, kind in _VARIABLES.items():
-        if (data := file_content(environ.get(variable, ""))) and (fault := pem_error(data, kind)):
-            yield f"{variable}: {environ[variable]} {fault}"
-    sections = {each.tls for each in settings.destinations.values()}
-    for file, kind in sorted({named for section in sections for named in Tls(**section.model_dump()).files()}):
-        if has_block(data := file_content(file), kind) and (fault := pem_error(data, kind)):
-            yield f"{file} {fault}"
+    for variable, kind in _PEM_VARIABLES.items():
+        if (data := file_content(environ.get(variable, ""))) and (error := pem_error(data, kind)):
+            yield f"{variable}: {environ[variable]} {error}"
+    sections = {destination.tls for destination in settings.destinations.values()}
+    for file, kind in sorted({entry for section in sections for entry in Tls(**section.model_dump()).files()}):
+        if has_block(data := file_content(file), kind) and (error := pem_error(data, kind)):
+            yield f"{file} {error}"
 
 
-def _text_fault(data: bytes) -> str | None:
+def _encoding_error(data: bytes) -> str | None:
     if (encoding := detect_encoding(data)) != "UTF-8":
         return f"is saved as {encoding}; save it as UTF-8 without a byte order mark"
     if data.startswith(BOM.encode()):
@@ -78,7 +80,7 @@ def _text_fault(data: bytes) -> str | None:
 def file_content(file: str) -> bytes:
     """Return the file's content, or b"" if it is missing or unreadable.
 
-    Such a file may be optional, and otherwise the library reports it.
+    That is not an error here: either the file is optional, or libpq or OpenSSL will report it.
     """
     with contextlib.suppress(OSError, ValueError):
         if Path(file).is_file():

@@ -1,4 +1,4 @@
-"""The payload budget that a configuration gets within a memory limit."""
+"""Computes a replica's payload budget (the maximum bytes of in-flight payloads) from its settings and memory limit."""
 
 from collections.abc import Collection
 
@@ -8,8 +8,8 @@ from relay.rules.payload_budget import PayloadPlan, plan_payload_budget
 
 
 def payload_plan(settings: Settings, destinations: Collection[Destination], memory_bytes: int) -> PayloadPlan:
-    """Returns the payload budget of a replica that has these settings and this much memory."""
-    # Listed databases are not counted, because their number is unknown until the list has been read.
+    """Returns the payload budget for a replica with these settings and a memory limit of `memory_bytes`."""
+    # Databases from `databases.listed` are not counted, because their number is unknown until that query has run.
     databases = len(settings.databases.named)
     return plan_payload_budget(
         settings.replica.explicit_payload_budget,

@@ -1,4 +1,4 @@
-"""The keys of the section `portal`; see `relay.config.sections`."""
+"""The settings of the `portal` section. See `relay.config.sections` for the other sections."""
 
 import re
 from pathlib import Path
@@ -20,12 +20,12 @@ _MEDIA_TYPES = {
     ".jpeg": "image/jpeg",
     ".webp": "image/webp",
 }
-_LARGEST_LOGO = 262_144
-_LONGEST_URL = 2_048
+_MAX_LOGO_BYTES = 262_144
+_MAX_URL_LENGTH = 2_048
 _RETURN_URL = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?([/?#][!-~]*)?")
 
 
-def _public_url(text: str) -> str:
+def _validate_public_url(text: str) -> str:
     expected = "expected a URL such as https://app.example/webhooks, whose path has only A-Z a-z 0-9 . _ ~ - /"
     try:
         url = normalize_url(validate_webhook_url(text)).removesuffix("/")
@@ -39,9 +39,9 @@ def _public_url(text: str) -> str:
 
 
 def validate_return_url(text: str) -> str:
-    """Return a URL to which a browser may be sent; raises ValueError."""
-    if len(text) > _LONGEST_URL or not _RETURN_URL.fullmatch(text):
-        raise ValueError(f"expected https://HOST/PATH in ASCII, with at most {_LONGEST_URL} characters")
+    """Return `text` if it is a valid HTTP(S) URL to send a browser to. Raises ValueError otherwise."""
+    if len(text) > _MAX_URL_LENGTH or not _RETURN_URL.fullmatch(text):
+        raise ValueError(f"expected https://HOST/PATH in ASCII, with at most {_MAX_URL_LENGTH} characters")
     return text
 
 
@@ -60,7 +60,7 @@ class PortalSection(Section):
     It requires the `endpoints` section. See docs/produce/portal.md.
     """
 
-    url: Annotated[str, AfterValidator(_public_url)] | None = None
+    url: Annotated[str, AfterValidator(_validate_public_url)] | None = None
     """Public URL of the portal, such as `https://app.example/webhooks`. A reverse proxy can either forward or strip the
     path prefix. Required."""
     host: str = Field(default="127.0.0.1", min_length=1, max_length=255)
@@ -92,20 +92,20 @@ class PortalSection(Section):
 
     @property
     def is_present(self) -> bool:
-        """Whether the configuration has any key of this section."""
+        """Whether the configuration sets any key in this section."""
         return bool(self.model_fields_set)
 
 
 def resolve_portal(section: PortalSection, problems: list[KeyProblem]) -> PortalPolicy | None:
-    """Return the section with its logo read; None if it is absent. Adds to `problems` if the logo cannot be used."""
+    """Build the portal policy, or return None if there is no portal. Appends logo file errors to `problems`."""
     if section.url is None:
         return None
     logo = None
     try:
-        logo = _logo(Path(section.logo_file)) if section.logo_file else None
+        logo = _read_logo(Path(section.logo_file)) if section.logo_file else None
     except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or error
-        problems.append(KeyProblem(("portal", "logo_file"), f"{section.logo_file}: {why}"))
+        reason = getattr(error, "strerror", None) or error
+        problems.append(KeyProblem(("portal", "logo_file"), f"{section.logo_file}: {reason}"))
     return PortalPolicy(
         url=section.url,
         name=section.name,
@@ -113,23 +113,23 @@ def resolve_portal(section: PortalSection, problems: list[KeyProblem]) -> Portal
         accent=section.accent,
         frame_ancestors=section.frame_ancestors,
         return_url=section.return_url,
-        sending_addresses=tuple(map(_shown, section.sending_addresses)),
+        sending_addresses=tuple(map(_format_network, section.sending_addresses)),
         link_s=section.link_s,
         session_s=section.session_s,
         requests_per_minute=section.requests_per_minute,
     )
 
 
-def _shown(network: str) -> str:
-    """Return a network of one address as that address."""
+def _format_network(network: str) -> str:
+    """Format a network for display: a single address is shown without its /32 or /128 suffix."""
     return network.removesuffix("/128" if ":" in network else "/32")
 
 
-def _logo(file: Path) -> Logo:
+def _read_logo(file: Path) -> Logo:
     if file.suffix.lower() not in _MEDIA_TYPES:
         raise ValueError(f"expected a name that ends in one of {', '.join(_MEDIA_TYPES)}")
-    with file.open("rb") as opened:
-        content = opened.read(_LARGEST_LOGO + 1)
-    if len(content) > _LARGEST_LOGO:
+    with file.open("rb") as stream:
+        content = stream.read(_MAX_LOGO_BYTES + 1)
+    if len(content) > _MAX_LOGO_BYTES:
         raise ValueError("is larger than 256 KiB; use a smaller image")
     return Logo(content, _MEDIA_TYPES[file.suffix.lower()])

@@ -1,6 +1,8 @@
-"""The sections and keys of the releases in which a variable could both set a key and be referred to.
+"""The settings that existed in old releases.
 
-These lists are complete: a later key is in none of them, and so never shares its variable with a reference.
+In these releases, one variable could both override a setting and serve an `{env: NAME}` reference. `shared_variables`
+uses these lists for backward compatibility. Do not add to them: a variable that is used in a reference never overrides
+a newer setting.
 """
 
 _ADDED = (
@@ -44,5 +46,6 @@ _ADDED = (
     portal.url web.endpoints_token
     """,
 )
-#: What each of these releases added, the earliest first. `destinations.url` stands for that key of any destination.
-KEYS_BY_RELEASE = tuple(frozenset(each.split()) for each in _ADDED)
+#: The sections and keys that each release added, oldest release first. `destinations.url` means the `url` of any
+#: destination.
+KEYS_BY_RELEASE = tuple(frozenset(keys.split()) for keys in _ADDED)

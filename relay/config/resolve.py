@@ -1,4 +1,4 @@
-"""Turns settings into the plain values that the relay uses: secrets, headers and certificates are read and checked."""
+"""Converts settings to `relay.model` objects, reading and validating their secrets, headers and certificates."""
 
 import hashlib
 import itertools
@@ -22,15 +22,16 @@ from relay.model.endpoints import CatalogTopic, EndpointPolicy, EndpointProxy, S
 from relay.rules.requests.method_and_path import path_with_query, sort_by_precedence
 from relay.text.pem import MAX_FILE_BYTES
 
-_SHORTEST_TOKEN = 20
+_MIN_TOKEN_LENGTH = 20
 _TokenName = model.Role | Literal["wake"]
 # The destination settings that need conversion. All others are copied to the model's field of the same name, so a new
 # setting without such a field raises a TypeError instead of being ignored.
 _CREDENTIAL_FIELDS = {"url", "headers", "auth", "httpx", "insecure_http", "secrets", "signed", "signatures"}
 _CONVERTED_FIELDS = {"proxy", "retry", "success_statuses", "rate_limit_statuses", "retention", "tls", "requests"}
-#: The keys of `endpoints` that a sync writes to the database.
+#: The `endpoints` settings that `relay sync` writes to the database.
 SYNCED_KEYS = ("topics", "enabled", "max_per_tenant", "insecure_http", "collect_disabled_s")
-# The same rule applies to the `endpoints` section. Its other settings are copied to `EndpointPolicy`.
+# The `endpoints` settings that go to the destination template or need conversion. All others are copied to the
+# `EndpointPolicy` field of the same name.
 _ENDPOINT_TEMPLATE_FIELDS = {"deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s"}
 _CONVERTED_ENDPOINT_FIELDS = {
     "keys",
@@ -45,20 +46,20 @@ _CONVERTED_ENDPOINT_FIELDS = {
 
 
 def resolve_destination(name: str, settings: DestinationSettings, problems: list[KeyProblem]) -> model.Destination:
-    """Return the destination as a plain value; adds a problem for each secret, header or file that is unusable."""
+    """Build a `model.Destination`. Appends to `problems` for each unusable secret, header or file."""
     path: KeyPath = ("destinations", name)
     files = [(key, file) for key, file in settings.tls if key.endswith("_file") and file]
     for key, file in files:
-        if fault := _unreadable(file):
-            problems.append(KeyProblem((*path, "tls", key), fault))
-    problems += _unreadable_in_bodies(settings, path)
+        if error := _file_error(file):
+            problems.append(KeyProblem((*path, "tls", key), error))
+    problems += _check_body_secrets(settings, path)
     copied = {key: value for key, value in settings if key not in _CREDENTIAL_FIELDS | _CONVERTED_FIELDS}
     return model.Destination(
         name=name,
         **credentials.resolve(name, settings, path, problems),
-        proxy=_proxy(settings, (*path, "proxy"), problems),
-        retry=_retry(settings.retry),
-        early_off_by=_early_off_by(settings.retry),
+        proxy=_resolve_proxy(settings, (*path, "proxy"), problems),
+        retry=_retry_policy(settings.retry),
+        early_off_by=_keys_disabling_early_tries(settings.retry),
         statuses=model.StatusRules(settings.success_statuses, settings.rate_limit_statuses),
         retention=model.DestinationRetention(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
@@ -67,28 +68,31 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
     )
 
 
-def _retry(section: Retry) -> model.RetryPolicy:
-    return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=not _early_off_by(section))
+def _retry_policy(section: Retry) -> model.RetryPolicy:
+    return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=not _keys_disabling_early_tries(section))
 
 
-def _early_off_by(section: Retry) -> tuple[str, ...]:
-    """Return the keys that turn early tries off. Whoever has chosen delays keeps them, unless `early` is true."""
+def _keys_disabling_early_tries(section: Retry) -> tuple[str, ...]:
+    """Return the settings that disable early tries (extra retries that do not count toward `max_attempts`).
+
+    Custom backoff settings disable early tries unless `early` is true, so that the configured delays are respected.
+    """
     if section.early is None:
         return tuple(sorted(section.explicit_delay_keys))
     return () if section.early else ("early",)
 
 
 def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestTemplate, ...]:
-    """Return the entries of `requests` in the order in which they are tried."""
-    return sort_by_precedence([_entry_form(topic, each) for topic, each in settings.requests.items()])
+    """Return the `requests` entries as templates, with the most specific topic pattern first."""
+    return sort_by_precedence([_entry_template(topic, entry) for topic, entry in settings.requests.items()])
 
 
-def _entry_form(topic: str, entry: RequestEntry) -> model.RequestTemplate:
-    otherwise = _request_form(topic, entry.otherwise) if entry.otherwise else None
-    return replace(_request_form(topic, entry), when=entry.when, otherwise=otherwise)
+def _entry_template(topic: str, entry: RequestEntry) -> model.RequestTemplate:
+    otherwise = _request_template(topic, entry.otherwise) if entry.otherwise else None
+    return replace(_request_template(topic, entry), when=entry.when, otherwise=otherwise)
 
 
-def _request_form(topic: str, entry: Request) -> model.RequestTemplate:
+def _request_template(topic: str, entry: Request) -> model.RequestTemplate:
     body, content_type = None if entry.send_body else NO_BODY, entry.content_type
     if entry.body:
         body, content_type = entry.body.parsed, content_type or "application/json"
@@ -98,18 +102,18 @@ def _request_form(topic: str, entry: Request) -> model.RequestTemplate:
     )
 
 
-def _unreadable_in_bodies(settings: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
+def _check_body_secrets(settings: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
     for key, entry in settings.all_requests().items():
-        for place, secret in entry.body.secrets if entry.body else ():
+        for secret_path, secret in entry.body.secrets if entry.body else ():
             if secret.error:
                 text = (
                     f"{secret.error}; a mapping whose only key is env or file is a secret reference, even inside a body"
                 )
-                yield KeyProblem((*path, "requests", *key, "body", *place), text)
+                yield KeyProblem((*path, "requests", *key, "body", *secret_path), text)
 
 
 def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> EndpointPolicy:
-    """Return the section as a plain value; adds a problem for each key or file that is unusable."""
+    """Build the `EndpointPolicy`. Appends to `problems` for each unusable encryption key, CA file or proxy."""
     keys = []
     for index, secret in enumerate(section.keys):
         try:
@@ -117,57 +121,57 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
         except ValueError as error:
             problems.append(KeyProblem(("endpoints", "keys", index), secret.error or f"{secret.origin}: {error}"))
     ca_file = section.tls.ca_file
-    if ca_file and (fault := _unreadable(ca_file)):
-        problems.append(KeyProblem(("endpoints", "tls", "ca_file"), fault))
+    if ca_file and (file_error := _file_error(ca_file)):
+        problems.append(KeyProblem(("endpoints", "tls", "ca_file"), file_error))
     template = model.Destination(
         name="endpoints",
         url="",
-        retry=_retry(section.retry),
+        retry=_retry_policy(section.retry),
         tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
         **{key: getattr(section, key) for key in _ENDPOINT_TEMPLATE_FIELDS},
     )
-    proxy = _proxy(section, ("endpoints", "proxy"), problems)
+    proxy = _resolve_proxy(section, ("endpoints", "proxy"), problems)
     return EndpointPolicy(
         proxy=EndpointProxy(proxy, section.proxy_test_url or "", section.proxy_enforces_egress) if proxy else None,
         keys=tuple(keys),
-        topics=_catalogue(section),
+        topics=_topic_catalog(section),
         template=template,
-        signatures=tuple(map(_scheme, section.signatures)),
+        signatures=tuple(map(_signature_scheme, section.signatures)),
         **{key: value for key, value in section if key not in _CONVERTED_ENDPOINT_FIELDS | _ENDPOINT_TEMPLATE_FIELDS},
     )
 
 
 def apply_synced_keys(policy: EndpointPolicy, section: EndpointsSection) -> EndpointPolicy:
-    """Return `policy` with the values of `section` that a sync writes to the database."""
+    """Return `policy`, updated from `section` with the settings that `relay sync` writes to the database."""
     others = {key: getattr(section, key) for key in SYNCED_KEYS if key != "topics"}
-    return replace(policy, topics=_catalogue(section), **others)
+    return replace(policy, topics=_topic_catalog(section), **others)
 
 
-def _catalogue(section: EndpointsSection) -> tuple[CatalogTopic, ...]:
+def _topic_catalog(section: EndpointsSection) -> tuple[CatalogTopic, ...]:
     return tuple(
-        CatalogTopic(name, each.description, None if each.example is None else json.dumps(each.example))
-        for name, each in section.topics.items()
+        CatalogTopic(name, entry.description, None if entry.example is None else json.dumps(entry.example))
+        for name, entry in section.topics.items()
     )
 
 
-def _scheme(each: EndpointSignature) -> SignatureScheme:
-    added = ((each.id_header, "{id}"), (each.topic_header, "{topic}"))
+def _signature_scheme(signature: EndpointSignature) -> SignatureScheme:
+    extra_headers = ((signature.id_header, "{id}"), (signature.topic_header, "{topic}"))
     template = model.Signature(
-        header=each.header,
+        header=signature.header,
         secret=b"",
-        default_headers=tuple((name, field) for name, field in added if name is not None),
-        **each.model_dump(exclude={"header", "key", "id_header", "topic_header"}, exclude_none=True),
+        default_headers=tuple((name, field) for name, field in extra_headers if name is not None),
+        **signature.model_dump(exclude={"header", "key", "id_header", "topic_header"}, exclude_none=True),
     )
-    return SignatureScheme(template, decodes_secret=each.key == "decoded")
+    return SignatureScheme(template, decodes_secret=signature.key == "decoded")
 
 
 def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Role, str]:
-    """Return the tokens of the dashboard and the API that are set, by role; adds a problem for each unusable one."""
+    """Return the configured dashboard and API tokens by role. Appends to `problems` for each unusable token."""
     return {role: token for role, token in _web_tokens(web, problems).items() if role != "wake"}
 
 
 def resolve_wake_token(web: WebSection, problems: list[KeyProblem]) -> str | None:
-    """Return the token of wake requests, which has no role; adds the same problems as `resolve_tokens`."""
+    """Return `web.wake_token`, or None. Like `resolve_tokens`, appends to `problems` for every unusable web token."""
     return _web_tokens(web, problems).get("wake")
 
 
@@ -188,8 +192,8 @@ def _web_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[_TokenName,
         except ValueError as error:
             problems.append(KeyProblem(path, str(error)))
             continue
-        if len(tokens[name]) < _SHORTEST_TOKEN or not tokens[name].isascii() or not tokens[name].isprintable():
-            text = f"expected at least {_SHORTEST_TOKEN} visible ASCII characters, from `openssl rand -hex 24`"
+        if len(tokens[name]) < _MIN_TOKEN_LENGTH or not tokens[name].isascii() or not tokens[name].isprintable():
+            text = f"expected at least {_MIN_TOKEN_LENGTH} visible ASCII characters, from `openssl rand -hex 24`"
             problems.append(KeyProblem(path, f"{secret.origin}: {text}"))
     for first, second in itertools.combinations(tokens, 2):
         if tokens[first] == tokens[second]:
@@ -198,7 +202,7 @@ def _web_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[_TokenName,
 
 
 def file_digest(file: str) -> bytes:
-    """Return a digest of the file's content, or of the kind of error if it cannot be read."""
+    """Return a digest of the file's content, or of the exception's type name if the file cannot be read."""
     try:
         with Path(file).open("rb") as stream:
             return hashlib.sha256(stream.read(MAX_FILE_BYTES)).digest()
@@ -206,8 +210,8 @@ def file_digest(file: str) -> bytes:
         return hashlib.sha256(type(error).__name__.encode()).digest()
 
 
-def _unreadable(file: str) -> str | None:
-    """Return why a file cannot be read, or None."""
+def _file_error(file: str) -> str | None:
+    """Return an error message if the file cannot be opened, and otherwise None."""
     try:
         with Path(file).open("rb"):
             return None
@@ -217,7 +221,9 @@ def _unreadable(file: str) -> str | None:
         return f"{file} cannot be read: {getattr(error, 'strerror', None) or 'not a file name'}"
 
 
-def _proxy(settings: DestinationSettings | EndpointsSection, path: KeyPath, problems: list[KeyProblem]) -> str | None:
+def _resolve_proxy(
+    settings: DestinationSettings | EndpointsSection, path: KeyPath, problems: list[KeyProblem]
+) -> str | None:
     if not isinstance(settings.proxy, Secret):
         return settings.proxy
     try:

@@ -13,15 +13,15 @@ from relay.text.encoding import BOM, detect_encoding
 REFERENCE_SYNTAX = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
-#: A variable as a shell, Compose or Kubernetes writes it. The relay expands none.
+#: Matches a variable in shell, Compose or Kubernetes syntax, such as ${NAME}. The relay does not expand these.
 UNEXPANDED_VARIABLE = re.compile(r"\$\{[A-Za-z_][\w.]*(?:[:?-][^}]*)?\}|\$\([A-Za-z_]\w*\)|(?<!\S)\$[A-Z][A-Z0-9_]+$")
 
 
 class Secret:
-    """A text that appears in no repr, log or error.
+    """A string that never appears in a repr, log or error message.
 
-    `origin` is where it was read, `fault` why that failed, and `file` the name of its file if it has one.
-    `had_bom` says that a byte order mark was before the text.
+    `origin` describes the source, such as "env NAME". `error` is the error message if the secret could not be read.
+    `file` is the file name, for a secret from a file. `had_bom` is true if a leading byte order mark was removed.
     """
 
     __slots__ = ("_text", "error", "file", "had_bom", "origin")
@@ -45,43 +45,43 @@ class Secret:
         return hash((self._text, self.error))
 
     def get_secret_value(self) -> str:
-        """Return the text, which is empty if there is a `fault`."""
+        """Return the secret's value, or "" if it could not be read."""
         return self._text
 
     def text(self) -> str:
-        """Return the text; raises ValueError with the `fault`."""
+        """Return the secret's value. Raises ValueError if it could not be read."""
         if self.error:
             raise ValueError(self.error)
         return self._text
 
     def trimmed(self) -> "Secret":
-        """Return the secret without spaces and invisible characters at its ends, for a format that cannot have any."""
-        visible = [index for index, each in enumerate(self._text) if each.isprintable() and each != " "]
+        """Return a copy without leading and trailing spaces or invisible characters, for values such as tokens."""
+        visible = [index for index, character in enumerate(self._text) if character.isprintable() and character != " "]
         text = self._text[visible[0] : visible[-1] + 1] if visible else self._text
         return Secret(self.origin, text, self.error, file=self.file)
 
     def reread(self) -> "Secret":
-        """Return the secret that its file contains now, or this one if it is not from a file."""
+        """Reread the secret from its file. Return `self` if the secret does not come from a file."""
         return from_file(self.file) if self.file else self
 
 
 def secret_text(value: str | Secret) -> str:
-    """Return a value that may be a secret as text, empty if it cannot be read."""
+    """Return the text of a string or secret. An unreadable secret gives ""."""
     return value.get_secret_value() if isinstance(value, Secret) else value
 
 
 class ReferenceResolver:
-    """Replaces references in the configuration by secrets, and records the variables and files that it read."""
+    """Replaces `{env: NAME}` and `{file: PATH}` references with secrets, and records the variables and files read."""
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         self.variables: set[str] = set()
         self.files: dict[str, str] = {}
-        # Aliases can repeat a reference thousands of times.
+        # Cached because YAML aliases can repeat a reference thousands of times.
         self._from_file = functools.cache(from_file)
         self._from_variable = functools.cache(lambda name: from_variable(name, environ))
 
     def resolve(self, value: Any, path: KeyPath = ()) -> Any:
-        """Return `value` with a `Secret` for each reference; one that cannot be read has a fault."""
+        """Return `value` with each reference replaced by a `Secret`. An unreadable secret has its `error` set."""
         if isinstance(value, list):
             return [self.resolve(item, (*path, index)) for index, item in enumerate(value)]
         if not isinstance(value, dict):
@@ -108,7 +108,7 @@ def find_secrets(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, S
 
 
 def find_env_references(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
-    """Yield the path and the name of each `{env: NAME}` in `value`. Reads nothing."""
+    """Yield the key path and variable name of each `{env: NAME}` in `value`, without reading the variables."""
     match value:
         case {"env": str(name)} if _may_be_reference(value, path):
             yield path, name
@@ -118,7 +118,8 @@ def find_env_references(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPat
 
 
 def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
-    # Below `httpx.arguments`, `env` and `file` are the names of arguments, and below `headers` those of headers.
+    # Directly under `httpx.arguments` or `headers`, the keys `env` and `file` are argument or header names, not
+    # references.
     if path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments"):
         return len(value) == 1 and len(path) > 4
     if path_in_request(path) == ("query",):  # {env: staging} is a query parameter
@@ -127,7 +128,7 @@ def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
 
 
 def from_option(text: str) -> Secret:
-    """Return the secret that a command's option names as `env:NAME` or `file:PATH`; raises ValueError otherwise."""
+    """Read the secret for a command-line option of the form `env:NAME` or `file:PATH`. Raises ValueError otherwise."""
     kind, _, name = text.partition(":")
     match kind:
         case "env":
@@ -139,52 +140,52 @@ def from_option(text: str) -> Secret:
 
 def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
     """Return the secret in an environment variable."""
-    if name not in environ and (fault := _name_fault(name, r"[\w.-]+")):
-        return Secret("environment", error=fault)
-    saved = environ.get(name, "")
-    text = _cleaned(saved)
+    if name not in environ and (error := _name_error(name, r"[\w.-]+")):
+        return Secret("environment", error=error)
+    raw = environ.get(name, "")
+    text = _strip_editor_artifacts(raw)
     if not is_utf8(text):
         return Secret(f"env {name}", error=f"environment variable {name} is not UTF-8 text")
-    fault = None if text else f"environment variable {name} is not set or empty"
-    return Secret(f"env {name}", text, fault, had_bom=saved.startswith(BOM))
+    error = None if text else f"environment variable {name} is not set or empty"
+    return Secret(f"env {name}", text, error, had_bom=raw.startswith(BOM))
 
 
 def from_file(name: str) -> Secret:
     """Return the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
-    if fault := _name_fault(name):
-        return Secret("file", error=fault)
-    origin, saved, text, fault = f"file {name}", "", "", None
+    if message := _name_error(name):
+        return Secret("file", error=message)
+    origin, raw, text, message = f"file {name}", "", "", None
     try:
         with Path(name).open("rb") as stream:
             data = stream.read(MAX_SECRET_BYTES + 1)
-        saved = data.decode(detect_encoding(data)) if len(data) <= MAX_SECRET_BYTES else ""
-        text = _cleaned(saved)
+        raw = data.decode(detect_encoding(data)) if len(data) <= MAX_SECRET_BYTES else ""
+        text = _strip_editor_artifacts(raw)
         if not text:
-            fault = f"{origin} is empty or larger than {MAX_SECRET_BYTES} bytes"
+            message = f"{origin} is empty or larger than {MAX_SECRET_BYTES} bytes"
     except UnicodeDecodeError:
-        fault = f"{origin} is not UTF-8 text"
+        message = f"{origin} is not UTF-8 text"
     except (OSError, ValueError) as error:
-        fault = f"{origin} cannot be read: {getattr(error, 'strerror', None) or 'not a file name'}"
-    return Secret(origin, "" if fault else text, fault, file=name, had_bom=saved.startswith(BOM))
+        message = f"{origin} cannot be read: {getattr(error, 'strerror', None) or 'not a file name'}"
+    return Secret(origin, "" if message else text, message, file=name, had_bom=raw.startswith(BOM))
 
 
-def _cleaned(saved: str) -> str:
-    """Return a secret without what an editor adds: one byte order mark, and the line breaks and blank lines around it.
+def _strip_editor_artifacts(raw: str) -> str:
+    """Strip what a text editor may add to a secret: a byte order mark, and surrounding line breaks and blank lines.
 
-    Spaces on the secret's own lines stay, since a password may begin or end with one.
+    Spaces on non-blank lines are kept, because a password may begin or end with a space.
     """
-    lines = re.split(r"([\r\n])", saved.removeprefix(BOM))
-    filled = [index for index, line in enumerate(lines) if line.strip()]
-    return "".join(lines[filled[0] : filled[-1] + 1]) if filled else saved.removeprefix(BOM).strip("\r\n")
+    lines = re.split(r"([\r\n])", raw.removeprefix(BOM))
+    non_blank = [index for index, line in enumerate(lines) if line.strip()]
+    return "".join(lines[non_blank[0] : non_blank[-1] + 1]) if non_blank else raw.removeprefix(BOM).strip("\r\n")
 
 
 def is_utf8(variable: str) -> bool:
-    """Whether an environment variable was UTF-8: Python reads other bytes as surrogates."""
+    """Whether an environment variable's value was valid UTF-8. Python decodes invalid bytes as surrogates."""
     return _SURROGATE.search(variable) is None
 
 
-def _name_fault(name: str, pattern: str = ".+") -> str | None:
-    """Return what to say if `name` looks like the secret itself, which must not be printed."""
+def _name_error(name: str, pattern: str = ".+") -> str | None:
+    """Return an error message if a variable or file name looks like the secret itself, and so must not be printed."""
     if not re.fullmatch(pattern, name) or "whsec_" in name or "-----" in name or "://" in name:
         return f"contains a value instead of a name: write {REFERENCE_SYNTAX}"
     return None

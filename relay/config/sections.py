@@ -1,6 +1,6 @@
-"""The sections of the configuration and every key in them: type, default, limits and meaning.
+"""The configuration sections, as pydantic models that define each setting's type, default and limits.
 
-`relay.config.destinations` has those of destinations. The text below a key is its description in
+Destination settings are in `relay.config.destinations`. Each field's docstring is published as its description in
 docs/reference/configuration.md.
 """
 
@@ -29,7 +29,8 @@ from relay.errors import ConfigError
 from relay.model.database_identity import DatabaseIdentity, IdentityDsn, Provider
 from relay.rules.payload_budget import DEFAULT_BYTES
 
-#: How many databases of one server a replica visits at a time, and how many more whose last visit failed.
+#: Limits per replica and database server on concurrent visits (brief connections that check a database for work).
+#: Retries of failed visits have their own, additional limit.
 MAX_CONCURRENT_VISITS, MAX_CONCURRENT_RETRIES = 4, 2
 
 
@@ -107,59 +108,60 @@ class DatabaseSection(Section):
 
     @property
     def name(self) -> str:
-        """The name that the section `databases` gives to this database; empty for a single database."""
+        """The database's name in the `databases` section, or "" in a single-database configuration."""
         return self._name
 
     @property
     def sleeps(self) -> bool:
-        """Whether a replica disconnects from the database while it has no work."""
+        """Whether a replica disconnects from the database when idle."""
         return self.sleep_after_s is not None
 
     @property
     def max_server_connections(self) -> int:
-        """How many connections a replica has to one server at most if its databases sleep, not counting web pages."""
+        """A replica's maximum connections to one server if `sleep_after_s` is set, excluding the web interface."""
         return self.max_awake * (self.pool_size + 1) + MAX_CONCURRENT_VISITS + MAX_CONCURRENT_RETRIES
 
     @property
     def connection_key(self) -> object:
-        """A value that is equal for two sections that can share connections.
+        """A comparison key: two sections with equal keys can use the same connections.
 
-        Credentials in a file may differ, because the file is read again.
+        Secrets from files are compared by file name instead of by value, because each new connection rereads the file.
         """
-        secrets = [each and (each.file or each) for each in (self.dsn, self.password, self.listen_dsn)]
-        return secrets, [dsn_address(each) for each in (self.dsn, self.listen_dsn) if each], self._address
+        secrets = [secret and (secret.file or secret) for secret in (self.dsn, self.password, self.listen_dsn)]
+        return secrets, [dsn_address(secret) for secret in (self.dsn, self.listen_dsn) if secret], self._address
 
     def bind(self, name: str, address: Mapping[str, str], prefix: str) -> Self:
-        """Make this the section of one of several databases.
+        """Bind this section to one database of a multi-database configuration, and return `self`.
 
-        `address` replaces parameters of libpq, and the paths of the database's own keys begin with `prefix`.
+        `address` overrides libpq parameters. `prefix` is the key path prefix of the database's settings, for error
+        messages.
         """
         self._name, self._address, self._prefix = name, address, prefix
         return self
 
     def setting_path(self, key: Literal["dsn", "listen_dsn"]) -> str:
-        """Return the setting that gives this database its `key`, for a message."""
+        """Return the full path of the setting that supplies this database's `key`, for error messages."""
         return self._prefix + key
 
     def as_user(self, user: str | None) -> Self:
-        """Return the section for another user of the same database, whose password libpq has to find."""
+        """Return settings that connect to the same database as `user`. libpq must look up that user's password."""
         return (
             self if user is None else self.model_copy().bind(self._name, {**self._address, "user": user}, self._prefix)
         )
 
     def current_dsn(self) -> str:
-        """Return `dsn` with the password, as their files contain them now, or with `identity`. Raises ConfigError."""
-        return self._current(self.dsn, self._address)
+        """Return `dsn` with its password or IAM `identity`, after rereading any secret files. Raises ConfigError."""
+        return self._build_dsn(self.dsn, self._address)
 
     def current_listen_dsn(self) -> str:
-        """Like `current_dsn`, for the connection that listens."""
+        """Like `current_dsn`, but for the LISTEN connection."""
         address = dict(self._address)
-        # A listed port is that of the pooler, which `listen_dsn` is there to bypass.
-        if self.listen_dsn and any(has_port(each) for each in (self.dsn, self.listen_dsn) if each):
+        # A port from the `databases.listed` query belongs to the connection pooler, which `listen_dsn` must bypass.
+        if self.listen_dsn and any(has_port(dsn) for dsn in (self.dsn, self.listen_dsn) if dsn):
             address.pop("port", None)
-        return self._current(self.listen_dsn or self.dsn, address)
+        return self._build_dsn(self.listen_dsn or self.dsn, address)
 
-    def _current(self, dsn: Secret | None, address: Mapping[str, str]) -> str:
+    def _build_dsn(self, dsn: Secret | None, address: Mapping[str, str]) -> str:
         if dsn is None:
             raise ConfigError("the configuration has several databases; choose one with --database")
         text = current_dsn(
@@ -211,12 +213,12 @@ class ReplicaSection(Section):
 
     @property
     def has_explicit_drain(self) -> bool:
-        """Whether `drain_s` is set. The drain that a replica uses is in `Settings.stop_times`."""
+        """Whether `drain_s` is set explicitly. `Settings.stop_times` computes the effective drain time."""
         return "drain_s" in self.model_fields_set
 
     @property
     def explicit_payload_budget(self) -> int | None:
-        """`payload_budget_bytes` if it is set. The budget that a replica uses comes from `relay.config.memory`."""
+        """`payload_budget_bytes` if set explicitly. `relay.config.memory` computes the effective budget."""
         return self.payload_budget_bytes if "payload_budget_bytes" in self.model_fields_set else None
 
 

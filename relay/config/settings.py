@@ -1,4 +1,4 @@
-"""All settings as one frozen tree, without the destinations that are skipped because they are invalid."""
+"""`Settings`, the immutable root of the configuration. Invalid destinations can be skipped and reported separately."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -35,8 +35,9 @@ from relay.model.multidb import WakeAddress
 from relay.model.portal import PortalPolicy
 from relay.rules.grace_period import SETTLE_MARGIN_S, ShutdownDeadlines, shutdown_deadlines
 
-# The length of the list is not known when a replica starts, so it has file descriptors for this many databases.
-_LISTED_AT_LEAST = 256
+# The number of databases that `databases.listed` returns is unknown at startup, so a replica reserves file descriptors
+# for this many.
+_ASSUMED_LISTED_DATABASES = 256
 
 
 class Settings(BaseSettings):
@@ -82,60 +83,61 @@ class Settings(BaseSettings):
 
     @model_validator(mode="before")
     @classmethod
-    def _inherit(cls, data: Any) -> Any:
+    def _inherit_defaults(cls, data: Any) -> Any:
         given = {key: value for key, value in data.items() if value is not None}
         if isinstance(destinations := given.get("destinations"), dict):
             defaults = given.get("defaults", {})
-            given["destinations"] = {name: _inherited(defaults, own) for name, own in destinations.items()}
+            given["destinations"] = {name: _merge_defaults(defaults, section) for name, section in destinations.items()}
         return {"database": {}} | given
 
     def set_origin(self, origin: ConfigOrigin, broken: tuple[KeyProblem, ...] = ()) -> Self:
-        """Set where these settings were read from, and the problems of the destinations that are left out."""
+        """Record where these settings were read from, and the problems of any skipped destinations. Return `self`."""
         self._origin, self._broken, self._files = origin, broken, None
         return self
 
     def for_database(self, database: DatabaseSection) -> Self:
-        """Return these settings for a command that works on one of several databases."""
+        """Return a copy whose `database` is replaced, for a command that targets one of several databases."""
         return self.model_copy(update={"database": database})
 
     @property
     def origin(self) -> ConfigOrigin:
-        """Where each key is written."""
+        """Where the settings were read from: the file, line numbers and environment variables."""
         return self._origin
 
     def files(self) -> frozenset[str]:
-        """Return every file that these settings depend on: the configuration, secrets and certificates."""
-        if self._files is None:  # cached, since a running replica asks every few seconds
-            named = (
+        """Return the files to watch for a reload: the configuration, secret files and the destinations' TLS files."""
+        if self._files is None:  # cached, because a running replica calls this every few seconds
+            tls_files = (
                 value
-                for tls in (self.defaults.tls, *(each.tls for each in self.destinations.values()))
+                for tls in (self.defaults.tls, *(section.tls for section in self.destinations.values()))
                 for key, value in tls
                 if key.endswith("_file") and value
             )
-            self._files = frozenset({*named, *self._origin.secret_files, *filter(None, [self._origin.file])})
+            self._files = frozenset({*tls_files, *self._origin.secret_files, *filter(None, [self._origin.file])})
         return self._files
 
     def resolved_destinations(self) -> tuple[model.Destination, ...]:
-        """Return every destination as a plain value, with defaults applied and secrets and headers read and checked.
+        """Return every destination as a `model.Destination`, with its secrets and headers read and validated.
 
-        Raises ConfigError with one line for each secret, header or file that cannot be used. If
-        `replica.skip_broken_destinations` is set, it returns the valid destinations, and raises only if there is none.
+        Raises ConfigError with one line per unusable secret, header or file. If `replica.skip_broken_destinations` is
+        set, returns only the valid destinations, and raises only if none is valid.
         """
-        destinations, _ = self._resolved()
+        destinations, _ = self._resolve_destinations()
         return destinations
 
     def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
-        """Call `load` for each destination that has `httpx.auth`; it returns why that code cannot be used, or None.
+        """Load each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.
 
-        Such a destination is broken: see `without`. Only a process that is going to send should run the code.
+        Destinations whose code fails to load are passed to `skip_broken`. This runs user code, so call it only in a
+        process that will send requests.
         """
         problems = []
-        for name, each in self.destinations.items():
-            if each.httpx is not None and each.httpx.auth is not None:
-                unreadable: list[KeyProblem] = []
-                destination = resolve_destination(name, each, unreadable)
-                if not unreadable and (why := load(destination)):
-                    problems.append(KeyProblem(("destinations", name, "httpx", "auth"), why))
+        for name, section in self.destinations.items():
+            if section.httpx is not None and section.httpx.auth is not None:
+                resolve_problems: list[KeyProblem] = []
+                destination = resolve_destination(name, section, resolve_problems)
+                if not resolve_problems and (error := load(destination)):
+                    problems.append(KeyProblem(("destinations", name, "httpx", "auth"), error))
         return self.skip_broken(problems) if problems else self
 
     def destination_names(self) -> frozenset[str]:
@@ -143,48 +145,49 @@ class Settings(BaseSettings):
         return frozenset(self.destinations) | {str(problem.destination) for problem in self._broken}
 
     def database_connections(self) -> int:
-        """Return for how many connections to PostgreSQL a replica keeps file descriptors."""
+        """Return the number of PostgreSQL connections for which a replica reserves file descriptors."""
         if not self.databases.is_present:
             return self.database.pool_size
-        count = len(self.databases.named) + (_LISTED_AT_LEAST if self.databases.listed.is_present else 0)
-        # Each has one more to listen, and two for the dashboard.
+        count = len(self.databases.named) + (_ASSUMED_LISTED_DATABASES if self.databases.listed.is_present else 0)
+        # Besides its pool, each database needs one LISTEN connection and two connections for the dashboard.
         return count * (self.database.pool_size + 3)
 
     def max_deadline_s(self) -> float:
-        """Return the longest time that a request may take."""
-        deadlines_s = [each.deadline_s for each in self.destinations.values()]
+        """Return the longest request timeout of any destination or endpoint."""
+        deadlines_s = [section.deadline_s for section in self.destinations.values()]
         deadlines_s += [self.endpoints.deadline_s] if self.endpoints.is_present else []
         return max(deadlines_s, default=self.defaults.deadline_s)
 
     def stop_times(self) -> ShutdownDeadlines:
-        """Return how a stopping replica divides `replica.termination_grace_s`."""
-        # A `drain_s` that is set is longer than any attempt and fits, so it stays as it is.
+        """Return the deadlines for the stages of a graceful shutdown, within `replica.termination_grace_s`."""
+        # An explicit `drain_s` is never adjusted here: validation ensures that it exceeds every request timeout and
+        # fits in the grace period.
         wanted_s = max(self.replica.drain_s, self.max_deadline_s() + SETTLE_MARGIN_S)
         return shutdown_deadlines(self.replica.termination_grace_s, wanted_drain_s=wanted_s)
 
     def max_attempts_by_destination(self) -> dict[str, int]:
-        """Return the `max_attempts` of each destination. That of all endpoints has the start of their names as key."""
-        budgets = {name: each.retry.max_attempts for name, each in self.destinations.items()}
-        return budgets | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
+        """Return `max_attempts` by destination name. Endpoints share one entry, keyed by the endpoint name prefix."""
+        max_attempts = {name: section.retry.max_attempts for name, section in self.destinations.items()}
+        return max_attempts | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
 
     def destinations_without_secrets(self) -> dict[str, model.Destination]:
-        """Return each destination with only what shapes its requests, so that its secrets may be missing."""
+        """Return destinations with only their request templates and key suffix, which requires no secrets."""
         return {
-            name: model.Destination(name, "", requests=resolve_requests(each), key_suffix=each.key_suffix)
-            for name, each in self.destinations.items()
+            name: model.Destination(name, "", requests=resolve_requests(section), key_suffix=section.key_suffix)
+            for name, section in self.destinations.items()
         }
 
     def describe_problems(self, name: str) -> str:
-        """Return why a destination is left out of `destinations`, with one line for each problem."""
-        return str(self._origin.error(each for each in self._broken if each.destination == name))
+        """Return the errors that caused the destination `name` to be skipped, one per line."""
+        return str(self._origin.error(problem for problem in self._broken if problem.destination == name))
 
     def max_ages_s(self) -> dict[str, float]:
         """Return the `max_age_s` of each destination that has one."""
-        return {name: each.max_age_s for name, each in self.destinations.items() if each.max_age_s is not None}
+        return {name: section.max_age_s for name, section in self.destinations.items() if section.max_age_s is not None}
 
     def broken_destinations(self) -> dict[str, str]:
-        """Return the problems of each skipped destination, one a line; raises as `resolved_destinations` does."""
-        _, skipped = self._resolved()
+        """Map each skipped destination to its errors, one per line. Raises ConfigError like `resolved_destinations`."""
+        _, skipped = self._resolve_destinations()
         broken: dict[str, list[KeyProblem]] = {}
         for problem in skipped:
             broken.setdefault(str(problem.destination), []).append(problem)
@@ -193,25 +196,25 @@ class Settings(BaseSettings):
     def skip_broken(self, problems: Sequence[KeyProblem]) -> Self:
         """Return these settings without the destinations that have `problems`.
 
-        Raises ConfigError if broken destinations are not to be skipped, if none would be left, or if a problem does not
-        belong to a single destination.
+        If there are problems, raises ConfigError unless `replica.skip_broken_destinations` is set, every problem is
+        specific to one destination, and at least one valid destination remains.
         """
         names = {problem.destination for problem in problems}
-        left = {name: each for name, each in self.destinations.items() if name not in names}
-        if problems and (None in names or not left or not self.replica.skip_broken_destinations):
+        remaining = {name: section for name, section in self.destinations.items() if name not in names}
+        if problems and (None in names or not remaining or not self.replica.skip_broken_destinations):
             raise self._origin.error([*self._broken, *problems])
-        return self.model_copy(update={"destinations": left}).set_origin(self._origin, (*self._broken, *problems))
+        return self.model_copy(update={"destinations": remaining}).set_origin(self._origin, (*self._broken, *problems))
 
-    def _resolved(self) -> tuple[tuple[model.Destination, ...], tuple[KeyProblem, ...]]:
+    def _resolve_destinations(self) -> tuple[tuple[model.Destination, ...], tuple[KeyProblem, ...]]:
         problems: list[KeyProblem] = []
-        resolved = [resolve_destination(name, each, problems) for name, each in self.destinations.items()]
+        resolved = [resolve_destination(name, section, problems) for name, section in self.destinations.items()]
         usable = self.skip_broken(problems).destinations
-        return tuple(each for each in resolved if each.name in usable), (*self._broken, *problems)
+        return tuple(destination for destination in resolved if destination.name in usable), (*self._broken, *problems)
 
     def resolved_endpoints(self) -> EndpointPolicy | None:
-        """Return the section `endpoints` with its keys read and checked; None if it is absent.
+        """Return the endpoint policy with its encryption keys loaded, or None if there is no `endpoints` section.
 
-        Raises ConfigError with one line for each key or file that cannot be used.
+        Raises ConfigError with one line per unusable encryption key or file.
         """
         problems: list[KeyProblem] = []
         policy = resolve_endpoints(self.endpoints, problems) if self.endpoints.is_present else None
@@ -220,13 +223,13 @@ class Settings(BaseSettings):
         return policy
 
     def endpoints_for_reading(self) -> EndpointPolicy | None:
-        """Like `resolved_endpoints`, but if a key or file cannot be used, return the section without any key."""
+        """Like `resolved_endpoints`, but on an error, return a policy without encryption keys instead of raising."""
         problems: list[KeyProblem] = []
         policy = resolve_endpoints(self.endpoints, problems) if self.endpoints.is_present else None
         return replace(policy, keys=()) if policy and problems else policy
 
     def resolved_portal(self) -> PortalPolicy | None:
-        """Return the section `portal` with its logo read; None if it is absent. Raises ConfigError."""
+        """Return the portal policy, or None if there is no portal. Raises ConfigError if the logo is unusable."""
         problems: list[KeyProblem] = []
         policy = resolve_portal(self.portal, problems)
         if problems:
@@ -234,10 +237,7 @@ class Settings(BaseSettings):
         return policy
 
     def resolved_tokens(self) -> dict[model.Role, str]:
-        """Return the tokens of the dashboard and the API that are set, by role.
-
-        Raises ConfigError with one line for each token that cannot be used.
-        """
+        """Return the configured dashboard and API tokens by role. Raises ConfigError if a token is unusable."""
         problems: list[KeyProblem] = []
         tokens = resolve_tokens(self.web, problems)
         if problems:
@@ -245,7 +245,7 @@ class Settings(BaseSettings):
         return tokens
 
     def resolved_wake_token(self) -> str | None:
-        """Return the token of wake requests; None if it is not set. Raises as `resolved_tokens` does."""
+        """Return `web.wake_token`, or None if it is not set. Raises ConfigError if any web token is unusable."""
         problems: list[KeyProblem] = []
         token = resolve_wake_token(self.web, problems)
         if problems:
@@ -253,22 +253,25 @@ class Settings(BaseSettings):
         return token
 
     def resolved_wake_address(self) -> WakeAddress | None:
-        """Return where to send wake requests; None without `web.wake_url`.
+        """Return the URL and token for wake requests, or None if `web.wake_url` is not set.
 
-        Raises ConfigError if the wake token cannot be used. The other tokens may be missing, as in an operator's shell.
+        Raises ConfigError if the wake token is unusable. Errors in the other web tokens are ignored, because an
+        operator's shell may not have them.
         """
         if self.web.wake_url is None:
             return None
         problems: list[KeyProblem] = []
         token = resolve_wake_token(self.web, problems)
-        if (own := [each for each in problems if each.path == ("web", "wake_token")]) or token is None:
-            raise self._origin.error(own)
+        if (
+            wake_problems := [problem for problem in problems if problem.path == ("web", "wake_token")]
+        ) or token is None:
+            raise self._origin.error(wake_problems)
         return WakeAddress(self.web.wake_url, token)
 
 
-def _inherited(defaults: object, own: object) -> object:
-    """Return `own` completed with `defaults`; nested mappings are merged the same way."""
-    if not isinstance(defaults, Mapping) or not isinstance(own, Mapping | None):
-        return own
-    given = own or {}
-    return {**defaults, **{key: _inherited(defaults.get(key), value) for key, value in given.items()}}
+def _merge_defaults(defaults: object, overrides: object) -> object:
+    """Merge `defaults` and `overrides` recursively. Values in `overrides` take precedence."""
+    if not isinstance(defaults, Mapping) or not isinstance(overrides, Mapping | None):
+        return overrides
+    given = overrides or {}
+    return {**defaults, **{key: _merge_defaults(defaults.get(key), value) for key, value in given.items()}}

@@ -1,7 +1,8 @@
-"""Decides what a variable means that the configuration refers to, and that also has the name of a setting's variable.
+"""Handles a variable that is named after a setting, like RELAY_WEB_PORT, and is also used in `{env: NAME}`.
 
-A setting does not take over such a variable. But the releases in `released_keys` used it for both purposes, so a
-configuration that one of them accepted keeps the meaning that it had in the earliest of those.
+Normally such a variable serves only the reference, and does not override the setting. The old releases in
+`released_keys` used it for both purposes. For backward compatibility, a configuration that is valid in one of those
+releases keeps the behavior of the earliest release that accepts it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,58 +15,66 @@ from relay.text.escaping import printable
 
 
 def reference_only_variables(
-    content: Mapping[str, Any], setting: Mapping[KeyPath, str], values: Mapping[str, Any]
+    content: Mapping[str, Any], overrides: Mapping[KeyPath, str], values: Mapping[str, Any]
 ) -> set[str]:
-    """Return the variables that are referred to, and that must not set the key whose name they have.
+    """Return the variables that serve only references, and must not override the settings that they are named after.
 
-    `content` is the file, `setting` has each variable that is set by the path of its key, and `values` has their
-    values by section and key. These may contain references too.
+    `content` is the parsed file. `overrides` maps key paths to the names of the RELAY_* variables that are set.
+    `values` contains the values of those variables by section and key, and may also contain references.
     """
     references = [*find_env_references(content), *find_env_references(values)]
-    referred = {name for _, name in references}
-    used = [*_keys(content), *(format_key_path(path) for path, name in setting.items() if name not in referred)]
-    earliest = max((release for key in used if (release := _release_of(key)) is not None), default=0)
-    found = set()
-    for path, name in setting.items():
-        places = [place for place, each in references if each == name]
-        # `key: {env: ITS_OWN_VARIABLE}` asks for what the variable does anyway.
-        if not places or path in places:
+    referenced = {name for _, name in references}
+    used = [*_keys(content), *(format_key_path(path) for path, name in overrides.items() if name not in referenced)]
+    earliest = max((release for key in used if (release := _first_release_with(key)) is not None), default=0)
+    reference_only = set()
+    for path, name in overrides.items():
+        reference_paths = [reference_path for reference_path, variable in references if variable == name]
+        # A key that references its own variable gets the same value from the override, so there is no conflict.
+        if not reference_paths or path in reference_paths:
             continue
-        release = _release_of(format_key_path(path))
-        # A part of a key, such as an item of a list, is no value for the whole key.
-        if release is None or release > earliest or any(place[:2] == path for place in places):
-            found.add(name)
-    return found
+        release = _first_release_with(format_key_path(path))
+        # A variable that is referenced inside its own setting, for example as a list item, holds only part of the
+        # value, so it must not replace the whole setting.
+        if (
+            release is None
+            or release > earliest
+            or any(reference_path[:2] == path for reference_path in reference_paths)
+        ):
+            reference_only.add(name)
+    return reference_only
 
 
 def shared_variable_warnings(
-    content: Mapping[str, Any], setting: Mapping[KeyPath, str], withheld: set[str]
+    content: Mapping[str, Any], overrides: Mapping[KeyPath, str], reference_only: set[str]
 ) -> Iterator[str]:
-    """Yield a sentence for each variable whose meaning is not the same in all releases."""
-    places = {name: place for place, name in find_env_references(content)}
-    for path, name in setting.items():
-        place = places.get(name, path)
-        if place[:2] == path or (_release_of(format_key_path(path)) == 0 and name not in withheld):
+    """Yield a warning for each referenced variable whose effect differs between releases."""
+    reference_paths = {name: reference_path for reference_path, name in find_env_references(content)}
+    for path, name in overrides.items():
+        reference_path = reference_paths.get(name, path)
+        if reference_path[:2] == path or (
+            _first_release_with(format_key_path(path)) == 0 and name not in reference_only
+        ):
             continue
         effect = (
             f"does not set {format_key_path(path)}, because"
-            if name in withheld
+            if name in reference_only
             else f"sets {format_key_path(path)}, and"
         )
         yield printable(
-            f"{name} {effect} {format_key_path(place)} refers to it; use a different variable name in that reference"
+            f"{name} {effect} {format_key_path(reference_path)} refers to it; "
+            "use a different variable name in that reference"
         )
 
 
-def _release_of(key: str) -> int | None:
+def _first_release_with(key: str) -> int | None:
     return next((release for release, added in enumerate(KEYS_BY_RELEASE) if key in added), None)
 
 
 def _keys(content: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the file's sections and keys, written as in `released_keys`."""
-    for section, own in content.items():
+    """Yield the file's sections and keys in the notation of `released_keys`."""
+    for section, value in content.items():
         yield section
-        if isinstance(own, dict):
-            for mapping in own.values() if section == "destinations" else [own]:
+        if isinstance(value, dict):
+            for mapping in value.values() if section == "destinations" else [value]:
                 if isinstance(mapping, dict):
                     yield from (f"{section}.{key}" for key in mapping)

@@ -1,4 +1,4 @@
-"""Checks URLs with the parser that the sender uses, so that it can send to every accepted URL."""
+"""Validates URLs with the same parser as the HTTP sender (httpx), so that every accepted URL is usable for requests."""
 
 import re
 from urllib.parse import urlsplit
@@ -7,8 +7,8 @@ import httpx
 
 from relay.rules.access.egress import canonical_host, host_error, is_address
 
-_LONGEST = 65_536  # httpx's limit
-_LONGEST_NAME = 253  # RFC 1035, section 2.3.4, as text
+_MAX_URL_LENGTH = 65_536  # httpx's limit
+_MAX_HOST_LENGTH = 253  # the DNS limit (RFC 1035, section 2.3.4) for a name in dotted notation
 _NOT_A_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"
 _NOT_A_PROXY = (
     "not a proxy URL: expected http://HOST:PORT; percent-encode characters of a password that are not letters or digits"
@@ -16,14 +16,14 @@ _NOT_A_PROXY = (
 
 
 def validate_webhook_url(text: str) -> str:
-    """Return the URL of a webhook; raises ValueError, which says what to do, if nothing can be sent to it."""
-    url = _read(text)
+    """Return `text` if it is a valid webhook URL. Otherwise raise ValueError with a suggested fix."""
+    url = _parse_url(text)
     if url.scheme not in {"http", "https"}:
         raise ValueError(f"scheme {url.scheme!r} is not supported: write https://…")
     if not url.raw_host:
         raise ValueError("has no host: write https://HOST/PATH")
-    if fault := _host_too_long(url):
-        raise ValueError(fault)
+    if error := _host_length_error(url):
+        raise ValueError(error)
     if "@" in urlsplit(text).netloc:
         raise ValueError("contains a user or password; use a header with a secret reference")
     if "#" in text:
@@ -34,7 +34,7 @@ def validate_webhook_url(text: str) -> str:
 
 
 def validate_wake_url(text: str) -> str:
-    """Return the address below which replicas have `/wake`, without that path; raises ValueError."""
+    """Return the replicas' base URL, without any trailing `/wake`. Raises ValueError if the URL is invalid."""
     if "?" in validate_webhook_url(text):
         raise ValueError("has a query; write only the address of web.port, such as http://relay:8080")
     address = httpx.URL(text)
@@ -43,9 +43,9 @@ def validate_wake_url(text: str) -> str:
 
 
 def validate_trace_url(text: str) -> str:
-    """Return the template of links to a trace viewer; raises ValueError."""
+    """Return `text` if it is a valid URL template for a trace viewer. Raises ValueError otherwise."""
     advice = "write an address such as https://jaeger.example.com/trace/{trace_id}"
-    url = _read(text)
+    url = _parse_url(text)
     if url.scheme not in {"http", "https"} or not url.raw_host:
         raise ValueError(f"does not begin with http://HOST or https://HOST; {advice}")
     if url.userinfo:
@@ -56,25 +56,25 @@ def validate_trace_url(text: str) -> str:
 
 
 def validate_proxy_url(text: str) -> str:
-    """Return the URL of a proxy; raises ValueError, which does not quote the text, if it is not valid.
+    """Return `text` if it is a valid proxy URL. Otherwise raise ValueError, without quoting the URL.
 
-    An "@" after a "/", "?" or "#" means that a password was not encoded, and that a part of it would be read as the
-    host. A path is otherwise ignored.
+    An "@" after a "/", "?" or "#" is rejected: it means that the password is not percent-encoded, so part of the
+    credentials would be parsed as the host. Any other path is ignored.
     """
     try:
-        url = _read(text, any_notation=True)
+        url = _parse_url(text, any_notation=True)
     except ValueError:
         raise ValueError(_NOT_A_PROXY) from None
     unencoded = text.count("@") != urlsplit(text).netloc.count("@")
-    if url.scheme not in {"http", "https"} or not url.raw_host or _host_too_long(url) or unencoded:
+    if url.scheme not in {"http", "https"} or not url.raw_host or _host_length_error(url) or unencoded:
         raise ValueError(_NOT_A_PROXY)
     return text
 
 
 def normalize_url(url: str) -> str:
-    """Return a valid URL as it is sent: in ASCII, without a default port, and with a path."""
-    read = httpx.URL(url)
-    return f"{read.scheme}://{read.netloc.decode('ascii')}{read.raw_path.decode('ascii')}"
+    """Normalize a valid URL to the form used in requests: ASCII only, no default port, and a path of at least "/"."""
+    parsed = httpx.URL(url)
+    return f"{parsed.scheme}://{parsed.netloc.decode('ascii')}{parsed.raw_path.decode('ascii')}"
 
 
 def host(url: str) -> str:
@@ -84,18 +84,18 @@ def host(url: str) -> str:
 
 def origin(url: str) -> tuple[str, str, int]:
     """Return scheme, host and port (RFC 6454), with the scheme's default port if the URL has none."""
-    read = httpx.URL(url)
-    return read.scheme, read.raw_host.decode("ascii"), read.port or (443 if read.scheme == "https" else 80)
+    parsed = httpx.URL(url)
+    return parsed.scheme, parsed.raw_host.decode("ascii"), parsed.port or (443 if parsed.scheme == "https" else 80)
 
 
-def _read(text: str, *, any_notation: bool = False) -> httpx.URL:
-    """Return the URL; raises ValueError. With `any_notation`, an address may be written as `127.1`, for example.
+def _parse_url(text: str, *, any_notation: bool = False) -> httpx.URL:
+    """Parse a URL, or raise ValueError. If `any_notation` is true, allow nonstandard IP notations such as `127.1`.
 
-    Two parsers are needed, since only `urlsplit` checks ports and brackets. Control characters are refused here, since
-    both parsers ignore or accept some.
+    Both `urlsplit` and httpx parse the URL, because only `urlsplit` validates ports and brackets. Control characters
+    are rejected explicitly, because both parsers ignore or accept some of them.
     """
-    if len(text) > _LONGEST:
-        raise ValueError(f"has {len(text)} characters; the maximum is {_LONGEST}")
+    if len(text) > _MAX_URL_LENGTH:
+        raise ValueError(f"has {len(text)} characters; the maximum is {_MAX_URL_LENGTH}")
     try:
         parts = urlsplit(text)
         port = parts.port
@@ -105,22 +105,22 @@ def _read(text: str, *, any_notation: bool = False) -> httpx.URL:
     if bracketed is None or port == 0 or re.search(r"[\x00-\x20\x7f\\]", text):
         raise ValueError(_NOT_A_URL)
     name = parts.hostname or ""
-    if name and not (any_notation and is_address(canonical_host(name))) and (fault := host_error(name)):
-        raise ValueError(fault)
+    if name and not (any_notation and is_address(canonical_host(name))) and (error := host_error(name)):
+        raise ValueError(error)
     try:
         return httpx.URL(text)
     except httpx.InvalidURL:
-        raise ValueError(_not_a_name(name) if not name.isascii() else _NOT_A_URL) from None
+        raise ValueError(_idna_error(name) if not name.isascii() else _NOT_A_URL) from None
 
 
-def _host_too_long(url: httpx.URL) -> str | None:
+def _host_length_error(url: httpx.URL) -> str | None:
     name = url.raw_host.decode("ascii")
     length = len(name.removesuffix("."))
-    return f"the host has {length} characters; the maximum is {_LONGEST_NAME}" if length > _LONGEST_NAME else None
+    return f"the host has {length} characters; the maximum is {_MAX_HOST_LENGTH}" if length > _MAX_HOST_LENGTH else None
 
 
-def _not_a_name(name: str) -> str:
-    """Return the error for a name that IDNA 2008 refuses, with the ASCII form by IDNA 2003 if that is a valid name."""
+def _idna_error(name: str) -> str:
+    """Return the error for a host name that is invalid in IDNA 2008. Suggest its IDNA 2003 encoding if valid."""
     try:
         ascii_name = name.encode("idna").decode("ascii")
     except UnicodeError:

@@ -1,4 +1,4 @@
-"""The types of the settings' values: what each accepts, and the error message for everything else."""
+"""Annotated pydantic types for setting values, with their validators and error messages."""
 
 import ipaddress
 import re
@@ -20,19 +20,20 @@ from relay.rules.requests.signing import template_error
 from relay.text.durations import parse_duration_s
 
 YEAR_S = 31_536_000
-_HIGHEST_PORT = 65_535
-# The same rule as the table's trigger job_topic_is_dotted_words; a prefix needs one more character for its dot.
+_MAX_PORT = 65_535
+# Matches the topics that the database trigger job_topic_is_dotted_words accepts, plus `*` and `prefix.*`. The prefix is
+# one character shorter than the longest topic, to leave room for the dot.
 VALID_TOPIC_PATTERN = r"\*|[A-Za-z0-9_]([A-Za-z0-9_.:/-]{0,254}|[A-Za-z0-9_.:/-]{0,253}\.\*)"
 TOPIC_RULE = "1 to 255 characters from A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _"
 
 
 def _reference(value: object) -> Secret:
     if not isinstance(value, Secret):
-        raise ValueError(f"must be a secret reference: {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic takes ValueError
+        raise ValueError(f"must be a secret reference: {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic needs ValueError
     return value
 
 
-def _trimmed(value: object) -> object:
+def _trim_secret(value: object) -> object:
     return value.trimmed() if isinstance(value, Secret) else value
 
 
@@ -43,19 +44,19 @@ def _dsn(value: object) -> Secret:
         text, secret = value.get_secret_value(), value
     else:
         raise ValueError(f"expected a connection string, {REFERENCE_SYNTAX}")
-    if fault := dsn_error(text):
-        raise ValueError(fault)
+    if error := dsn_error(text):
+        raise ValueError(error)
     if secret is not value and contains_secret(text):
         raise ValueError(f"contains a password; use a secret reference: {REFERENCE_SYNTAX}")
     return secret
 
 
 def _url(value: object) -> str | Secret:
-    """Return a URL that can be sent to, or a secret. A secret that holds anything else has a fault."""
+    """Validate a webhook URL. An invalid string raises ValueError. An invalid secret is returned with `error` set."""
     if isinstance(value, str):
         return validate_webhook_url(value)
     if not isinstance(value, Secret):
-        raise ValueError(f"expected https://HOST/PATH, {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic takes ValueError
+        raise ValueError(f"expected https://HOST/PATH, {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic needs ValueError
     try:
         validate_webhook_url(value.text())
     except ValueError:
@@ -71,34 +72,34 @@ def _text_or_secret(value: object) -> str | Secret:
 
 
 def _header_name(name: str) -> str:
-    if fault := header_error(name, ""):
-        raise ValueError(fault)
+    if error := header_error(name, ""):
+        raise ValueError(error)
     return name
 
 
 def _topic_header_name(name: str) -> str:
-    if fault := topic_header_error(name):
-        raise ValueError(fault)
+    if error := topic_header_error(name):
+        raise ValueError(error)
     return name
 
 
-def _content(template: str) -> str:
-    if fault := template_error(template):
-        raise ValueError(fault)
+def _signed_content(template: str) -> str:
+    if error := template_error(template):
+        raise ValueError(error)
     if "{body}" not in template:
         raise ValueError("does not contain {body}: anybody could replace the payload of a signed request")
     return template
 
 
-def _prefix(template: str) -> str:
-    if fault := template_error(template, ("timestamp", "id")) or header_error("prefix", template + "0"):
-        raise ValueError(fault)
+def _signature_prefix(template: str) -> str:
+    if error := template_error(template, ("timestamp", "id")) or header_error("prefix", template + "0"):
+        raise ValueError(error)
     return template
 
 
 def _request_path(template: str) -> str:
-    if fault := path_error(template):
-        raise ValueError(fault)
+    if error := path_error(template):
+        raise ValueError(error)
     return template
 
 
@@ -107,15 +108,15 @@ def _query_value(value: object) -> str:
         case bool() | int():
             return str(value).lower()
         case str():
-            if fault := field_error(value):
-                raise ValueError(fault)
-            return _encodable(value)
+            if error := field_error(value):
+                raise ValueError(error)
+            return _require_utf8(value)
         case Secret():
             raise ValueError("cannot be a secret reference, because query is displayed; put the credential in url")
     raise ValueError("must be a string, integer or boolean; put the value in quotes")
 
 
-def _encodable(text: str) -> str:
+def _require_utf8(text: str) -> str:
     if re.search(r"[\ud800-\udfff]", text):
         raise ValueError("contains a surrogate escape, which UTF-8 cannot encode; write the character itself")
     return text
@@ -161,21 +162,21 @@ def _response_check(value: object) -> ResponseCheck | None:
 
 
 def _number(value: object) -> object:
-    # Python's booleans are numbers; those of YAML are not.
+    # bool is a subclass of int in Python, so pydantic would otherwise accept `true` as 1.
     if isinstance(value, bool):
-        raise ValueError("must be a number")  # noqa: TRY004 - pydantic takes ValueError
+        raise ValueError("must be a number")  # noqa: TRY004 - pydantic needs ValueError
     number = parse_number_literal(value) if isinstance(value, str) and re.search("_|0[box]", value) else None
     return value if number is None else number
 
 
 def _port(value: object) -> object:
-    """Return the number that a reference contains. An unset variable means 0, since most commands serve nothing."""
+    """Accept a port number, or a reference to one. An unset variable means 0, because most commands need no port."""
     if not isinstance(value, Secret):
         return _number(value)
     if value.file is None and value.error:
         return 0
-    if not re.fullmatch(r"[0-9]{1,5}", text := value.trimmed().text()) or int(text) > _HIGHEST_PORT:
-        raise ValueError(f"{value.origin}: expected a port from 0 to {_HIGHEST_PORT}")
+    if not re.fullmatch(r"[0-9]{1,5}", text := value.trimmed().text()) or int(text) > _MAX_PORT:
+        raise ValueError(f"{value.origin}: expected a port from 0 to {_MAX_PORT}")
     return int(text)
 
 
@@ -192,7 +193,7 @@ def _seconds(value: object) -> object:
     return seconds
 
 
-def _one_an_hour(rate_per_s: float) -> float:
+def _require_one_per_hour(rate_per_s: float) -> float:
     if rate_per_s < 1 / 3_600:
         raise ValueError("must be at least 0.000278 (one request per hour); to stop deliveries, use `relay pause`")
     return rate_per_s
@@ -213,12 +214,13 @@ Number = BeforeValidator(_number)
 _Duration = Annotated[float, Field(le=YEAR_S, allow_inf_nan=False, json_schema_extra={"format": "seconds"})]
 Seconds = Annotated[_Duration, Field(gt=0), BeforeValidator(_seconds)]
 SecondsOrZero = Annotated[_Duration, Field(ge=0), BeforeValidator(_seconds)]
-RateTotal = Annotated[float, Field(le=1_000_000, allow_inf_nan=False), AfterValidator(_one_an_hour), Number]
-Port = Annotated[int, Field(ge=0, le=_HIGHEST_PORT), BeforeValidator(_port)]
+RateTotal = Annotated[float, Field(le=1_000_000, allow_inf_nan=False), AfterValidator(_require_one_per_hour), Number]
+Port = Annotated[int, Field(ge=0, le=_MAX_PORT), BeforeValidator(_port)]
 Status = Annotated[int, Field(ge=100, le=599), Number]
 Topic = Annotated[
     str,
-    # A topic that no job can have is only a warning, since the destination's other topics work.
+    # This is more lenient than VALID_TOPIC_PATTERN. A topic that no job can have causes only a warning, because the
+    # destination's other topics still work.
     regex_validator(rf"{VALID_TOPIC_PATTERN}|[^\s*\0]{{1,250}}(\.\*)?", f"a topic ({TOPIC_RULE}), prefix.* or *"),
     WithJsonSchema({"type": "topic, `prefix.*` or `*`"}),
 ]
@@ -235,8 +237,9 @@ KeySuffix = Annotated[
 ImportName = Annotated[str, regex_validator(r"\w+(\.\w+)*:\w+(\.\w+)*", "MODULE:NAME, such as httpx:DigestAuth")]
 Argument = Annotated[Any, WithJsonSchema({"type": f"any value, {REFERENCE_SYNTAX}"})]
 File = Annotated[str, StringConstraints(min_length=1)]
-# For secrets whose format has no space at either end. A password or the key of an HMAC may have one.
-_Trimmed = BeforeValidator(_trimmed)
+# Trims secrets that cannot begin or end with a space, such as URLs and tokens. Not for passwords or HMAC keys, which
+# can.
+_Trimmed = BeforeValidator(_trim_secret)
 Url = Annotated[str | Secret, PlainValidator(_url), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE_SYNTAX}"})]
 TextOrSecret = Annotated[
     str | Secret, PlainValidator(_text_or_secret), WithJsonSchema({"type": f"text, {REFERENCE_SYNTAX}"})
@@ -244,8 +247,8 @@ TextOrSecret = Annotated[
 Network = Annotated[str, AfterValidator(_network)]
 HeaderName = Annotated[str, AfterValidator(_header_name)]
 TopicHeaderName = Annotated[str, AfterValidator(_topic_header_name)]
-SignedContent = Annotated[str, AfterValidator(_content)]
-SignaturePrefix = Annotated[str, AfterValidator(_prefix)]
+SignedContent = Annotated[str, AfterValidator(_signed_content)]
+SignaturePrefix = Annotated[str, AfterValidator(_signature_prefix)]
 RequestPath = Annotated[str, AfterValidator(_request_path)]
 QueryName = Annotated[str, StringConstraints(min_length=1)]
 QueryValue = Annotated[str, PlainValidator(_query_value), WithJsonSchema({"type": "text, integer or boolean"})]

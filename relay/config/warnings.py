@@ -24,80 +24,87 @@ from relay.rules.requests.method_and_path import PING_TOPIC, field_names, path_w
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
-_SHOWN = 3
-# A type that JSON in UTF-8 can have.
-_FITS_JSON = re.compile(
+_MAX_NAMES_SHOWN = 3
+# Matches the content types that are compatible with a UTF-8 JSON body.
+_JSON_CONTENT_TYPE = re.compile(
     r'(?:[^;]*json[^;]*|application/octet-stream *)(?:; *(?!charset=(?!"?utf-?8\b))[^; ][^;]*)*;? *', re.IGNORECASE
 )
 
 
 def warnings(settings: Settings) -> list[str]:
-    """Return one sentence for each warning."""
-    saved = [
+    """Return all warning messages for these settings."""
+    general = [
         *settings.origin.warnings,
         *_suspicious_secrets(settings),
         *tls_file_errors(settings, os.environ),
-        *_misread_connections(settings),
-        *_unexpanded(settings),
+        *_connection_string_warnings(settings),
+        *_unexpanded_variables(settings),
     ]
     if not settings.destinations and settings.endpoints.is_present:
-        return saved
+        return general
     if not settings.destinations:
-        return [*saved, "destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
+        return [*general, "destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
     return [
-        *saved,
-        *_skipped(settings),
+        *general,
+        *_skipped_destinations(settings),
         *_impossible_topics(settings),
         *_suspicious_requests(settings),
-        *(text for name, each in settings.destinations.items() for text in missing_event_fields(name, each)),
-        *_mislabelled_bodies(settings),
+        *(
+            text
+            for name, destination in settings.destinations.items()
+            for text in missing_event_fields(name, destination)
+        ),
+        *_mislabeled_bodies(settings),
         *_unstored_responses(settings),
         *_short_lease(settings),
-        *_no_server(settings),
+        *_unusable_tokens(settings),
         *overlap_warnings(settings.destinations),
     ]
 
 
-def _misread_connections(settings: Settings) -> Iterator[str]:
-    own = [(("database", key), getattr(settings.database, key)) for key in ("dsn", "listen_dsn")]
-    for path, dsn in (*own, *((path, dsn) for path, dsn, *_ in settings.databases.connections())):
-        for sentence in dsn_warnings(dsn.get_secret_value()) if dsn else ():
-            yield f"{format_key_path(path)} {sentence}"
+def _connection_string_warnings(settings: Settings) -> Iterator[str]:
+    database_dsns = [(("database", key), getattr(settings.database, key)) for key in ("dsn", "listen_dsn")]
+    for path, dsn in (*database_dsns, *((path, dsn) for path, dsn, *_ in settings.databases.connections())):
+        for message in dsn_warnings(dsn.get_secret_value()) if dsn else ():
+            yield f"{format_key_path(path)} {message}"
 
 
-def _unexpanded(settings: Settings) -> Iterator[str]:
-    """Warns of a value such as `${NAME}`, once for all keys that have it. It may be a secret, so it is not shown."""
-    first: dict[str, KeyPath] = {}
-    for path, value in _values(settings, ()):
+def _unexpanded_variables(settings: Settings) -> Iterator[str]:
+    """Warn once per value about an unexpanded variable such as `${NAME}`. The value is not shown: it may be secret."""
+    first_paths: dict[str, KeyPath] = {}
+    for path, value in _leaf_values(settings, ()):
         if isinstance(value, Secret) and UNEXPANDED_VARIABLE.fullmatch(value.get_secret_value()):
-            first.setdefault(value.origin, path)
+            first_paths.setdefault(value.origin, path)
         elif isinstance(value, str) and UNEXPANDED_VARIABLE.search(value):
-            first.setdefault(value, path)
-    for path in first.values():
+            first_paths.setdefault(value, path)
+    for path in first_paths.values():
         yield (
-            f"{printable(format_key_path(path))} has a variable such as ${{NAME}}, which the relay does not expand; use a "
-            f"literal value or, for a URL, header or credential, pass the entire value as {REFERENCE_SYNTAX}"
+            f"{printable(format_key_path(path))} has a variable such as ${{NAME}}, which the relay does not expand; "
+            f"use a literal value or, for a URL, header or credential, pass the entire value as {REFERENCE_SYNTAX}"
         )
 
 
-def _values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
-    """Yields each single value with its key. The catalogue of endpoints is left out, since it has free text."""
+def _leaf_values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
+    """Yield each leaf value with its key path. Skip `endpoints.topics`, which contains free-form text."""
     value = vars(value) if isinstance(value, BaseModel) else value
     if not isinstance(value, dict | tuple):
         yield path, value
     elif path != ("endpoints", "topics"):
         for key, item in enumerate(value) if isinstance(value, tuple) else value.items():
-            yield from _values(item, (*path, key))
+            yield from _leaf_values(item, (*path, key))
 
 
 def _suspicious_secrets(settings: Settings) -> Iterator[str]:
-    """Warns of secrets with a byte order mark, outer spaces or invisible characters.
+    """Warn about secrets with a byte order mark, leading or trailing spaces, or invisible characters.
 
-    They are no error, because any text is a valid password or key of an HMAC.
+    These are not errors, because any text is a valid password or HMAC key.
     """
     passwords = (settings.database.password, *(password for *_, password in settings.databases.connections()))
-    places = [passwords, *((each.signatures, each.auth, each.httpx) for each in settings.destinations.values())]
-    for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
+    containers = [
+        passwords,
+        *((section.signatures, section.auth, section.httpx) for section in settings.destinations.values()),
+    ]
+    for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(containers))}.items():
         text, name = secret.get_secret_value(), printable(source)
         if secret.had_bom:
             yield (
@@ -114,7 +121,7 @@ def _suspicious_secrets(settings: Settings) -> Iterator[str]:
 def _secrets_in(value: object) -> Iterator[Secret]:
     if isinstance(value, Secret):
         yield value
-    elif isinstance(value, BaseModel | tuple):  # a section iterates as pairs of key and value
+    elif isinstance(value, BaseModel | tuple):  # iterating over a pydantic model yields (key, value) tuples
         for item in value:
             yield from _secrets_in(item)
     elif isinstance(value, dict):
@@ -122,43 +129,47 @@ def _secrets_in(value: object) -> Iterator[Secret]:
 
 
 def _impossible_topics(settings: Settings) -> Iterator[str]:
-    for name, each in settings.destinations.items():
-        for topic in each.topics:
+    for name, destination in settings.destinations.items():
+        for topic in destination.topics:
             if not re.fullmatch(VALID_TOPIC_PATTERN, topic):
                 yield f"destinations.{name}.topics: {topic!r} matches no job, since a topic has {TOPIC_RULE}"
 
 
 def _suspicious_requests(settings: Settings) -> Iterator[str]:
-    for name, each in settings.destinations.items():
-        for (topic, *branch), request in each.all_requests().items():
+    for name, destination in settings.destinations.items():
+        for (topic, *branch), request in destination.all_requests().items():
             if topic == PING_TOPIC:
                 continue
             key = printable(format_key_path(("destinations", name, "requests", topic, *branch)))
-            is_subscribed = any(matches([one], topic) or matches([topic], one) for one in each.topics)
-            if each.topics and not is_subscribed and not branch:
+            is_subscribed = any(
+                matches([pattern], topic) or matches([topic], pattern) for pattern in destination.topics
+            )
+            if destination.topics and not is_subscribed and not branch:
                 yield (
                     f"{key} matches none of the destination's topics, so it applies only to jobs that set this "
                     "destination explicitly"
                 )
             target = path_with_query(request.path, request.query)
-            names_a_document = request.path or field_names(target) or request.method != "POST"
-            if settings.databases.is_present and names_a_document and DATABASE_FIELD not in target:
+            targets_document = request.path or field_names(target) or request.method != "POST"
+            if settings.databases.is_present and targets_document and DATABASE_FIELD not in target:
                 yield (
                     f"{key}.path has no {DATABASE_FIELD}, so jobs from different databases can overwrite or delete "
                     "the same document, in any order; add it unless keys are unique across databases"
                 )
 
 
-def _mislabelled_bodies(settings: Settings) -> Iterator[str]:
-    for name, each in settings.destinations.items():
-        with_body = {format_key_path(key): request for key, request in each.all_requests().items() if request.body}
+def _mislabeled_bodies(settings: Settings) -> Iterator[str]:
+    for name, destination in settings.destinations.items():
+        with_body = {
+            format_key_path(key): request for key, request in destination.all_requests().items() if request.body
+        }
         for key, request in with_body.items():
-            if request.content_type and not _FITS_JSON.fullmatch(request.content_type):
+            if request.content_type and not _JSON_CONTENT_TYPE.fullmatch(request.content_type):
                 yield printable(
                     f"destinations.{name}.requests.{key}.content_type is {request.content_type}, but body is always "
                     "JSON in UTF-8: remove content_type, or remove body and have the producer insert the bytes to send"
                 )
-        if with_body and "content-encoding" in map(str.lower, each.headers):
+        if with_body and "content-encoding" in map(str.lower, destination.headers):
             yield (
                 f"destinations.{name}.headers has Content-Encoding, but bodies built from templates are never "
                 "encoded: remove the header"
@@ -166,26 +177,27 @@ def _mislabelled_bodies(settings: Settings) -> Iterator[str]:
 
 
 def _unstored_responses(settings: Settings) -> Iterator[str]:
-    if settings.retention.done_s == 0 and any(each.store_responses for each in settings.destinations.values()):
+    if settings.retention.done_s == 0 and any(section.store_responses for section in settings.destinations.values()):
         yield (
             "store_responses has no effect, because retention.done_s is 0 and a response is deleted with its job; "
             "raise retention.done_s"
         )
 
 
-def _skipped(settings: Settings) -> Iterator[str]:
-    with contextlib.suppress(ConfigError):  # commands that need the destinations report it
-        for sentences in settings.broken_destinations().values():
-            for sentence in sentences.splitlines():
-                yield f"{sentence}; replicas skip this destination, and its jobs wait"
+def _skipped_destinations(settings: Settings) -> Iterator[str]:
+    with contextlib.suppress(ConfigError):  # the commands that need destinations report this error
+        for messages in settings.broken_destinations().values():
+            for message in messages.splitlines():
+                yield f"{message}; replicas skip this destination, and its jobs wait"
 
 
 def _short_lease(settings: Settings) -> Iterator[str]:
-    """Warns if `replica.lease_s` is too short for the longest deadline.
+    """Warn if `replica.lease_s` is too short for the longest request timeout.
 
-    A lease is renewed after a third of its time, so a job that waits for a slot can count on two thirds.
+    A lease is renewed after a third of its duration, so a job that waits for a request slot may start with only two
+    thirds of its lease left.
     """
-    longest_s = max(each.deadline_s for each in settings.destinations.values())
+    longest_s = max(destination.deadline_s for destination in settings.destinations.values())
     needed_s = 1.5 * (longest_s + LEASE_MARGIN_S)
     if settings.replica.lease_s < needed_s:
         yield (
@@ -194,7 +206,7 @@ def _short_lease(settings: Settings) -> Iterator[str]:
         )
 
 
-def _no_server(settings: Settings) -> Iterator[str]:
+def _unusable_tokens(settings: Settings) -> Iterator[str]:
     if settings.web.port == 0 and (settings.web.admin_token or settings.web.viewer_token):
         yield "web.admin_token or web.viewer_token is set, but web.port is 0, so there is no dashboard; set web.port"
     if settings.web.endpoints_token and settings.web.port == 0:
@@ -209,57 +221,58 @@ def _no_server(settings: Settings) -> Iterator[str]:
 
 
 def overlap_warnings(destinations: Mapping[str, DestinationSettings]) -> Iterator[str]:
-    """Yield a sentence for each set of destinations whose requests have the same idempotency keys at one receiver."""
+    """Yield a warning for each group of destinations that could send the same idempotency key to the same receiver."""
     receivers: dict[tuple[object, ...], _Subscriptions] = {}
-    for name, each in destinations.items():
-        if url := secret_text(each.url):
-            receivers.setdefault((*origin(url), each.key_suffix), _Subscriptions()).add(name, each.topics)
+    for name, destination in destinations.items():
+        if url := secret_text(destination.url):
+            receivers.setdefault((*origin(url), destination.key_suffix), _Subscriptions()).add(name, destination.topics)
     for subscriptions in receivers.values():
         for names in subscriptions.overlapping():
             yield (
-                f"{_listed(names)} have overlapping topics and the same origin: a receiver that deduplicates by "
-                "idempotency key may drop all but the first request; give each destination its own key_suffix"
+                f"{_format_destinations(names)} have overlapping topics and the same origin: "
+                "a receiver that deduplicates by idempotency key may drop all but the first request; "
+                "give each destination its own key_suffix"
             )
 
 
 class _Subscriptions:
-    """The destinations of one receiver, in disjoint sets: two destinations with a common topic are in the same set.
+    """Groups one receiver's destinations by overlapping topics, using union-find (disjoint sets).
 
-    Each destination is compared with indexes and not with every other one, since there may be thousands.
+    There may be thousands of destinations, so overlaps are found through topic indexes instead of pairwise comparison.
     """
 
     def __init__(self) -> None:
         self._parents: dict[str, str] = {}
-        # A destination with this topic or pattern.
-        self._exact: dict[str, str] = {}
-        # From each set, a destination with a topic or pattern that begins with this prefix.
-        self._below: dict[str, list[str]] = {}
+        # Maps each topic or pattern to one destination that subscribes to it.
+        self._by_topic: dict[str, str] = {}
+        # Maps each prefix to destinations (at least one per set) with a topic or pattern that begins with the prefix.
+        self._by_prefix: dict[str, list[str]] = {}
 
     def add(self, name: str, topics: tuple[str, ...]) -> None:
-        """Add a destination, and join it with the earlier ones that it overlaps with."""
+        """Add a destination, and merge its set with the sets of all earlier destinations whose topics overlap."""
         for topic in topics:
             self._parents.setdefault(name, name)
             covering = [topic, *(f"{prefix}*" for prefix in _prefixes(topic))]
-            for other in filter(None, map(self._exact.get, covering)):
-                self._join(other, name)
+            for other in filter(None, map(self._by_topic.get, covering)):
+                self._union(other, name)
             if topic.endswith("*"):
-                for other in self._below.pop(topic[:-1], []):
-                    self._join(other, name)
-            self._exact[topic] = name
+                for other in self._by_prefix.pop(topic[:-1], []):
+                    self._union(other, name)
+            self._by_topic[topic] = name
             for prefix in _prefixes(topic):
-                self._below.setdefault(prefix, []).append(name)
+                self._by_prefix.setdefault(prefix, []).append(name)
 
     def overlapping(self) -> list[list[str]]:
         """Return the sets that have more than one destination."""
         sets: dict[str, list[str]] = {}
         for name in self._parents:
-            sets.setdefault(self._root(name), []).append(name)
+            sets.setdefault(self._find_root(name), []).append(name)
         return [names for names in sets.values() if len(names) > 1]
 
-    def _join(self, one: str, two: str) -> None:
-        self._parents[self._root(two)] = self._root(one)
+    def _union(self, first: str, second: str) -> None:
+        self._parents[self._find_root(second)] = self._find_root(first)
 
-    def _root(self, name: str) -> str:
+    def _find_root(self, name: str) -> str:
         """Return the destination that represents the set of `name`."""
         while (parent := self._parents[name]) != name:
             self._parents[name] = name = self._parents[parent]
@@ -267,14 +280,17 @@ class _Subscriptions:
 
 
 def _prefixes(topic: str) -> list[str]:
-    """Return each prefix that ends in a dot, and the empty one, except for topics that `*` does not include."""
-    prefixes = [topic[: place + 1] for place, character in enumerate(topic) if character == "."]
-    # `relay.*` is the usual subscription to the events, and few applications have other topics below it.
+    """Return the topic's prefixes that end in a dot, plus the empty prefix if the pattern `*` matches the topic."""
+    prefixes = [topic[: index + 1] for index, character in enumerate(topic) if character == "."]
+    # `*` does not match the relay's own events. `relay.*` is treated like an event topic, because applications rarely
+    # have topics of their own under it.
     return prefixes if is_event_topic(topic) or topic == "relay.*" else ["", *prefixes]
 
 
-def _listed(names: list[str]) -> str:
+def _format_destinations(names: list[str]) -> str:
     paths = [f"destinations.{name}" for name in names]
-    if len(paths) > _SHOWN:
-        return f"{', '.join(paths[:_SHOWN])} and {pluralize(len(paths) - _SHOWN, 'more destination')}"
+    if len(paths) > _MAX_NAMES_SHOWN:
+        return (
+            f"{', '.join(paths[:_MAX_NAMES_SHOWN])} and {pluralize(len(paths) - _MAX_NAMES_SHOWN, 'more destination')}"
+        )
     return f"{', '.join(paths[:-1])} and {paths[-1]}"

@@ -1,4 +1,4 @@
-"""Reads a YAML file into plain values, with the line of every key."""
+"""Reads a YAML file into plain Python values, and records the line number of every key."""
 
 import re
 from collections.abc import Container
@@ -18,15 +18,15 @@ from relay.text.encoding import BOM, detect_encoding
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000
 MAX_DEPTH = 20
-#: Of all keys and values, with those that aliases repeat.
+#: The maximum total length of all keys and values after aliases are expanded.
 MAX_CHARACTERS = 16 << 20
-_MOST_AMBIGUITIES = 100
+_MAX_AMBIGUITIES = 100
 # The tags that a mapping and a list may have.
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
-# The colon between a key and its value, with the spaces and comments before it.
+# Matches the colon between a key and its value, including any preceding spaces and comments.
 _COLON = re.compile(r"(\s|#.*+)*+:")
-_SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
-_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
+_EXPECTED_SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
+_EXPECTED_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
 
 
 def read_text(path: Path) -> str:
@@ -53,11 +53,11 @@ def read_text(path: Path) -> str:
 def parse_mapping(
     file: str, text: str, known_keys: Container[str], *, is_filter: bool = False
 ) -> tuple[dict[str, Any], ConfigOrigin]:
-    """Return the mapping in the text of `file`, which is empty for an empty text, and the lines of its keys.
+    """Parse `text` as a YAML mapping, and return it with its keys' line numbers. Empty text gives an empty mapping.
 
-    Raises ConfigError if the text is not YAML or not a mapping, and for duplicate keys, keys that are not text, unknown
-    tags, and aliases that expand without bound. The error quotes keys only, since a value may be a secret. Only
-    `known_keys` may be written without a colon. With `is_filter` the text is a filter and not the settings.
+    Raises ConfigError for invalid YAML, a root that is not a mapping, duplicate or non-string keys, unknown tags, and
+    excessive alias expansion. Errors quote only keys, because a value may be a secret. Only `known_keys` may appear
+    without a colon. If `is_filter` is true, the text is a payload filter instead of a configuration file.
     """
     try:
         document = parse(text)
@@ -65,7 +65,7 @@ def parse_mapping(
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, ConfigOrigin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise InvalidYamlError(_line(node), _FILTER if is_filter else _SETTINGS)
+            raise InvalidYamlError(_line(node), _EXPECTED_FILTER if is_filter else _EXPECTED_SETTINGS)
         reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter)
         content = reader.mapping(node, ())
     except InvalidYamlError as error:
@@ -89,17 +89,17 @@ class _Reader:
         self._is_filter = is_filter
         self._nodes = 0
         self._characters = 0
-        # The nodes read so far, and those around the current one.
-        self._read: set[int] = set()
-        self._around: list[int] = []
+        # The ids of all nodes visited so far, and of the current node's ancestors (to detect alias cycles).
+        self._visited: set[int] = set()
+        self._ancestors: list[int] = []
         self._checked: set[tuple[int, ValueKind]] = set()
 
     def mapping(self, node: MappingNode, path: KeyPath, depth: int = 0) -> dict[str, Any]:
-        """Return the mapping's values. Merged mappings come first, since the mapping's own keys override theirs."""
-        self._count(node, depth)
+        """Convert a mapping node to a dict. Merge keys (`<<`) are applied first, so explicit keys override them."""
+        self._count_node(node, depth)
         content: dict[str, Any] = {}
         for key, value in node.value:
-            if _merges(key):
+            if _is_merge_key(key):
                 for merged in reversed(value.value if isinstance(value, SequenceNode) else [value]):
                     if isinstance(merged, MappingNode):
                         content |= self.mapping(merged, path, depth + 1)
@@ -109,29 +109,29 @@ class _Reader:
         for key, value in node.value:
             self._count_text(key)
             self._require_colon(key, value, path)
-            name = "<<" if _merges(key) else self._name(key, path)
-            at: KeyPath = (*path, name)
-            self.lines[at] = _line(key)
+            name = "<<" if _is_merge_key(key) else self._key_name(key, path)
+            key_path: KeyPath = (*path, name)
+            self.lines[key_path] = _line(key)
             if name in seen:
                 self.problems.append(
-                    KeyProblem(at, f"duplicate key, first on line {seen[name]}; remove one of the two")
+                    KeyProblem(key_path, f"duplicate key, first on line {seen[name]}; remove one of the two")
                 )
             seen.setdefault(name, _line(key))
-            if not _merges(key):
-                content[name] = self._plain(value, at, depth + 1)
+            if not _is_merge_key(key):
+                content[name] = self._convert(value, key_path, depth + 1)
         return content
 
-    def _plain(self, node: Node, path: KeyPath, depth: int) -> Any:
-        node = _ordinary(node)
+    def _convert(self, node: Node, path: KeyPath, depth: int) -> Any:
+        node = _normalize_collection(node)
         if isinstance(node, MappingNode):
             self._check_tag(node, _MAP_TAGS, path)
             return self.mapping(node, path, depth)
-        self._count(node, depth)
+        self._count_node(node, depth)
         if isinstance(node, SequenceNode):
             self._check_tag(node, _SEQ_TAGS, path)
             for index, item in enumerate(node.value):
                 self.lines[*path, index] = _line(item)
-            return [self._plain(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
+            return [self._convert(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
         self._count_text(node)
         return self._scalar(cast("ScalarNode", node), path)
 
@@ -141,8 +141,8 @@ class _Reader:
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
-        # A filter with another number than its author wrote would discard the jobs that it is meant to pass,
-        # and a body would send that number. Other settings only get a warning, so that existing files still load.
+        # A number that lost digits is an error in a filter, which would discard the wrong jobs, and in a body, which
+        # would send the wrong number. Other settings get at most a warning, so that existing files still load.
         if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (
             problem := lost_digits_message(node, value)
         ):
@@ -152,64 +152,67 @@ class _Reader:
         return value
 
     def _warn_if_ambiguous(self, node: ScalarNode, value: ScalarValue, path: KeyPath) -> None:
-        """Warn at most once per scalar. Aliases can put one scalar in several kinds of setting, so check each kind."""
+        """Warn at most once per scalar. An alias can reuse a scalar with another `ValueKind`, so check each kind."""
         kind = ValueKind.JSON if self._is_filter else value_kind(path)
-        if (id(node), kind) in self._checked or len(self.ambiguities) >= _MOST_AMBIGUITIES:
+        if (id(node), kind) in self._checked or len(self.ambiguities) >= _MAX_AMBIGUITIES:
             return
         self._checked.add((id(node), kind))
         if warning := ambiguity_warning(node, value, path, self._text, kind):
             self.ambiguities.append(KeyProblem(path, warning))
-            self._checked.update((id(node), each) for each in ValueKind)
+            self._checked.update((id(node), any_kind) for any_kind in ValueKind)
 
-    def _name(self, key: Node, path: KeyPath) -> str:
+    def _key_name(self, key: Node, path: KeyPath) -> str:
         """Return the key as text, or "?" for a key that is a list or a mapping."""
         if not isinstance(key, ScalarNode):
-            self._refuse_key(key, (*path, "?"))
+            self._reject_key(key, (*path, "?"))
             return "?"
         try:
             value = scalar_value(key, is_yaml_1_1=self._is_yaml_1_1)
         except ValueError:
             value = None
         if not isinstance(value, str):
-            self._refuse_key(key, (*path, key.value))
+            self._reject_key(key, (*path, key.value))
         return str(key.value)
 
-    def _refuse_key(self, key: Node, at: KeyPath) -> None:
-        self.lines.setdefault(at, _line(key))
-        self.problems.append(KeyProblem(at, f'a key must be text: put it in quotes, as in "{at[-1]}"'))
+    def _reject_key(self, key: Node, path: KeyPath) -> None:
+        self.lines.setdefault(path, _line(key))
+        self.problems.append(KeyProblem(path, f'a key must be text: put it in quotes, as in "{path[-1]}"'))
 
     def _check_tag(self, node: SequenceNode | MappingNode, tags: tuple[str, ...], path: KeyPath) -> None:
         if node.tag not in tags:
             self.problems.append(KeyProblem(path, "unsupported tag (!…); remove it"))
 
     def _require_colon(self, key: Node, value: Node, path: KeyPath) -> None:
-        """Refuses `{a: b, c}`: `c` may be the end of a password, as in {dsn: …:a,b@host}, so it must not be shown."""
+        """Reject a key without a colon, such as `c` in `{a: b, c}`.
+
+        The key is not quoted in the error, because it may be the rest of a password that contains a comma.
+        """
         is_empty = value.start_mark.index == value.end_mark.index
         is_known = isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)
         if is_empty and not is_known and not _COLON.match(self._text, key.end_mark.index):
-            what = "a field or a comma" if is_in_body(path) or is_in_query(path) else "a comma"
-            raise InvalidYamlError(_line(key), f"key without a colon; put text that contains {what} in quotes")
+            culprit = "a field or a comma" if is_in_body(path) or is_in_query(path) else "a comma"
+            raise InvalidYamlError(_line(key), f"key without a colon; put text that contains {culprit} in quotes")
 
-    def _count(self, node: Node, depth: int) -> None:
+    def _count_node(self, node: Node, depth: int) -> None:
         line = _line(node)
-        if id(node) in self._around[:depth]:
+        if id(node) in self._ancestors[:depth]:
             raise InvalidYamlError(line, f"alias (*…) inside its own anchor on line {line}; write out the value")
-        self._around[depth:] = [id(node)]
+        self._ancestors[depth:] = [id(node)]
         self._nodes += 1
         if self._nodes > MAX_NODES or depth > MAX_DEPTH:
             limits = f"more than {MAX_DEPTH} levels or {MAX_NODES} values"
-            is_alias = id(node) in self._read
+            is_alias = id(node) in self._visited
             raise InvalidYamlError(
                 line, f"aliases (*…) expand to {limits}; write out the values" if is_alias else limits
             )
-        self._read.add(id(node))
+        self._visited.add(id(node))
 
     def _count_text(self, node: Node) -> None:
         self._characters += len(node.value) if isinstance(node, ScalarNode) else 0
         if self._characters > MAX_CHARACTERS:
-            most = f"{MAX_CHARACTERS >> 20} MiB"
+            limit = f"{MAX_CHARACTERS >> 20} MiB"
             raise InvalidYamlError(
-                _line(node), f"aliases (*…) expand to more than {most} of text; use fewer aliases or shorter values"
+                _line(node), f"aliases (*…) expand to more than {limit} of text; use fewer aliases or shorter values"
             )
 
 
@@ -217,13 +220,13 @@ def _line(node: Node) -> int:
     return int(node.start_mark.line) + 1
 
 
-def _merges(key: Node) -> bool:
+def _is_merge_key(key: Node) -> bool:
     is_plain = isinstance(key, ScalarNode) and not key.style and not key.tag
     return (is_plain and key.value == "<<") or key.tag == f"{TAG_PREFIX}merge"
 
 
-def _ordinary(node: Node) -> Node:
-    """Return a `!!set` as a list, an `!!omap` as a mapping, and any other node as it is."""
+def _normalize_collection(node: Node) -> Node:
+    """Convert a `!!set` to a sequence and an `!!omap` to a mapping. Return other nodes unchanged."""
     if isinstance(node, MappingNode) and node.tag == f"{TAG_PREFIX}set":
         return SequenceNode("", [key for key, _ in node.value], node.start_mark, node.end_mark)
     is_omap = isinstance(node, SequenceNode) and node.tag == f"{TAG_PREFIX}omap"

@@ -1,10 +1,10 @@
-"""Parses YAML text into PyYAML's nodes, which know their line. No error quotes a value, since it may be a secret.
+"""Parses YAML into PyYAML nodes, which carry line numbers. Errors never quote a value, which may be a secret.
 
-PyYAML's composer, resolver and constructor are not used: they refuse an anchor's name that is used again, read `no` as
-false, convert dates, and silently keep the last of two equal keys.
+PyYAML's composer, resolver and constructor are not used, because they reject redefined anchors, parse `no` as false,
+convert dates, and silently keep the last of two duplicate keys.
 
-libyaml is fast, but knows only the syntax of YAML 1.1. Where it stops at syntax that YAML 1.2 added, ruamel.yaml parses
-the text instead, which takes twenty times as long.
+libyaml is fast, but supports only YAML 1.1 syntax. If it fails on a line with YAML 1.2 syntax, the text is parsed again
+with ruamel.yaml, which is 20 times slower.
 """
 
 import re
@@ -16,7 +16,7 @@ import yaml
 
 from relay.config.secrets import is_utf8
 
-#: The fallback, for a PyYAML that was built without libyaml, is pure Python and takes twenty times as long.
+#: Uses libyaml if PyYAML was built with it. The pure-Python fallback is 20 times slower.
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 LINE_BREAK = re.compile(r"\r\n?|\n")
 _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]")
@@ -34,7 +34,7 @@ _COLLECTIONS = {"MappingStartEvent": yaml.MappingNode, "SequenceStartEvent": yam
 
 
 class InvalidYamlError(Exception):
-    """The document cannot be read: the line, and a sentence that says why."""
+    """A YAML document is invalid. Carries the line number and an error message."""
 
     def __init__(self, line: int, message: str) -> None:
         super().__init__(message)
@@ -44,14 +44,14 @@ class InvalidYamlError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """The root node, None if the text has no document; and whether the text declares `%YAML 1.1`."""
+    """A parsed document. `root` is None for empty input, and `is_yaml_1_1` is true if it declares `%YAML 1.1`."""
 
     root: yaml.Node | None
     is_yaml_1_1: bool
 
 
 def parse(text: str) -> Document:
-    """Return the text's only document; raises InvalidYamlError."""
+    """Parse a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
     if control := _CONTROL.search(text):
         raise InvalidYamlError(
             line_at(text, control.start()), "control character; write it as an escape in double quotes"
@@ -59,16 +59,16 @@ def parse(text: str) -> Document:
     lines = LINE_BREAK.split(text)
     _check_version(lines)
     try:
-        return _composed(yaml.parse(text, LOADER))
+        return _compose(yaml.parse(text, LOADER))
     except yaml.MarkedYAMLError as error:
-        refusal = _explained(error, text)
-    if any(_ONLY_YAML_1_2.search(line) for line in lines[refusal.line - 1 : refusal.line]):
-        return _composed(_yaml_1_2_events(text, refusal))
-    raise refusal
+        libyaml_error = _convert_error(error, text)
+    if any(_ONLY_YAML_1_2.search(line) for line in lines[libyaml_error.line - 1 : libyaml_error.line]):
+        return _compose(_yaml_1_2_events(text, libyaml_error))
+    raise libyaml_error
 
 
 def line_at(text: str, index: int) -> int:
-    """Return the number of the line that has the character at `index`."""
+    """Return the 1-based line number of the character at `index`."""
     return len(LINE_BREAK.findall(text, 0, index)) + 1
 
 
@@ -80,23 +80,27 @@ def _check_version(lines: list[str]) -> None:
             return
 
 
-def _yaml_1_2_events(text: str, refusal: InvalidYamlError) -> Iterator[Any]:
-    """Yield the events of ruamel.yaml's parser. Its errors quote the text, so libyaml's `refusal` stands for them."""
-    from ruamel.yaml import YAML  # noqa: PLC0415 - few files need it
+def _yaml_1_2_events(text: str, libyaml_error: InvalidYamlError) -> Iterator[Any]:
+    """Yield ruamel.yaml's parser events.
+
+    ruamel.yaml's errors quote the input, which may contain secrets. They are replaced by `libyaml_error`, or by a
+    generic error if ruamel.yaml fails on a later line.
+    """
+    from ruamel.yaml import YAML  # noqa: PLC0415 - imported lazily, because few files need it
 
     try:
         yield from YAML(typ="safe", pure=True).parse(text)
-    except Exception as error:  # noqa: BLE001 - it also raises ValueError, OverflowError and AssertionError
+    except Exception as error:  # noqa: BLE001 - ruamel.yaml also raises ValueError, OverflowError and AssertionError
         mark = getattr(error, "problem_mark", None)
-        if mark and mark.line + 1 > refusal.line:
+        if mark and mark.line + 1 > libyaml_error.line:
             raise InvalidYamlError(mark.line + 1, "not YAML, on this line or the one before") from None
-        raise refusal from None
+        raise libyaml_error from None
 
 
-def _composed(events: Iterable[Any]) -> Document:
-    """Return the document of either parser's events, whose classes have the same names and attributes.
+def _compose(events: Iterable[Any]) -> Document:
+    """Build the node tree from PyYAML or ruamel.yaml events, which have the same class names and attributes.
 
-    A node without a tag has an empty one. An alias stands for the latest node with that anchor.
+    An untagged node gets the tag "". An alias resolves to the most recent node with that anchor.
     """
     stream = yaml.SequenceNode("", [])
     parents: list[yaml.Node] = [stream]
@@ -114,18 +118,18 @@ def _composed(events: Iterable[Any]) -> Document:
                 raise InvalidYamlError(line, f"alias (*…) without an anchor (&…); {advice}")
             parents[-1].value.append(anchors[event.anchor])
         elif kind == "ScalarEvent" or kind in _COLLECTIONS:
-            node = _node(kind, event)
+            node = _create_node(kind, event)
             parents[-1].value.append(node)
             if event.anchor:
                 anchors[event.anchor] = node
             if kind in _COLLECTIONS:
                 parents.append(node)
         elif kind in {"MappingEndEvent", "SequenceEndEvent"}:
-            _close(parents.pop(), event)
+            _close_collection(parents.pop(), event)
     return Document(stream.value[0] if stream.value else None, is_yaml_1_1)
 
 
-def _node(kind: str, event: Any) -> yaml.Node:
+def _create_node(kind: str, event: Any) -> yaml.Node:
     tag = "" if event.tag in {None, "!"} else event.tag
     if kind in _COLLECTIONS:
         return _COLLECTIONS[kind](tag, [], event.start_mark)
@@ -136,29 +140,29 @@ def _node(kind: str, event: Any) -> yaml.Node:
     return yaml.ScalarNode(tag, event.value, event.start_mark, event.end_mark, event.style)
 
 
-def _close(collection: yaml.Node, event: Any) -> None:
+def _close_collection(collection: yaml.Node, event: Any) -> None:
     collection.end_mark = event.end_mark
     if isinstance(collection, yaml.MappingNode):
         collection.value = list(zip(collection.value[::2], collection.value[1::2], strict=True))
 
 
-def _explained(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
-    """Return PyYAML's error with its line and, for the common mistakes, what to do."""
+def _convert_error(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
+    """Convert a PyYAML error to an InvalidYamlError, adding a suggested fix for common mistakes."""
     mark = error.problem_mark or error.context_mark
-    sentence = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
-    if mark and "cannot start any token" in sentence:
+    message = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
+    if mark and "cannot start any token" in message:
         # The character is a tab, @, % or `.
         character = text[mark.index]
-        sentence += (
+        message += (
             "; indent with spaces, not tabs"
             if character == "\t"
             else f"; put text that begins with {character} in quotes"
         )
-    elif mark and "did not find expected" in sentence and "{$" in "".join(LINE_BREAK.split(text)[mark.line :][:1]):
-        sentence += "; put text that contains a field in quotes"
-    elif "escape code" in sentence:
-        sentence += "; write the character itself"
-    elif found := re.search("alias|anchor|tag", sentence):
-        indicator = _INDICATORS[found[0]]
-        sentence += f'; put text that begins with {indicator} in quotes, as in "{indicator}"'
-    return InvalidYamlError(mark.line + 1 if mark else 1, sentence)
+    elif mark and "did not find expected" in message and "{$" in "".join(LINE_BREAK.split(text)[mark.line :][:1]):
+        message += "; put text that contains a field in quotes"
+    elif "escape code" in message:
+        message += "; write the character itself"
+    elif match := re.search("alias|anchor|tag", message):
+        indicator = _INDICATORS[match[0]]
+        message += f'; put text that begins with {indicator} in quotes, as in "{indicator}"'
+    return InvalidYamlError(mark.line + 1 if mark else 1, message)

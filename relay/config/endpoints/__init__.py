@@ -1,1 +1,1 @@
-"""The section `endpoints`, and its keys for encryption."""
+"""The `endpoints` settings, and the encryption of endpoint credentials."""

@@ -1,4 +1,4 @@
-"""The keys of the section `endpoints`; see `relay.config.sections`."""
+"""The settings of the `endpoints` section. See `relay.config.sections` for the other sections."""
 
 import json
 from typing import Annotated, Any, Literal
@@ -28,7 +28,7 @@ from relay.model.destination import DEFAULT_DEADLINE_S, RevealOption
 _DAY_S = 86_400.0
 
 
-def _example(value: object) -> object:
+def _validate_example(value: object) -> object:
     try:
         json.dumps(value, allow_nan=False)
     except (TypeError, ValueError):
@@ -49,7 +49,7 @@ class TopicEntry(Section):
 
     description: str = Field(default="", max_length=1_024)
     """Description for customers that explains when the event occurs."""
-    example: Annotated[Any, AfterValidator(_example), WithJsonSchema({"type": "JSON value"})] = None
+    example: Annotated[Any, AfterValidator(_validate_example), WithJsonSchema({"type": "JSON value"})] = None
     """Example payload, which is also sent in test events for this topic."""
 
 
@@ -162,5 +162,5 @@ class EndpointsSection(Section):
 
     @property
     def is_present(self) -> bool:
-        """Whether the configuration has any key of this section."""
+        """Whether the configuration sets any key in this section."""
         return bool(self.model_fields_set)

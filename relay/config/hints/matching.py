@@ -1,4 +1,4 @@
-"""Finds the setting that an unknown key stands for. No hint is better than a wrong one, because users follow hints."""
+"""Finds the setting that an unknown key was meant to be. Users follow hints, so an ambiguous key gets no hint."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -15,17 +15,18 @@ _DELIVERY_SECTIONS = {"defaults", "destinations", "endpoints"}
 
 
 def suggest_setting(key: str, section: SettingPath, settings: Collection[SettingPath]) -> SettingPath | None:
-    """Return the setting that `key` in `section` most likely stands for, or None if that is unclear."""
-    return next((found[0] for found in _candidates(key, section, settings) if len(found) == 1), None)
+    """Return the setting that the unknown `key` in `section` most likely means, or None without a unique match."""
+    return next((matches[0] for matches in _candidates(key, section, settings) if len(matches) == 1), None)
 
 
 def _candidates(key: str, section: SettingPath, settings: Collection[SettingPath]) -> Iterator[list[SettingPath]]:
-    """Yield the matches of each rule, starting with the most reliable rule."""
-    below = _below(section, settings)
-    # A different style or unit, or a flattened path: `maxInFlight`, `deadline_ms`, `retry_max_attempts`.
+    """Yield a list of matching settings for each heuristic, starting with the most reliable heuristic."""
+    below = _descendants(section, settings)
+    # The key has a different naming style or unit, or is a flattened path: `maxInFlight`, `deadline_ms`,
+    # `retry_max_attempts`.
     yield [path for path in below if _stem("_".join(path[len(section) :])) == _stem(key)]
-    # The wrong section. A single word, such as `enabled`, is too vague to tell. Delivery settings are excluded because
-    # moving one changes which jobs it affects.
+    # The key is in the wrong section. Single words such as `enabled` are too ambiguous to match. Delivery settings are
+    # excluded, because moving such a setting changes which jobs it affects.
     elsewhere = [path for path in settings if path[1:] == (key,)]
     if "_" in key and _DELIVERY_SECTIONS.isdisjoint(path[0] for path in (section, *elsewhere) if path):
         yield elsewhere
@@ -34,10 +35,10 @@ def _candidates(key: str, section: SettingPath, settings: Collection[SettingPath
         yield [(*section, typo)]
     if section in {(), ("replica",)}:
         yield _synonyms(key, ("replica",), settings) + _synonyms(key, ("defaults",), settings)
-        yield _named(key, _below(("defaults",), settings))
-    # Wrong indentation.
+        yield _with_name(key, _descendants(("defaults",), settings))
+    # The key is indented at the wrong level.
     if section or "_" in key:
-        yield _named(key, below)
+        yield _with_name(key, below)
     for depth in range(len(section) - 1, 0, -1):
         yield [path for path in settings if path == (*section[:depth], key)]
     if section in {(), ("defaults",)}:
@@ -54,15 +55,16 @@ def _synonyms(key: str, section: SettingPath, settings: Collection[SettingPath])
         for setting, synonyms in table.items()
         if not spellings.isdisjoint(map(normalize_name, synonyms.split()))
     ]
-    return [path for path in _below(section, paths) if path in settings]
+    return [path for path in _descendants(section, paths) if path in settings]
 
 
-def _below(section: SettingPath, paths: Collection[SettingPath]) -> list[SettingPath]:
+def _descendants(section: SettingPath, paths: Collection[SettingPath]) -> list[SettingPath]:
     return [path for path in paths if path[: len(section)] == section and path != section]
 
 
-def _named(key: str, paths: Collection[SettingPath]) -> list[SettingPath]:
-    # Entries of `signatures` have generic keys, such as `encoding`, that rarely refer to a signature elsewhere.
+def _with_name(key: str, paths: Collection[SettingPath]) -> list[SettingPath]:
+    # Skip the keys of `signatures` entries. They have generic names, such as `encoding`, so a misplaced key with that
+    # name is rarely about signatures.
     return [path for path in paths if normalize_name(path[-1]) == normalize_name(key) and "signatures" not in path[:-1]]
 
 

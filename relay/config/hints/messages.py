@@ -1,4 +1,4 @@
-"""The hints for unknown keys and variables. Each describes the suggested setting, so that users can judge it."""
+"""Builds hints for unknown keys and variables. A hint describes the suggested setting, so users can verify it."""
 
 import functools
 from collections.abc import Collection
@@ -10,13 +10,13 @@ from relay.config.hints.tree import SettingPath, list_settings, setting_summary
 from relay.text.typos import suggest_name
 
 
-# YAML aliases can repeat a mistake thousands of times.
+# Cached because YAML aliases can repeat the same mistake thousands of times.
 @functools.lru_cache(maxsize=1024)
 def unknown_key_message(key: str, section: SettingPath, tree: type[BaseModel]) -> str:
     """Return the error message for an unknown key in `section`."""
     settings = list_settings(tree)
     if (path := suggest_setting(key, section, settings)) is None:
-        return f"unknown key; the keys here are {', '.join(each[-1] for each in settings if each[:-1] == section)}"
+        return f"unknown key; the keys here are {', '.join(known[-1] for known in settings if known[:-1] == section)}"
     name = ".".join(path[len(section) :] if path[: len(section)] == section else path)
     if name == key:
         return f"unknown key; write it as nested keys: {': {'.join(key.split('.'))}: ...{'}' * key.count('.')}"

@@ -1,10 +1,11 @@
-"""What other queues, HTTP clients and webhook services call our settings.
+"""The names that other queues, HTTP clients and webhook services use for the relay's settings.
 
-Each table maps a setting to its synonyms, without time units. A synonym with a dot, such as `retry.limit`, has that
-meaning only in that mapping. List a setting that deletes data only under names that clearly ask for deletion.
+Each table maps a setting to its space-separated synonyms, without time unit suffixes. A dotted synonym such as
+`retry.max` matches only `max` inside `retry`. For a setting that deletes data, list only synonyms that clearly imply
+deletion.
 """
 
-# For destinations, `defaults` and `endpoints`, each of which has only some of these settings.
+# Shared by `destinations`, `defaults` and `endpoints`. Each of these sections supports only some of the settings.
 _DELIVERY = {
     "retry.max_attempts": "max_retries max_retry retries num_retries retry_count retry_limit attempts tries max_tries "
     "maximum_attempts max_retry_attempts max_deliver max_delivery_attempts max_receive_count retry.max retry.total",
@@ -44,7 +45,7 @@ _DELIVERY = {
     "tls.minimum_version": "min_version",
 }
 
-#: By top-level section.
+#: The synonym table of each top-level section.
 SYNONYMS = {
     "defaults": _DELIVERY,
     "destinations": _DELIVERY,
@@ -65,7 +66,7 @@ SYNONYMS = {
     "web": {"host": "bind address listen"},
 }
 
-#: At the top level, which also accepts the synonyms of `defaults` and `replica`.
+#: Synonyms for unknown top-level keys. Such keys are also matched against the synonyms of `defaults` and `replica`.
 TOP_LEVEL = {
     "destinations": "webhooks targets sinks receivers subscribers subscriptions queues",
     "database": "db postgres postgresql",

@@ -1,4 +1,4 @@
-"""Lists the settings and reads their descriptions."""
+"""Introspects the settings models to list all settings and read their descriptions."""
 
 import ast
 import functools
@@ -11,42 +11,43 @@ from typing import Any, get_args, get_origin
 
 from pydantic import BaseModel
 
-#: Stands for a user-chosen name or a list index.
+#: Placeholder in a setting path for a user-chosen name or a list index.
 ANY = "NAME"
 SettingPath = tuple[str, ...]
 
-# A shorter first sentence, such as "Time to live (TTL).", is only a label, so the summary continues.
+# Matches the first sentence of a description. A sentence under 30 characters, such as "Time to live (TTL).", is only a
+# label, so the match extends to the next sentence.
 _SUMMARY = re.compile(r".{30,}?\.(?= [A-Z`])")
 
 
 @functools.cache
 def list_settings(model: type[BaseModel]) -> dict[SettingPath, type[BaseModel]]:
-    """Return the path of every setting, with the section that contains the setting."""
-    found: dict[SettingPath, type[BaseModel]] = {}
+    """Map the path of every setting to the section class that contains the setting."""
+    settings: dict[SettingPath, type[BaseModel]] = {}
     for key, field in model.model_fields.items():
-        found[key,] = model
+        settings[key,] = model
         if section := _section_in(field.annotation):
             prefix = (key, ANY) if get_origin(field.annotation) in {dict, tuple, list} else (key,)
-            found |= {(*prefix, *path): owner for path, owner in list_settings(section).items()}
-    return found
+            settings |= {(*prefix, *path): owner for path, owner in list_settings(section).items()}
+    return settings
 
 
 def generic_path(path: Sequence[str | int], tree: type[BaseModel]) -> SettingPath:
     """Return a section's path with `ANY` in place of names and indexes."""
-    found: SettingPath = ()
+    generic: SettingPath = ()
     for part in map(str, path):
-        found += (part if (*found, part) in list_settings(tree) else ANY,)
-    return found
+        generic += (part if (*generic, part) in list_settings(tree) else ANY,)
+    return generic
 
 
 def setting_summary(path: SettingPath, tree: type[BaseModel]) -> str:
-    """Return the beginning of a setting's description."""
+    """Return the first sentence or two of a setting's description."""
     owner, key = list_settings(tree)[path], path[-1]
     section = _section_in(owner.model_fields[key].annotation)
-    declaring = next(each for each in owner.__mro__ if key in inspect.get_annotations(each))
+    declaring = next(base for base in owner.__mro__ if key in inspect.get_annotations(base))
     text = _docstrings(declaring.__module__).get((declaring.__name__, key)) or (section and section.__doc__) or ""
     text = " ".join(text.split())
-    return found[0] if (found := _SUMMARY.match(text)) else text
+    return match[0] if (match := _SUMMARY.match(text)) else text
 
 
 def _section_in(annotation: Any) -> type[BaseModel] | None:
@@ -57,15 +58,15 @@ def _section_in(annotation: Any) -> type[BaseModel] | None:
 
 @functools.cache
 def _docstrings(module: str) -> dict[tuple[str, str], str]:
-    """Return field docstrings by class and field. pydantic could collect them, but would do so at every startup."""
+    """Return field docstrings, by (class, field). pydantic could collect them, but would slow every startup."""
     try:
         source = ast.parse(inspect.getsource(sys.modules[module]))
     except OSError:  # installed without source files
         return {}
-    found = {}
+    docstrings = {}
     for section in (node for node in source.body if isinstance(node, ast.ClassDef)):
         for pair in itertools.pairwise(section.body):
             match pair:
                 case ast.AnnAssign(target=ast.Name(id=key)), ast.Expr(value=ast.Constant(value=str(text))):
-                    found[section.name, key] = text
-    return found
+                    docstrings[section.name, key] = text
+    return docstrings

@@ -1,1 +1,1 @@
-"""The section `databases`, and the rules for the rows that its query lists."""
+"""The `databases` settings, and validation of the rows that the `databases.listed` query returns."""

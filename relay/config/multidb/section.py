@@ -1,6 +1,6 @@
-"""The section `databases`, and the connection settings of each database that it names or lists.
+"""The `databases` section, and the connection settings that are derived from it for each database.
 
-The text below a key is its description in docs/reference/configuration.md.
+Each field's docstring is published as its description in docs/reference/configuration.md.
 """
 
 from collections.abc import Iterable, Iterator
@@ -59,7 +59,7 @@ class ListedDatabases(Section):
 
     @property
     def is_present(self) -> bool:
-        """Whether any key is written."""
+        """Whether the configuration sets any key in this section."""
         return bool(self.model_fields_set)
 
 
@@ -72,13 +72,13 @@ class DatabasesSection(Section):
 
     @property
     def is_present(self) -> bool:
-        """Whether it names or lists databases."""
+        """Whether `named` or `listed` is configured."""
         return bool(self.named) or self.listed.is_present
 
     def connections(self) -> Iterator[tuple[KeyPath, Secret, KeyPath, Secret | None]]:
-        """Yield each connection string with its own password, each after its path."""
-        for name, each in self.named.items():
-            yield from _connections(("databases", "named", name), each, dsn="password", listen_dsn="password")
+        """Yield (DSN key path, DSN, password key path, password) for each connection string in this section."""
+        for name, database in self.named.items():
+            yield from _connections(("databases", "named", name), database, dsn="password", listen_dsn="password")
         passwords = {"dsn": "password", "base_dsn": "base_password", "base_listen_dsn": "base_password"}
         yield from _connections(("databases", "listed"), self.listed, **passwords)
 
@@ -92,33 +92,35 @@ def _connections(
 
 
 def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
-    """Return the settings of each named database, in the order of the file."""
+    """Return the connection settings of each database in `databases.named`, in configuration order."""
     return {
-        name: _own(common, each.dsn, each.password, each.listen_dsn).bind(name, {}, f"databases.named.{name}.")
-        for name, each in databases.named.items()
+        name: _with_credentials(common, database.dsn, database.password, database.listen_dsn).bind(
+            name, {}, f"databases.named.{name}."
+        )
+        for name, database in databases.named.items()
     }
 
 
 def control_section(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
-    """Return the settings of the database in which the query runs."""
-    return _own(common, section.dsn, section.password, None).bind("", {}, "databases.listed.")
+    """Return the connection settings of the database in which the `databases.listed` query runs."""
+    return _with_credentials(common, section.dsn, section.password, None).bind("", {}, "databases.listed.")
 
 
 def listed_sections(
     common: DatabaseSection, section: ListedDatabases, rows: Iterable[ListedRow]
 ) -> dict[str, DatabaseSection]:
-    """Return the settings of the databases in these rows of the list."""
+    """Return the connection settings of each database that the `databases.listed` query returned in `rows`."""
     dsn = section.base_dsn or section.dsn
     password = section.base_password or (None if section.base_dsn else section.password)
     return {
-        row.name: _own(common, dsn, password, section.base_listen_dsn).bind(
+        row.name: _with_credentials(common, dsn, password, section.base_listen_dsn).bind(
             row.name, row.address, "databases.listed.base_"
         )
         for row in rows
     }
 
 
-def _own(
+def _with_credentials(
     common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None
 ) -> DatabaseSection:
     if password is None and dsn is not None and not contains_secret(dsn.get_secret_value()):
@@ -127,7 +129,7 @@ def _own(
 
 
 def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
-    """Yield a problem for each rule between the sections `database` and `databases` that is broken."""
+    """Yield a problem for each missing key, unreadable secret or conflicting key in the `databases` section."""
     if not databases.is_present:
         return
     for key in ("dsn", "listen_dsn"):
@@ -141,8 +143,8 @@ def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Itera
         if databases.listed.is_present and getattr(databases.listed, key) is None:
             yield KeyProblem(("databases", "listed", key), "not set, and there is no default")
     for path, dsn, password_path, password in databases.connections():
-        for place, secret in ((path, dsn), (password_path, password)):
+        for secret_path, secret in ((path, dsn), (password_path, password)):
             if secret and secret.error:
-                yield KeyProblem(place, secret.error)
+                yield KeyProblem(secret_path, secret.error)
         if password and contains_secret(dsn.get_secret_value()):
             yield KeyProblem(password_path, "{other} contains a password too; remove one of the two", path)
