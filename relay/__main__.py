@@ -7,7 +7,7 @@ import sys
 if not hasattr(signal, "SIGHUP"):
     sys.exit("relay: the relay needs Linux or macOS: on Windows, run it in WSL 2 or Docker")
 
-# A signal that arrives during the imports stays pending until the command has set its handlers.
+# These signals are blocked during imports, and stay pending until the command has installed its handlers.
 DEFERRED_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 
 
@@ -15,10 +15,10 @@ def main() -> None:
     """Runs the command line and ends the process with its exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
     try:
-        # Imports and deliveries leave nothing for the collector. At the default, 700, it takes a seventh of the time
-        # of the imports, and 4 % of the CPU time of a busy replica.
+        # Imports and deliveries create no cyclic garbage. At the default threshold of 700, garbage collection takes
+        # about 14% of the import time and 4% of a busy replica's CPU time.
         gc.set_threshold(10_000)
-        # httpx would import its own command line, with rich and pygments, wherever these are installed.
+        # Stop httpx from importing its own CLI, which loads rich and pygments if they are installed.
         sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
         from relay.cli import streams  # noqa: PLC0415
 
@@ -30,11 +30,11 @@ def main() -> None:
         print("relay: interrupted", file=sys.stderr)
         sys.exit(128 + signal.SIGINT)
     finally:
-        # A late signal must not change the exit code: the closed event loop has removed its handlers, and blocking the
-        # signals would not reach a thread that is still ending.
+        # Ignore late signals so that they cannot change the exit code. The closed event loop has removed its handlers,
+        # and blocking the signals here would not affect other threads that are still exiting.
         for number in DEFERRED_SIGNALS:
             signal.signal(number, signal.SIG_IGN)
-        # The interpreter's last collections would visit every object of every module.
+        # Speed up the exit: the final garbage collections would otherwise traverse every object in every module.
         gc.freeze()
 
 

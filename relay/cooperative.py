@@ -1,4 +1,4 @@
-"""Divides long work, such as that on thousands of destinations, which would stop the event loop and every delivery."""
+"""Cooperative multitasking: splits long CPU-bound work so that it does not block the event loop and deliveries."""
 
 import asyncio
 from collections.abc import AsyncIterator, Generator, Iterable
@@ -6,33 +6,34 @@ from typing import TypeVar, cast
 
 _T = TypeVar("_T")
 
-# About a millisecond of work. A delivery takes some ten iterations of the event loop, and waits for a slice in each.
-_SIZE = 100
+# About 1 ms of work. Batches must be small, because a delivery takes about 10 event loop iterations and can wait for
+# one batch in each.
+_BATCH_SIZE = 100
 
 
 async def iter_batches(items: Iterable[_T]) -> AsyncIterator[list[_T]]:
-    """Yields the items that there are now, in slices. Other tasks run between two slices."""
-    every = list(items)
-    for start in range(0, len(every), _SIZE):
+    """Copies `items` and yields them in batches, letting other tasks run between batches."""
+    snapshot = list(items)
+    for start in range(0, len(snapshot), _BATCH_SIZE):
         if start:
             await asyncio.sleep(0)
-        yield every[start : start + _SIZE]
+        yield snapshot[start : start + _BATCH_SIZE]
 
 
 def run_blocking(work: Generator[None, None, _T]) -> _T:
-    """Returns what the generator returns, for work that is known to be short."""
+    """Runs the generator to completion without pausing, and returns its result. Use only for short work."""
     while True:
         try:
             next(work)
-        except StopIteration as end:
-            return cast("_T", end.value)
+        except StopIteration as stop:
+            return cast("_T", stop.value)
 
 
 async def run_cooperatively(work: Generator[None, None, _T]) -> _T:
-    """Returns what the generator returns. Other tasks run whenever it yields."""
+    """Runs the generator to completion and returns its result. Other tasks run whenever it yields."""
     while True:
         try:
             next(work)
-        except StopIteration as end:
-            return cast("_T", end.value)
+        except StopIteration as stop:
+            return cast("_T", stop.value)
         await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""Errors that an operator can act on; their text says what happened, with which value, and what to do."""
+"""Errors that an operator can act on. Each message states what happened, the value involved, and what to do."""
 
 import enum
 from typing import Literal
@@ -18,7 +18,7 @@ _REMEDIES: dict[Resource, str] = {
 
 
 class FieldErrorCode(enum.Enum):
-    """Why the value of a field is refused. `LIMIT_REACHED` means that the tenant already has as many endpoints as it may."""
+    """Why a field's value was rejected. `LIMIT_REACHED` means that the tenant has reached its endpoint limit."""
 
     INVALID = enum.auto()
     LIMIT_REACHED = enum.auto()
@@ -29,11 +29,11 @@ class RelayError(Exception):
 
 
 class ConfigError(RelayError):
-    """The configuration is invalid; the text has one line for each fault, with its key path."""
+    """The configuration is invalid. The message has one line per error, with the key path."""
 
 
 class InvalidFieldError(RelayError):
-    """A value that was entered for an endpoint is invalid; the text is its `field`, then the `sentence`."""
+    """A value entered for an endpoint is invalid. The error text has the form `field: message`."""
 
     def __init__(self, field: str, message: str, code: FieldErrorCode = FieldErrorCode.INVALID) -> None:
         super().__init__(f"{field}: {message}")
@@ -43,7 +43,7 @@ class InvalidFieldError(RelayError):
 
 
 class NotFoundError(RelayError):
-    """The tenant has no such endpoint or job. The text is the same if another tenant has it."""
+    """The tenant has no such endpoint or job. The message does not reveal whether another tenant owns it."""
 
 
 class UnknownDestinationError(RelayError):
@@ -51,26 +51,26 @@ class UnknownDestinationError(RelayError):
 
 
 class QuotaExceededError(RelayError):
-    """A tenant has started as many tests or resends as it may. It may start more in `retry_after_s` seconds."""
+    """A tenant has used up its quota of test deliveries or resends, and can try again in `retry_after_s` seconds."""
 
-    def __init__(self, sentence: str, *, retry_after_s: float) -> None:
-        super().__init__(sentence)
+    def __init__(self, message: str, *, retry_after_s: float) -> None:
+        super().__init__(message)
         self.retry_after_s = retry_after_s
 
 
 class UnreadableCredentialsError(RelayError):
-    """The credentials of an endpoint cannot be decrypted, since their key is missing or their row was damaged."""
+    """An endpoint's credentials cannot be decrypted, because the encryption key is missing or the row is corrupt."""
 
 
 class StoppedError(RelayError):
-    """A signal stopped the command before it was finished; the text says what it left unchanged."""
+    """A signal stopped the command before it finished. The message states what was left unchanged."""
 
 
 class OutputError(RelayError):
-    """Standard output cannot be written. With `broken_pipe` its reader has closed it, which is no fault."""
+    """Writing to standard output failed. `broken_pipe` means that the reader closed it, which is not a failure."""
 
-    def __init__(self, sentence: str, *, broken_pipe: bool) -> None:
-        super().__init__(sentence)
+    def __init__(self, message: str, *, broken_pipe: bool) -> None:
+        super().__init__(message)
         self.broken_pipe = broken_pipe
 
 
@@ -79,11 +79,11 @@ class SchemaError(RelayError):
 
 
 class DatabaseUnavailableError(RelayError):
-    """The database is unreachable or refuses this user; the text says which host and why."""
+    """The database is unreachable or rejected the login. The message includes the host and the reason."""
 
 
 class ShortageError(RelayError):
-    """This process lacks a resource that a request needs, which says nothing about the receiver."""
+    """This process has run out of a local resource that a request needs. The receiver is not at fault."""
 
     def __init__(self, resource: Resource) -> None:
         self.resource = resource
@@ -92,24 +92,24 @@ class ShortageError(RelayError):
 
 
 class ProxyDownError(ShortageError):
-    """The proxy of the endpoints does not work. A tenant may read the text; `why` is only for the operator."""
+    """The proxy for tenant endpoints is not working. The message is safe for tenants; `why` is for operators only."""
 
     def __init__(self, why: str, *, is_overloaded: bool = False) -> None:
         super().__init__("proxy")
         self.why = why
         self.is_overloaded = is_overloaded
-        if is_overloaded:  # `relay check` may well find the proxy working
+        if is_overloaded:  # the default remedy, `relay check`, may find nothing wrong with an overloaded proxy
             self.remedy = f"endpoints.proxy is overloaded ({why}), so jobs wait: raise the proxy's limits"
         self.args = ("webhooks cannot be sent right now, through no fault of the endpoint; try again in a minute",)
 
 
 class UnsentError(RelayError):
-    """An attempt ends before its request was written, through nobody's fault. Its job waits again."""
+    """An attempt ended before its request was sent. This is not a failure, and the job returns to the queue."""
 
 
 class ExpiredError(UnsentError):
-    """A job expired while its attempt waited for a connection or an access token, so its request was not written."""
+    """A job expired while waiting for a connection or an access token, so its request was not sent."""
 
 
 class LaneContentionError(RelayError):
-    """The holders of some lanes changed repeatedly before they could be locked."""
+    """Some lanes (per-entity job queues) could not be locked, because their first jobs kept changing."""

@@ -1,7 +1,7 @@
-"""`outbox_producer` under the relay's name, for applications that write `from relay import producer`.
+"""Re-exports `outbox_producer`, for applications that use `from relay import producer`.
 
-Only a clone uses this file. The wheel has the source of `outbox_producer` in its place (see pyproject.toml), so it
-needs no other package and installs no file that the package outbox-producer also owns.
+This file is used only in a source checkout. The wheel replaces it with a copy of `outbox_producer` (see
+pyproject.toml), so the wheel neither depends on the outbox-producer package nor installs files that conflict with it.
 """
 
 from outbox_producer import Job, Schedule, Unschedule, Waker, asyncpg, psycopg, sqlalchemy

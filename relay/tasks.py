@@ -1,4 +1,4 @@
-"""Ends the tasks that a coroutine has started, so that none outlives it."""
+"""Helpers that cancel and await asyncio tasks, so that no task outlives the coroutine that started it."""
 
 import asyncio
 import contextlib
@@ -8,38 +8,39 @@ from typing import Any, TypeVar
 _T = TypeVar("_T")
 _U = TypeVar("_U")
 
-# How long the server may take to cancel a statement before its connection is closed.
-_AGAIN_S = 0.5
+# The delay before a task is canceled again. PostgreSQL has this long to cancel a running statement before the second
+# cancellation closes the connection.
+_CANCEL_INTERVAL_S = 0.5
 
 
 async def cancel(tasks: Collection[asyncio.Future[Any]]) -> None:
-    """Cancels the tasks until they have ended. If the caller is cancelled meanwhile, it still waits for that.
+    """Cancels the tasks repeatedly until all have finished, even if the caller is canceled in the meantime.
 
-    After the first cancellation psycopg asks the server to cancel the statement, and waits up to 10 s. The second ends
-    that wait and closes the connection.
+    On the first cancellation, psycopg sends a cancel request to the server and waits up to 10 s. The second
+    cancellation interrupts that wait and closes the connection.
     """
     interrupted = None
-    while left := [task for task in tasks if task.cancel()]:
+    while pending := [task for task in tasks if task.cancel()]:
         try:
-            await asyncio.wait(left, timeout=_AGAIN_S)
+            await asyncio.wait(pending, timeout=_CANCEL_INTERVAL_S)
         except asyncio.CancelledError as error:
             interrupted = error
-        for task in left:
+        for task in pending:
             if task.done() and not task.cancelled():
-                # psycopg may raise the server's error in place of the cancellation, and asyncio would log it.
+                # psycopg may raise a server error instead of CancelledError. Retrieve it, or asyncio will log it.
                 task.exception()
     if interrupted is not None:
         raise interrupted
 
 
-async def race(work: Awaitable[_T], rival: Awaitable[_U]) -> tuple[asyncio.Future[_T], asyncio.Future[_U]]:
-    """Runs both until one of them ends, and cancels the other. Returns both, which have ended."""
-    both = asyncio.ensure_future(work), asyncio.ensure_future(rival)
+async def race(work: Awaitable[_T], other: Awaitable[_U]) -> tuple[asyncio.Future[_T], asyncio.Future[_U]]:
+    """Runs both awaitables until one finishes, and cancels the other. Returns both futures, which are done."""
+    futures = asyncio.ensure_future(work), asyncio.ensure_future(other)
     try:
-        await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        await cancel(both)
-    return both
+        await cancel(futures)
+    return futures
 
 
 async def run_until(stop: asyncio.Event, work: Awaitable[_T]) -> _T | None:

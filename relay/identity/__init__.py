@@ -1,5 +1,5 @@
-"""The identity that a cloud gives this process, through the vendors' libraries, which are imported at the first use.
+"""Cloud identities (workload identity) for AWS, Google Cloud and Azure. Each SDK is imported on first use.
 
-Every call blocks, except `Signer.sign`, so callers run them in a thread. `ca_certificates` finds whom this
-machine trusts.
+Every call except `Signer.sign` blocks, so callers run them in a thread. `ca_certificates` finds this machine's trusted
+CA certificates.
 """

@@ -12,20 +12,21 @@ from relay.identity.errors import IdentityError
 from relay.identity.sdk import TIMEOUT_S, hold_lock, sdk_call
 from relay.identity.token import Token, validate_token
 
-SESSION_NAME = "outbox-relay"  # of an assumed role, as CloudTrail shows it
-DATABASE_TOKEN_S = 900  # RDS accepts no token that is older
-MAX_LIFETIME_S = 43_200  # the longest session of a role, and the lifetime of keys that state none
-# After a failed renewal, botocore hides the error and pauses for minutes, even beyond the expiry. So credentials with
-# less time left than this are looked for afresh, which reports the cause and notices a recovery at once.
+SESSION_NAME = "outbox-relay"  # the session name of an assumed role, shown in CloudTrail
+DATABASE_TOKEN_S = 900  # RDS rejects older tokens
+MAX_LIFETIME_S = 43_200  # the maximum role session duration; also assumed for keys without an expiry
+# Credentials that expire within this time are loaded from scratch. After a failed refresh, botocore hides the error and
+# waits for minutes, even past the expiry. Reloading exposes the error and detects a recovery immediately.
 RELOAD_MARGIN_S = 300
 
-# These services sign a path as the object's key. All others normalise it, and encode it a second time.
-_S3 = frozenset({"s3", "s3-object-lambda", "s3-outposts"})
-_ADDED = ("Authorization", "X-Amz-Date", "X-Amz-Content-SHA256", "X-Amz-Security-Token")
-# With a Date, botocore would rewrite that header in place of adding X-Amz-Date.
-_NOT_SIGNED = frozenset({"date", *(name.lower() for name in _ADDED)})
+# These services sign the path unchanged, as an object key. All other services normalize and double-encode it.
+_S3_SERVICES = frozenset({"s3", "s3-object-lambda", "s3-outposts"})
+_SIGNATURE_HEADERS = ("Authorization", "X-Amz-Date", "X-Amz-Content-SHA256", "X-Amz-Security-Token")
+# Headers to exclude from signing. If a Date header were present, botocore would rewrite it instead of adding
+# X-Amz-Date.
+_NOT_SIGNED = frozenset({"date", *(name.lower() for name in _SIGNATURE_HEADERS)})
 
-_TRUST = {
+_TRUST_REMEDIES = {
     "AssumeRoleWithWebIdentity": "let the trust policy of the role in AWS_ROLE_ARN allow sts:AssumeRoleWithWebIdentity "
     "for this ServiceAccount and the cluster's OIDC provider",
     "AssumeRole": "allow sts:AssumeRole in the policy of this process's own role, and in the trust policy of the role "
@@ -34,7 +35,7 @@ _TRUST = {
 
 
 class Signer:
-    """Signs requests to one service for `lifetime_s` seconds from the moment at which it was returned."""
+    """Signs requests to one AWS service. Its credentials are valid for `lifetime_s` seconds from its creation."""
 
     def __init__(self, credentials: Any, service: str, region: str, lifetime_s: float) -> None:
         from botocore.auth import S3SigV4Auth, SigV4Auth
@@ -43,27 +44,29 @@ class Signer:
         self.lifetime_s = lifetime_s
         self._service = service
         self._request = AWSRequest
-        self._auth = (S3SigV4Auth if service in _S3 else SigV4Auth)(credentials, service, region)
+        self._auth = (S3SigV4Auth if service in _S3_SERVICES else SigV4Auth)(credentials, service, region)
 
     def sign(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> dict[str, str]:
-        """Returns the headers to add, which replace those of the same name. Does no I/O.
+        """Returns the signature headers, which replace any existing headers of the same name. Does no I/O.
 
-        botocore signs the query, and the path at S3, as they are written, so their reserved characters must be
-        percent-encoded. The signature covers `headers`, and the host of `url` unless they have a Host.
+        botocore signs the query (and, for S3, the path) exactly as given, so reserved characters must already be
+        percent-encoded. The signature covers `headers`, and the host of `url` if `headers` contains no Host header.
         """
         signed = {name: value for name, value in headers.items() if name.lower() not in _NOT_SIGNED}
         request = self._request(method, url, signed, body)
-        if self._service not in _S3:
-            # botocore adds this header only for S3. OpenSearch Serverless demands it too, and the others allow it.
+        if self._service not in _S3_SERVICES:
+            # botocore adds this header only for S3. OpenSearch Serverless also requires it, and other services accept
+            # it.
             request.headers["X-Amz-Content-SHA256"] = hashlib.sha256(body).hexdigest()
         self._auth.add_auth(request)
-        return {name: request.headers[name] for name in _ADDED if name in request.headers}
+        return {name: request.headers[name] for name in _SIGNATURE_HEADERS if name in request.headers}
 
 
 class Aws:
-    """The process's own identity, or the role `role_arn` that it assumes.
+    """AWS credentials for this process's own identity, or for the assumed role `role_arn`.
 
-    It signs for `region`, and asks STS in the environment's region. If one of the two is missing, the other is used.
+    Requests are signed for `region`, while STS is called in the region set in the environment. If only one of the two
+    regions is set, it is used for both.
     """
 
     def __init__(self, region: str | None, role_arn: str | None = None) -> None:
@@ -73,35 +76,35 @@ class Aws:
         self._credentials: Any = None
 
     def signer(self, service: str) -> Signer:
-        """Returns a signer, for which it fetches or renews the credentials if necessary. Raises IdentityError."""
-        with sdk_call("aws", _explain):
-            credentials, lifetime_s = self._current()
+        """Returns a signer, after fetching or refreshing the credentials if necessary. Raises IdentityError."""
+        with sdk_call("aws", _error_message):
+            credentials, lifetime_s = self._current_credentials()
             return Signer(credentials, service, self._region, lifetime_s)
 
     def database_token(self, host: str, port: int, user: str) -> Token:
-        """Returns the password of `user` at that instance of RDS or Aurora. Raises IdentityError."""
-        with sdk_call("aws", _explain):
+        """Returns an IAM authentication token for `user` on an RDS or Aurora instance. Raises IdentityError."""
+        with sdk_call("aws", _error_message):
             from botocore.auth import SigV4QueryAuth
             from botocore.awsrequest import AWSRequest
 
-            credentials, lifetime_s = self._current()
-            # The same as generate_db_auth_token, whose client would load the description of all of RDS.
+            credentials, lifetime_s = self._current_credentials()
+            # Equivalent to generate_db_auth_token, but avoids creating a client, which loads the whole RDS API model.
             request = AWSRequest("GET", f"https://{host}:{port}/", params={"Action": "connect", "DBUser": user})
             request.url, request.params = request.prepare().url, {}
             SigV4QueryAuth(credentials, "rds-db", self._region, expires=DATABASE_TOKEN_S).add_auth(request)
             return validate_token("AWS", request.url.removeprefix("https://"), min(DATABASE_TOKEN_S, lifetime_s))
 
-    def _current(self) -> tuple[Any, float]:
+    def _current_credentials(self) -> tuple[Any, float]:
         """Returns frozen credentials, and the seconds for which they are valid."""
         with hold_lock(self._lock, "AWS"):
             if self._credentials is None or _lifetime_s(self._credentials) < RELOAD_MARGIN_S:
-                self._credentials = self._find()
+                self._credentials = self._find_credentials()
             frozen = self._credentials.get_frozen_credentials()
             lifetime_s = _lifetime_s(self._credentials)
         validate_token("AWS", frozen.access_key + (frozen.token or ""), lifetime_s)
         return frozen, lifetime_s
 
-    def _find(self) -> Any:
+    def _find_credentials(self) -> Any:
         from botocore.config import Config
         from botocore.credentials import AssumeRoleCredentialFetcher, DeferredRefreshableCredentials
         from botocore.session import Session
@@ -112,21 +115,21 @@ class Aws:
         self._region = self._region or own_region
         if not self._region:
             raise IdentityError("the region of AWS is unknown: set AWS_REGION, or for a destination auth.aws.region")
-        # A private network may reach STS only in its own region, and credentials from there are valid in the others.
+        # A private network may reach only its own region's STS endpoint, whose credentials also work in other regions.
         session.set_config_variable("region", own_region or self._region)
         retries = {"mode": "standard", "total_max_attempts": 2}
         session.set_default_client_config(Config(connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries=retries))
-        own = session.get_credentials()
-        if own is None:
+        base_credentials = session.get_credentials()
+        if base_credentials is None:
             raise IdentityError(
                 "no AWS credentials were found: give this process a role (on EKS, a Pod Identity association or the "
                 "annotation eks.amazonaws.com/role-arn on its ServiceAccount; on EC2 with HTTP_PROXY, put "
                 "169.254.169.254 into NO_PROXY), or set AWS_PROFILE"
             )
         if not self._role_arn:
-            return own
+            return base_credentials
         fetcher = AssumeRoleCredentialFetcher(
-            session.create_client, own, self._role_arn, extra_args={"RoleSessionName": SESSION_NAME}
+            session.create_client, base_credentials, self._role_arn, extra_args={"RoleSessionName": SESSION_NAME}
         )
         return DeferredRefreshableCredentials(fetcher.fetch_credentials, "assume-role")
 
@@ -134,18 +137,20 @@ class Aws:
 def _lifetime_s(credentials: Any) -> int:
     if not hasattr(credentials, "refresh_needed"):
         return MAX_LIFETIME_S
-    # botocore keeps the expiry private, and only says whether it lies within so many seconds.
+    # botocore keeps the expiry private, so find it by binary search with `refresh_needed(seconds)`.
     return bisect.bisect_left(range(1, MAX_LIFETIME_S + 1), 1, key=credentials.refresh_needed)
 
 
-def _explain(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     from botocore import exceptions
 
     if isinstance(error, exceptions.ClientError):
         code = str(error.response.get("Error", {}).get("Code"))
         code = code if re.fullmatch(r"[A-Za-z]{1,40}|\d{3}", code) else "an error"
         failed = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0) >= 500 or code == "Throttling"
-        remedy = "wait for it to recover" if failed else _TRUST.get(error.operation_name, "sign in to AWS again")
+        remedy = (
+            "wait for it to recover" if failed else _TRUST_REMEDIES.get(error.operation_name, "sign in to AWS again")
+        )
         return f"AWS answered {error.operation_name} with {code}: {remedy}"
     if isinstance(error, exceptions.ConnectionError | exceptions.HTTPClientError):
         return (

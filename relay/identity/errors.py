@@ -1,10 +1,10 @@
-"""The error of a cloud identity."""
+"""The exception raised for cloud identity failures."""
 
 from relay.errors import RelayError
 
 
 class IdentityError(RelayError):
-    """There is no credential. The text is one sentence with the cause and the remedy, and has no secret."""
+    """Cloud credentials could not be obtained. The message gives the cause and the remedy, and contains no secrets."""
 
     def __init__(self, message: str, *, missing_extra: bool = False) -> None:
         super().__init__(message)

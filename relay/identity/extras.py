@@ -1,4 +1,4 @@
-"""Whether the library of a cloud is installed. The extra has the name of the cloud."""
+"""Checks whether a cloud's SDK is installed. Each SDK is an optional dependency (extra) named after the cloud."""
 
 import importlib.util
 
@@ -6,14 +6,14 @@ _MODULES = {"aws": "botocore", "google": "google.auth", "azure": "azure.identity
 
 
 def missing_extra_error(cloud: str) -> str | None:
-    """Returns the cause and the remedy if the library is missing. Does not import it."""
+    """Returns an error message with install instructions if the cloud's SDK is missing. Does not import the SDK."""
     try:
-        found = importlib.util.find_spec(_MODULES[cloud])
+        spec = importlib.util.find_spec(_MODULES[cloud])
     except ImportError:  # its parent package is missing too
-        found = None
-    return None if found else install_hint(cloud)
+        spec = None
+    return None if spec else install_hint(cloud)
 
 
 def install_hint(cloud: str) -> str:
-    """Returns the sentence for a missing extra."""
+    """Returns the message that explains how to install the cloud's SDK."""
     return f"the identity {cloud} needs an extra: run pip install '.[{cloud}]' in a clone of the relay"

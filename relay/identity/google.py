@@ -12,71 +12,74 @@ from relay.identity.token import Token, validate_token
 
 DATABASE_SCOPE = "https://www.googleapis.com/auth/sqlservice.login"
 
-_REACH = "let this process reach the metadata server (on GKE, the network policy must allow it), or Google on port 443"
+_NETWORK_REMEDY = (
+    "let this process reach the metadata server (on GKE, the network policy must allow it), or Google on port 443"
+)
 
 
 class Google:
-    """The process's own identity. Each call asks for a token, of which the metadata server keeps its own cache."""
+    """This process's Google identity. Tokens are not cached here, because the metadata server caches them."""
 
     def id_token(self, audience: str) -> Token:
-        """Returns an ID token, as Cloud Run demands it. Raises IdentityError."""
+        """Returns an ID token, as required by Cloud Run. Raises IdentityError."""
 
-        def find(request: Any) -> Any:
+        def find_credentials(request: Any) -> Any:
             from google.oauth2.id_token import fetch_id_token_credentials
 
-            return fetch_id_token_credentials(audience, request)  # type: ignore[no-untyped-call]
+            return fetch_id_token_credentials(audience, request)  # type: ignore[no-untyped-transport]
 
-        return _fetch(find)
+        return _fetch_token(find_credentials)
 
     def database_token(self) -> Token:
-        """Returns the password for Cloud SQL. Raises IdentityError."""
+        """Returns an access token to use as the Cloud SQL password. Raises IdentityError."""
 
-        def find(request: Any) -> Any:
+        def find_credentials(request: Any) -> Any:
             from google.auth import default
             from google.oauth2.credentials import Credentials as UserLogin
 
-            found: Any = default(scopes=[DATABASE_SCOPE], request=request)[0]
-            if not isinstance(found, UserLogin):
-                return found
-            # `default` leaves a user's login all its scopes, so the server would get a token for all of Google Cloud.
-            login = json.loads(found.to_json())  # type: ignore[no-untyped-call]
-            return UserLogin.from_authorized_user_info(login, [DATABASE_SCOPE])  # type: ignore[no-untyped-call]
+            credentials: Any = default(scopes=[DATABASE_SCOPE], request=request)[0]
+            if not isinstance(credentials, UserLogin):
+                return credentials
+            # `default` does not narrow the scopes of user credentials, so the database server would receive a token for
+            # all of Google Cloud. Rebuild the credentials with only the database scope.
+            login = json.loads(credentials.to_json())  # type: ignore[no-untyped-transport]
+            return UserLogin.from_authorized_user_info(login, [DATABASE_SCOPE])  # type: ignore[no-untyped-transport]
 
-        return _fetch(find)
+        return _fetch_token(find_credentials)
 
 
-class _Call:
-    """The requests for one token. It limits their time, and explains a failure by the last response."""
+class _TokenTransport:
+    """A google-auth transport for fetching one token. Enforces a deadline and records the last HTTP status."""
 
     def __init__(self) -> None:
         from google.auth.transport.requests import Request
 
         self._send: Any = Request()
-        self.session = self._send.session  # google-auth configures it for a metadata server with TLS
-        self._until_s = time.monotonic() + CALL_DEADLINE_S
+        self.session = self._send.session  # google-auth configures this session if the metadata server uses TLS
+        self._deadline_s = time.monotonic() + CALL_DEADLINE_S
         self.status: int | None = None
 
     def __call__(self, *arguments: Any, **options: Any) -> Any:
-        left_s = self._until_s - time.monotonic()
-        if left_s <= 0:  # google-auth would try again after an error of its own
-            raise IdentityError(_explain(TimeoutError(), self.status))
+        remaining_s = self._deadline_s - time.monotonic()
+        if remaining_s <= 0:  # raise IdentityError, because google-auth would retry after its own exception types
+            raise IdentityError(_error_message(TimeoutError(), self.status))
         self.status = None
-        response = self._send(*arguments, **options | {"timeout": min(TIMEOUT_S, left_s)})
+        response = self._send(*arguments, **options | {"timeout": min(TIMEOUT_S, remaining_s)})
         self.status = response.status
         return response
 
 
-def _fetch(find: Callable[[_Call], Any]) -> Token:
-    with sdk_call("google", lambda error: _explain(error, None)):
-        call = _Call()
-    with sdk_call("google", lambda error: _explain(error, call.status)), call.session:
-        credentials = find(call)
-        credentials.refresh(call)
+def _fetch_token(find_credentials: Callable[[_TokenTransport], Any]) -> Token:
+    with sdk_call("google", lambda error: _error_message(error, None)):
+        transport = _TokenTransport()
+    with sdk_call("google", lambda error: _error_message(error, transport.status)), transport.session:
+        credentials = find_credentials(transport)
+        credentials.refresh(transport)
         lifetime = credentials.expiry.replace(tzinfo=dt.UTC) - dt.datetime.now(dt.UTC)
         return validate_token("Google", credentials.token, lifetime.total_seconds())
 
 
-def _explain(error: Exception, status: int | None) -> str:
+def _error_message(error: Exception, status: int | None) -> str:
     from google.auth import exceptions
 
     if status is not None and (status >= 500 or status == 429):
@@ -93,7 +96,7 @@ def _explain(error: Exception, status: int | None) -> str:
             "must allow it), or name a service account's file in GOOGLE_APPLICATION_CREDENTIALS"
         )
     if status is None and isinstance(error, exceptions.TransportError | exceptions.RefreshError | TimeoutError):
-        return f"Google did not answer the request for a token: {_REACH}"
+        return f"Google did not answer the request for a token: {_NETWORK_REMEDY}"
     return (
         f"google-auth could not get a token ({type(error).__name__}): check GOOGLE_APPLICATION_CREDENTIALS and "
         "GCE_METADATA_HOST"

@@ -1,4 +1,4 @@
-"""What holds for every call into a vendor's library: a time limit, no log, and errors in our own words."""
+"""Common handling for cloud SDK calls: timeouts, silenced SDK logging and sanitized errors."""
 
 import contextlib
 import importlib
@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from relay.identity.errors import IdentityError
 from relay.identity.extras import install_hint
 
-#: Seconds for a connection to a token server, and for each read from it.
+#: The connect timeout and the read timeout for token servers, in seconds.
 TIMEOUT_S = 5.0
-#: Seconds after which a call starts no further request, and for which it waits for another thread's call.
+#: A token fetch starts no new request after this many seconds. Also the maximum wait for another thread's fetch.
 CALL_DEADLINE_S = 10.0
 
 _LOGGERS = ("botocore", "google.auth", "google.oauth2", "azure", "msal")
@@ -20,24 +20,25 @@ _MODULES = {
     "google": ("google.auth", "requests"),
     "azure": ("azure.identity", "requests"),
 }
-_importing = threading.Lock()
+_import_lock = threading.Lock()
 
 
 @contextlib.contextmanager
 def sdk_call(extra: str, explain: Callable[[Exception], str]) -> Iterator[None]:
-    """Turns whatever the library of `extra` raises into an IdentityError with the sentence that `explain` returns.
+    """Imports the SDK for `extra`, and converts its exceptions to IdentityError with the message from `explain`.
 
-    The libraries quote a server's response in their errors and warnings, and it may contain a token. So `explain` must
-    not repeat an error's text, the error is not chained, and the libraries' loggers are silenced.
+    SDK errors and warnings quote server responses, which may contain tokens. Therefore `explain` must not include the
+    exception's text, the exception is not chained, and the SDK loggers are silenced.
     """
     for name in _LOGGERS:
         logger = logging.getLogger(name)
         logger.propagate = False
-        if not logger.handlers:  # without any, Python writes warnings to standard error
+        if not logger.handlers:  # without a handler, Python writes warnings to standard error
             logger.addHandler(logging.NullHandler())
     try:
-        # The import of botocore restores Python's warning filters, and so could drop one that requests has just added.
-        with _importing:
+        # Serialize the imports. Importing botocore saves and restores Python's warning filters, which could drop a
+        # filter that `requests` is adding in another thread.
+        with _import_lock:
             for module in _MODULES[extra]:
                 importlib.import_module(module)
         yield
@@ -51,7 +52,7 @@ def sdk_call(extra: str, explain: Callable[[Exception], str]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def hold_lock(lock: threading.Lock, issuer: str) -> Iterator[None]:
-    """Holds `lock`. Raises IdentityError if it stays taken, so that threads do not pile up behind a slow server."""
+    """Holds `lock`, or raises IdentityError after a timeout, so that threads do not pile up behind a slow server."""
     if not lock.acquire(timeout=CALL_DEADLINE_S):
         raise IdentityError(f"{issuer} has not answered an earlier request: check that this process can reach it")
     try:

@@ -1,1 +1,1 @@
-"""The relay's domain as plain values. No I/O, no clock, no validation of configuration."""
+"""The relay's domain model as plain values. These modules do no I/O, read no clock and do not validate settings."""

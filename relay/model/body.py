@@ -1,19 +1,21 @@
-"""The `body` of an entry of `requests`, as `relay.rules.requests.body_syntax` has read it."""
+"""Request body templates: the `body` of a `requests` entry, as parsed by `relay.rules.requests.body_syntax`."""
 
 from dataclasses import dataclass, field
 from typing import Any
 
 from relay.model.filter import JsonPath
 
-#: Paths as a tree: each name or index has the tree of those that follow it. Pydantic cannot read a recursive alias.
+#: A trie of JSON paths: maps each key or index to its subtree. The values are `Any` because Pydantic cannot handle a
+#: recursive alias.
 PathTree = dict[str | int, Any]
 
 
 @dataclass(frozen=True, slots=True)
 class BodyField:
-    """A placeholder for a value of the job. `name` is as written; if it begins with `$`, the value is at `path`.
+    """A placeholder in a body template, which is replaced with a value from the job.
 
-    `default` is JSON text. A field `in_string` stands between the quotes of a string, and any other for a whole value.
+    `name` is the placeholder as written. A name that starts with `$` selects the payload value at `path`. `default` is
+    JSON text. If `in_string` is true, the placeholder is inside a JSON string; otherwise it is a whole JSON value.
     """
 
     name: str
@@ -24,19 +26,22 @@ class BodyField:
 
 @dataclass(frozen=True, slots=True)
 class BodySecret:
-    """A text that is sent, but never shown."""
+    """A secret in a body template. It is sent to the receiver but never displayed."""
 
     text: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class BodyTemplate:
-    """JSON in UTF-8, cut into `parts` at its fields and secrets. `text` is how it was written, without the secrets."""
+    """A JSON body template, split into `parts`: UTF-8 literals, placeholders and secrets.
+
+    `text` is the template as written, without the secret values.
+    """
 
     parts: tuple[bytes | BodyField | BodySecret, ...]
     text: str
     paths: PathTree = field(default_factory=dict, compare=False, repr=False)
 
 
-#: The body of an entry with `send_body: false`.
+#: The empty template, used for a `requests` entry with `send_body: false`.
 NO_BODY = BodyTemplate((), "")

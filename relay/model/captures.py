@@ -1,13 +1,14 @@
-"""A captured table, which inserts a job for each change of a row."""
+"""Values for change data capture. A *capture* is a set of triggers that insert a job for each row change in a table."""
 
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-#: Nobody serves this destination. It gets the jobs whose key or tenant is unusable; schema/capture.sql has the name.
+#: The destination of jobs for captured rows with an unusable key or tenant. No replica delivers to it. The name must
+#: match schema/capture.sql.
 ERROR_DESTINATION = "capture-fault"
 SHAPES = ("change", "row", "key", "supabase")
-#: What follows a capture's topic and a dot.
+#: The suffixes of a capture's topics, as in `order.created`.
 EVENTS = ("created", "updated", "deleted")
 ProblemKind = Literal[
     "disabled",
@@ -31,9 +32,9 @@ ProblemKind = Literal[
 
 @dataclass(frozen=True, slots=True)
 class CaptureDefinition:
-    """The arguments of `outbox.capture`, and the primary key that the table had at that call.
+    """The arguments of `outbox.capture`, and the table's primary key at the time of that call.
 
-    `table` is written as in SQL, with its schema. `columns` is None for all columns.
+    `table` is a schema-qualified name in SQL syntax. `columns` is None if all columns are captured.
     """
 
     table: str
@@ -48,7 +49,10 @@ class CaptureDefinition:
 
 @dataclass(frozen=True, slots=True)
 class CaptureSnapshot:
-    """The last snapshot for `destination`, or for all subscribers if that is None. It has `sent` so many rows."""
+    """The progress of the latest snapshot, which sends a captured table's existing rows.
+
+    `destination` is None if the snapshot is for all subscribers. `sent` is the number of rows sent so far.
+    """
 
     destination: str | None
     sent: int
@@ -72,7 +76,7 @@ class CaptureWarnings:
 
 @dataclass(frozen=True, slots=True)
 class CaptureProblem:
-    """What is wrong with a capture, and what to do about it. `sentence` has both `cause` and `remedy`."""
+    """A problem with a capture. `sentence` is the full message, which combines `cause` and `remedy`."""
 
     kind: ProblemKind
     level: Literal["warning", "fault"]
@@ -83,11 +87,12 @@ class CaptureProblem:
 
 @dataclass(frozen=True, slots=True)
 class Capture(CaptureDefinition):
-    """A captured table: the arguments of `outbox.capture`, who gets its events, and what is wrong with it.
+    """A captured table: the arguments of `outbox.capture`, the table's subscribers, and any problems.
 
-    `subscribers` get at least one of its three topics; `ep.*` stands for the endpoints of tenants. They, the
-    `snapshots` and the count of recent events whose row was `omitted` are None for a user who has only outbox_producer.
-    `truncated_at` is the time of the latest TRUNCATE that has not been dismissed.
+    `subscribers` are the destinations that receive at least one of the capture's three topics; `ep.*` stands for tenant
+    endpoints. `omitted` counts recent events that were created without their row data. `subscribers`, `snapshots` and
+    `omitted` are None for a database user who has only the outbox_producer role. `truncated_at` is the time of the
+    latest TRUNCATE that has not been dismissed.
     """
 
     subscribers: list[str] | None

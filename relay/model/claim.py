@@ -10,9 +10,9 @@ from relay.model.discard import DiscardedJob
 
 
 class Capacity(NamedTuple):
-    """How many jobs of a destination may be claimed, and how many of these may be retries.
+    """How many jobs may be claimed for a destination, and how many of those jobs may be retries.
 
-    The newest due job is claimed first if it has become due within the last `newest_s` seconds.
+    The newest due job is claimed first if it became due within the last `newest_within_s` seconds.
     """
 
     jobs: int
@@ -20,13 +20,13 @@ class Capacity(NamedTuple):
     newest_within_s: float = 0.0
 
 
-#: A limit for which due jobs wait, other than `max_in_flight`: a rate, `payload_budget_bytes` or `max_in_flight_total`.
-#: Or what the replica itself is short of: slots of its `connection_budget`, or resources such as file descriptors.
+#: A limit other than `max_in_flight` that makes due jobs wait: a rate limit, `payload_budget_bytes`,
+#: `max_in_flight_total`, the replica's `connection_budget`, or an exhausted local resource such as file descriptors.
 LimitKind = Literal["rate", "payload", "total", "connections", "resources"]
 
 
 class Cursor(NamedTuple):
-    """A position in a range of due rows: after the row with this (run_at, id)."""
+    """Keyset pagination cursor for due jobs: the scan continues after the row with this (run_at, id)."""
 
     run_at: datetime | None = None
     id: int = 0
@@ -37,11 +37,13 @@ START = Cursor()
 
 @dataclass(frozen=True, slots=True)
 class ClaimRange:
-    """A part of the due index that a claim scans: at most `width` rows of one destination and priority, after `after`.
+    """A range of the due-job index for a claim to scan: one destination and priority, and one kind of attempt.
 
-    The rows are either first attempts or `retries`. The limits are those of the destination, the same in each of its
-    ranges: at most `free` jobs may start, at most `retries_free` of them retries, with at most `payload_bytes` in
-    total.
+    The range contains retries if `retries` is true, and first attempts otherwise. The claim scans up to `batch_size`
+    rows after the cursor `after`.
+
+    The other limits apply to the destination as a whole, and are the same in all its ranges: at most `free` jobs may
+    start, including at most `retries_free` retries, with at most `payload_bytes` of payloads in total.
     """
 
     destination: str
@@ -56,7 +58,7 @@ class ClaimRange:
 
 @dataclass(frozen=True, slots=True)
 class ScannedRange:
-    """How many due rows a claim locked in one range, and the last of them."""
+    """The number of due rows that a claim locked in one index range, and the position of the last row."""
 
     destination: str
     priority: int
@@ -66,7 +68,7 @@ class ScannedRange:
 
 
 class FirstDue(NamedTuple):
-    """A range with due rows, and the position before the one at which a claim should start."""
+    """An index range that contains due jobs. `before` is the cursor just before the first job to claim."""
 
     destination: str
     priority: int
@@ -75,9 +77,9 @@ class FirstDue(NamedTuple):
 
 
 class PollResult(NamedTuple):
-    """What a poll has found: the ranges with due rows, and the seconds until the next job becomes due.
+    """The result of a poll: the index ranges with due jobs, and the seconds until the next job becomes due.
 
-    The seconds are infinite if no job is scheduled. `retrying` has the destinations with retries, whether due or not.
+    `next_due_s` is infinite if no job is scheduled. `retrying` lists the destinations that have retries, due or not.
     """
 
     first_due: list[FirstDue]
@@ -87,10 +89,10 @@ class PollResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClaimResult:
-    """The jobs that a claim started, and the ranges that it scanned.
+    """The jobs that a claim started, and the index ranges that it scanned.
 
-    `left` is how many jobs the whole fleet could still start before this claim, for each destination with such a limit;
-    None if another replica was claiming for it.
+    `fleet_slots` maps each destination with `max_in_flight_total` to the number of slots that were free across all
+    replicas before this claim. The value is None if another replica was claiming for that destination.
     """
 
     jobs: list[Job]
@@ -100,24 +102,26 @@ class ClaimResult:
 
 @dataclass(frozen=True, slots=True)
 class SettleResult:
-    """The result of a settle: the settled claims, the next jobs that it started, and the destinations of those now due.
+    """The result of a settle, the statement that records the outcomes of a batch of attempts."""
 
-    A batch may have two outcomes of one job: a late one of a claim whose lease has expired, and one of the next claim.
-    `discarded` has the jobs that a rule has ended. An endpoint that has failed gets its next probe in `probe_in_s`.
-    `recovered_s` has the endpoints that have taken a job after failures, and for how long they had failed.
-    """
-
+    #: The settled claims. A batch can contain two claims of one job: an expired claim whose outcome arrived late, and
+    #: the claim that replaced it.
     tokens: frozenset[FencingToken]
+    #: The next jobs of the same entities, which the statement started directly.
     started: list[Job]
+    #: The destinations that have newly due jobs.
     due: list[str]
+    #: The jobs that a discard rule removed from the queue.
     discarded: list[DiscardedJob] = field(default_factory=list)
+    #: The seconds until the next probe of an endpoint that failed in this batch.
     probe_in_s: float | None = None
+    #: Maps each endpoint that recovered to the number of seconds for which it had been failing.
     recovered_s: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class ReclaimedJob:
-    """A reclaimed job, and the replica `locked_by` whose lease had expired."""
+    """A job that was reclaimed after its lease expired. `locked_by` is the replica that held the lease."""
 
     id: int
     destination: str
@@ -127,7 +131,7 @@ class ReclaimedJob:
 
 
 class DeletedBatch(NamedTuple):
-    """How many rows a batch of retention deleted, and the time of the newest one, where the next batch starts."""
+    """The row count of one retention batch, and the newest deleted row's time, where the next batch starts."""
 
     rows: int
     up_to: datetime | None

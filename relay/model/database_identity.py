@@ -1,4 +1,4 @@
-"""The cloud identity that logs in to a database."""
+"""Values for logging in to a database with a cloud identity (IAM authentication) instead of a password."""
 
 from dataclasses import dataclass
 from typing import Literal, Self
@@ -10,7 +10,7 @@ PROVIDER_NAMES: dict[Provider, str] = {"aws": "AWS", "google": "Google Cloud", "
 
 @dataclass(frozen=True, slots=True)
 class DatabaseIdentity:
-    """Whose tokens are the passwords, and how long a new connection waits for one."""
+    """The cloud identity whose tokens serve as passwords. A new connection waits up to `wait_s` for a token."""
 
     provider: Provider
     wait_s: float
@@ -19,14 +19,15 @@ class DatabaseIdentity:
 
     @property
     def name(self) -> str:
-        """The provider, for messages."""
+        """The provider's display name."""
         return PROVIDER_NAMES[self.provider]
 
 
 class IdentityDsn(str):
-    """A connection string without a password, for which `identity` gives a token when a connection is opened.
+    """A connection string without a password. A token for `identity` is fetched when a connection is opened.
 
-    The text never has the token, so it can go wherever a connection string goes. A text made from it gets no token.
+    The string never contains the token, so it can be used like any other connection string. A string derived from it is
+    a plain `str`, and loses the identity.
     """
 
     __slots__ = ("identity",)

@@ -16,16 +16,16 @@ Method = Literal["POST", "PUT", "PATCH", "DELETE"]
 Cloud = Literal["aws", "google", "azure"]
 RevealOption = Literal["trace_context", "headers", "sequence"]
 
-#: In a `key_suffix` or a path, it stands for the name of the job's database.
+#: The placeholder for the name of the job's database, in a `key_suffix` or a URL path.
 DATABASE_FIELD = "{database}"
 DEFAULT_DEADLINE_S = 15.0
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """How often a failed job is retried, and after what delay: `base_s`, then `factor` times as long each time.
+    """The attempt limit and exponential backoff: the first delay is `base_s`, and each delay grows by `factor`.
 
-    With `early`, a job may be tried before its delay has passed; see `relay.engine.retries`.
+    If `early` is true, a job may get extra, uncounted retries (early tries) before its delay has passed.
     """
 
     max_attempts: int = 12
@@ -39,13 +39,13 @@ class RetryPolicy:
 
 @dataclass(frozen=True, slots=True)
 class StatusRules:
-    """The settings `success_statuses` and `rate_limit_statuses`. Without any in `success`, every 2xx is one."""
+    """The settings `success_statuses` and `rate_limit_statuses`. If `success` is empty, any 2xx is a success."""
 
     success: frozenset[int] = frozenset()
     rate_limit: frozenset[int] = frozenset()
 
     def effective_status(self, status: int) -> int:
-        """Returns the status whose meaning a failure with this one has."""
+        """Returns 429 for a configured rate limit status, and any other status unchanged."""
         return 429 if status in self.rate_limit else status
 
 
@@ -54,16 +54,16 @@ DEFAULT_STATUS_RULES = StatusRules()
 
 @dataclass(frozen=True, slots=True)
 class DestinationRetention:
-    """How long a destination keeps finished jobs. None, or a time above the general one, means the general one."""
+    """A destination's retention period for finished jobs. The global period applies if this one is None or longer."""
 
     done_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """How one destination's server is verified. Files are in PEM.
+    """A destination's TLS settings. The files are in PEM format.
 
-    `contents` has a hash of each file, by key, so that a changed file makes this value unequal to the previous one.
+    `contents` pairs each setting name with a hash of its file, so that two `Tls` values differ if a file has changed.
     """
 
     ca_file: str | None = None
@@ -73,18 +73,18 @@ class Tls:
     contents: tuple[tuple[str, bytes], ...] = field(default=(), repr=False)
 
     def files(self) -> list[tuple[str, PemKind]]:
-        """Returns each file with what it must contain. Without a key's file, the certificate's has both."""
-        wanted: list[tuple[str | None, PemKind]] = [
+        """Returns each file with its required content. Without a key file, the certificate file must hold the key."""
+        required: list[tuple[str | None, PemKind]] = [
             (self.ca_file, "certificate"),
             (self.client_certificate_file, "certificate"),
             (self.client_key_file or self.client_certificate_file, "private key"),
         ]
-        return [(file, kind) for file, kind in wanted if file]
+        return [(file, kind) for file, kind in required if file]
 
 
 @dataclass(frozen=True, slots=True)
 class PrivateKey:
-    """An ed25519 key: 32 bytes of seed and 32 of public key. `endpoint_id` names the destination to its receiver."""
+    """An Ed25519 key: a 32-byte seed and a 32-byte public key. Receivers know the destination by `endpoint_id`."""
 
     secret: bytes = field(repr=False)
     endpoint_id: str
@@ -92,23 +92,22 @@ class PrivateKey:
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """An HMAC in a header of its own.
+    """An HMAC signature that is sent in a custom header."""
 
-    `content` is what is signed, a template with the fields `{body}`, `{timestamp}` and `{id}`. `prefix` is written
-    before the HMAC and may have the last two. The timestamp also gets a header of its own if `timestamp_header` is set.
-    `default_headers` are sent unless the destination or the row has them; a value may be `{topic}` or `{id}`.
-    The HMACs of `extra_secrets` follow that of `secret`, each after `separator`.
-    Without `header`, only the `default_headers` are sent.
-    """
-
+    #: If None, no signature is sent, only the `default_headers`.
     header: str | None
     secret: bytes = field(repr=False)
     algorithm: Literal["sha256", "sha512", "sha1"] = "sha256"
     encoding: Literal["hex", "base64"] = "hex"
+    #: The text before the HMAC in the header value. It may contain `{timestamp}` and `{id}`.
     prefix: str = ""
+    #: The template for the signed content. It may contain `{body}`, `{timestamp}` and `{id}`.
     content: str = "{body}"
+    #: If set, the timestamp is also sent in this header.
     timestamp_header: str | None = None
+    #: Headers to send unless the destination or the job sets them. A value may be `{topic}` or `{id}`.
     default_headers: tuple[tuple[str, str], ...] = ()
+    #: Each extra secret adds another HMAC to the header value, preceded by `separator`.
     extra_secrets: tuple[bytes, ...] = field(default=(), repr=False)
     separator: str = ""
 
@@ -123,7 +122,7 @@ class StaticAuth:
 
 @dataclass(frozen=True, slots=True)
 class OAuth2:
-    """The client credentials (RFC 6749, section 4.4) with which access tokens for one destination are fetched."""
+    """The OAuth 2.0 client credentials (RFC 6749, section 4.4) used to fetch a destination's access tokens."""
 
     token_url: str = field(repr=False)
     client_id: str
@@ -137,7 +136,7 @@ class OAuth2:
 
 @dataclass(frozen=True, slots=True)
 class AwsIdentity:
-    """Signature Version 4 for `service`, with this process's credentials or those of the role that it assumes."""
+    """Authenticates with AWS Signature Version 4, using this process's credentials or the assumed `role_arn`."""
 
     cloud: ClassVar[Cloud] = "aws"
     service: str
@@ -147,7 +146,7 @@ class AwsIdentity:
 
 @dataclass(frozen=True, slots=True)
 class GoogleIdentity:
-    """An ID token of this process's service account."""
+    """Authenticates with a Google ID token for this process's service account."""
 
     cloud: ClassVar[Cloud] = "google"
     audience: str
@@ -155,7 +154,7 @@ class GoogleIdentity:
 
 @dataclass(frozen=True, slots=True)
 class AzureIdentity:
-    """An Entra access token of this process's identity, or of the one with this `client_id`."""
+    """Authenticates with a Microsoft Entra access token for this process's identity, or for `client_id` if set."""
 
     cloud: ClassVar[Cloud] = "azure"
     scope: str
@@ -164,10 +163,11 @@ class AzureIdentity:
 
 @dataclass(frozen=True, slots=True)
 class HttpxAuth:
-    """Requests go through httpx's client, with the `httpx.Auth` that the callable `factory` returns, if there is one.
+    """Sends requests through an httpx client, optionally with a custom `httpx.Auth`.
 
-    `factory` is `MODULE:NAME`, and `arguments` are its keyword arguments as JSON, secrets included. With
-    `insecure_http`, its own requests may be plain http to any host.
+    `factory` names a callable, as `MODULE:NAME`, that returns the `httpx.Auth`. `arguments` contains the callable's
+    keyword arguments as JSON, including secrets. If `insecure_http` is true, the auth flow's own requests may use plain
+    HTTP to any host.
     """
 
     factory: str | None = None
@@ -181,12 +181,11 @@ Auth = StaticAuth | OAuth2 | Identity | HttpxAuth
 
 @dataclass(frozen=True, slots=True)
 class RequestTemplate:
-    """How the jobs are sent whose topic matches `topic`: an entry of the setting `requests`.
+    """An entry of the `requests` setting: how to build the request for jobs whose topic matches `topic`.
 
-    `path` follows that of the destination's URL. The statuses `also_delivered` count like 2xx. Without `body` the
-    payload is sent, and without `content_type` the job's own.
-
-    `path` ends with the entry's query string, if any. `otherwise` applies to payloads that do not match `when`.
+    `path` is appended to the destination's URL, and includes the entry's query string, if any. Statuses in
+    `also_delivered` count as successes. `body` and `content_type` default to the job's payload and content type.
+    `otherwise` applies to payloads that do not match `when`.
     """
 
     topic: str
@@ -207,7 +206,7 @@ class RequestTemplate:
     @property
     def may_delete(self) -> bool:
         """Whether this entry sends a DELETE for some payloads."""
-        return any(each.method == "DELETE" for each in self.branches.values())
+        return any(branch.method == "DELETE" for branch in self.branches.values())
 
     @property
     def has_when_or_query(self) -> bool:
@@ -216,13 +215,13 @@ class RequestTemplate:
 
     @property
     def overrides_content(self) -> bool:
-        """Whether the body or the content type is not the job's own."""
+        """Whether this entry replaces the job's payload or content type."""
         return bool(self.body or self.content_type)
 
 
 @dataclass(frozen=True, slots=True)
 class Learned:
-    """How many requests are sent at once, and how many a second, to a receiver that has shown its limit."""
+    """The adaptive limits for an overloaded receiver: concurrent requests (`at_once`) and requests per second."""
 
     at_once: int
     per_s: float
@@ -230,41 +229,40 @@ class Learned:
 
 @dataclass(frozen=True, slots=True)
 class EndpointContext:
-    """What a destination has in addition if it is a tenant's endpoint, as of this `version` of its row.
-
-    Its last `failures` attempts have failed. While it is `probing`, it gets a request only if this replica
-    `has_probe`, or if it `sifts`, which means that untried jobs are still sent. It gets only those headers about the
-    operator that are in `reveal`. One of its secrets stops signing at `secret_expiry_epoch_s`.
-    """
+    """The additional fields of a destination that is a tenant's endpoint, as of one `version` of its row."""
 
     tenant: str
     version: int
+    #: The number of consecutive failed attempts.
     failures: int = 0
+    #: Whether the endpoint is failing, so that requests are sent only if `has_probe` or `sifts` is true.
     probing: bool = False
+    #: Whether this replica may send the next probe, a request that tests for recovery.
     has_probe: bool = False
+    #: Whether first attempts are still sent between probes.
     sifts: bool = False
+    #: Which headers with the operator's internal data may be sent to the endpoint.
     reveal: frozenset[RevealOption] = frozenset()
     secret_texts: tuple[str, ...] = field(default=(), repr=False)
+    #: When the next rotated-out signing secret expires.
     secret_expiry_epoch_s: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A webhook.
-
-    `headers` are the operator's, in the order in which they are sent. They may contain credentials, so they do not
-    appear in the `repr`. With `auth` one of them is an empty `Authorization`, which the sender fills in. `withheld`
-    are the parts of a secret URL and all other credentials, which a receiver or a proxy may repeat in its response.
-    The setting `httpx` is a kind of `auth` here. `egress` is `any`, `public`, or a tuple of CIDR networks.
-    """
+    """A webhook destination with its resolved settings."""
 
     name: str
     url: str = field(repr=False)
     topics: tuple[str, ...] = ()
     secrets: tuple[bytes | PrivateKey, ...] = field(default=(), repr=False)
     signatures: tuple[Signature, ...] = ()
+    #: The configured headers, in sending order. They may contain credentials. If `auth` is set, they include an empty
+    #: `Authorization` header, which the sender fills in.
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    #: Represents both the `auth` and the `httpx` setting.
     auth: Auth | None = None
+    #: The credentials and secret URL parts to redact, because a receiver or proxy may echo them in a response.
     redactions: tuple[str, ...] = field(default=(), repr=False)
     deadline_s: float = DEFAULT_DEADLINE_S
     connect_timeout_s: float = 5.0
@@ -283,6 +281,7 @@ class Destination:
     blocked_after_s: float = 300.0
     key_form: KeyFormat = "plain"
     key_suffix: str = ""
+    #: The addresses that requests may go to: `any`, `public`, or a tuple of CIDR networks.
     egress: str | tuple[str, ...] = "any"
     tls: Tls = Tls()
     proxy: str | None = field(default=None, repr=False)
@@ -293,7 +292,7 @@ class Destination:
     success_when: ResponseCheck | None = None
     store_responses: bool = False
     endpoint_context: EndpointContext | None = None
-    #: The keys of `retry` that have turned early tries off.
+    #: The `retry` settings that caused early tries (uncounted retries) to be disabled.
     early_off_by: tuple[str, ...] = field(default=(), compare=False)
 
     @property
@@ -301,4 +300,4 @@ class Destination:
         """Whether the destination or any entry of its `requests` sets `success_when`."""
         if self.success_when or not self.requests:
             return bool(self.success_when)
-        return any(form.success_when or (form.otherwise and form.otherwise.success_when) for form in self.requests)
+        return any(entry.success_when or (entry.otherwise and entry.otherwise.success_when) for entry in self.requests)

@@ -1,7 +1,7 @@
-"""What a replica publishes about a destination in the column `state` of outbox.replica.
+"""The per-destination state that a replica publishes as JSON in the `state` column of outbox.replica.
 
-Replicas and commands of other releases read and write that JSON too, and so do some statements. So a key is never
-renamed, an unknown one is ignored, and a field that has its default is left out.
+Other releases and some SQL statements also read and write this JSON. Keys are therefore never renamed, unknown keys are
+ignored, and fields with default values are omitted.
 """
 
 from collections.abc import Mapping
@@ -13,12 +13,12 @@ from relay.model.destination import Learned
 from relay.model.flow import LONG_HOLD_S
 
 BreakerStatus = Literal["closed", "half_open", "open", "held"]
-#: The states of a breaker, from the best to the worst.
+#: The circuit breaker states, ordered from best to worst.
 BREAKER_STATUSES: tuple[BreakerStatus, ...] = ("closed", "half_open", "open", "held")
 
 
 class PublishedError(NamedTuple):
-    """A failed attempt. `trace_id` is None if it was not traced, `job_id` if a replica before 1.9 reports it."""
+    """A failed attempt. `trace_id` is None if it was not traced. Releases before 1.9 do not report `job_id`."""
 
     at_epoch_s: float
     error_class: str
@@ -32,56 +32,57 @@ _ERROR_KEYS = ("at", "class", "detail", "trace_id", "job")
 
 @dataclass(frozen=True, slots=True)
 class DestinationState:
-    """What is not normal at one destination. Each field is named as its key. Times are the database's epoch seconds."""
+    """One destination's health on one replica. Field names are the JSON keys; times are database epoch seconds."""
 
-    #: The circuit breaker, or `held` during a Retry-After, and when its wait ends.
+    #: The circuit breaker's state (`held` during a Retry-After), and when requests may resume.
     breaker: BreakerStatus = "closed"
     until: float | None = None
-    #: When the Retry-After was asked for, and a hash of the server that has asked.
+    #: When the Retry-After was received, and a hash that identifies the server that sent it.
     since: float | None = None
     server: str | None = None
-    #: The failed attempts in a row, while the breaker is closed.
+    #: The number of consecutive failed attempts while the breaker is closed.
     failures: int = 0
-    #: Whether only bad jobs have failed since the last delivery.
+    #: Whether all failures since the last delivery came from poison jobs (jobs that always fail).
     excused: bool = False
-    #: Whether first attempts are still sent beside the probes.
+    #: Whether the open breaker still allows first attempts in addition to its probes.
     sifts: bool = False
     learned: Learned | None = None
-    #: Whether more replicas would not deliver its due jobs sooner.
+    #: Whether the destination is at a limit that adding replicas would not raise.
     limited: bool = False
-    #: The limit for which due jobs wait, if it is not `max_in_flight`.
+    #: The limit that makes due jobs wait, unless that limit is `max_in_flight`.
     limit: LimitKind | None = None
-    #: The replica's own shortage. It is not a `limit`, since earlier commands fail on one that they do not know.
+    #: The local resource that the replica has run out of. This is separate from `limit` because the CLI of older
+    #: releases fails on an unknown `limit` value.
     short_of: LimitKind | None = None
     error: PublishedError | None = None
-    #: Only a run that has ended stores these, for the next one; see `relay.model.flow.FlowState`.
+    #: Saved only when a run ends, so that the next run can restore them; see `relay.model.flow.FlowState`.
     probes: int = 0
     window: int | None = None
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> Self:
-        """Converts the JSON that any release has written."""
-        known = {each.name: stored[each.name] for each in fields(cls) if stored.get(each.name) is not None}
-        if "learned" in known:
-            known["learned"] = Learned(**known["learned"])
-        if "error" in known:
-            known["error"] = PublishedError(*map(known["error"].get, _ERROR_KEYS))
-        return cls(**known)
+        """Parses the stored JSON, which may come from an older or newer release."""
+        values = {field.name: stored[field.name] for field in fields(cls) if stored.get(field.name) is not None}
+        if "learned" in values:
+            values["learned"] = Learned(**values["learned"])
+        if "error" in values:
+            values["error"] = PublishedError(*map(values["error"].get, _ERROR_KEYS))
+        return cls(**values)
 
     def to_json(self) -> dict[str, object]:
-        """Returns the JSON, which is empty if all is normal."""
-        found = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) != each.default}
+        """Returns the fields that differ from their defaults, so the result is empty for a healthy destination."""
+        stored = {field.name: value for field in fields(self) if (value := getattr(self, field.name)) != field.default}
         if self.learned is not None:
-            found["learned"] = asdict(self.learned)
+            stored["learned"] = asdict(self.learned)
         if self.error is not None:
-            found["error"] = dict(zip(_ERROR_KEYS, self.error, strict=True))
-        return found
+            stored["error"] = dict(zip(_ERROR_KEYS, self.error, strict=True))
+        return stored
 
     @property
     def outlasts_replica(self) -> bool:
-        """Whether it has a Retry-After so long that a replica which starts later has to find it."""
+        """Whether a Retry-After is long enough that it must stay stored for replicas that start later."""
         return self.breaker == "held" and (self.until or 0.0) - (self.since or 0.0) > LONG_HOLD_S
 
 
-#: The breaker is closed, only `max_in_flight` limits the claims, and no attempt has failed lately.
+#: A healthy destination: the breaker is closed, only `max_in_flight` limits claims, and no attempt failed recently.
 NORMAL = DestinationState()

@@ -1,40 +1,41 @@
-"""Values of the rules that discard a job unsent: expiry, latest only, and filters."""
+"""Values for the rules that discard a job without sending it: expiry, coalescing (`latest_only`) and filters."""
 
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, get_args
 
 RuleReason = Literal["expired", "superseded", "filtered"]
-#: The reasons of the rules, and those that only the jobs of tenants can have.
+#: Why a job was discarded: a rule, or a reason that applies only to jobs of tenants.
 DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
 RULE_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
-#: The reasons of the jobs that a redrive can send after all.
+#: Jobs discarded for these reasons can still be sent with a redrive.
 REDRIVABLE_REASONS: tuple[DiscardReason, ...] = (*RULE_REASONS, "forbidden")
-#: The reasons by which jobs can be listed.
+#: The discard reasons that job listings accept as a filter.
 ALL_REASONS: tuple[DiscardReason, ...] = (*REDRIVABLE_REASONS, "no subscriber", "endpoint deleted")
 
 
 class LaneJob(NamedTuple):
-    """A job that counts for the order of its lane, as the rules see it. Times are by the database's clock.
-
-    A job `waits` if it is neither dead nor being sent. It is `due` if it could be sent as the lane's holder. A
-    `revived` job was replayed or redriven. A job that `holds_position` holds the lane's position among the due jobs of its
-    destination. `expires_in_s` is infinite without `expires_at`.
-    """
+    """A job in a lane (one entity's ordered jobs), as input to the discard rules. Times use the database's clock."""
 
     id: int
     entity_key: str
     topic: str
+    #: Whether the job is neither dead nor being sent.
     waits: bool
+    #: Whether the job could be sent now if it were first in its lane.
     due: bool
+    #: Whether the job was replayed or redriven.
     revived: bool
+    #: Whether the job is first in its lane and ready to be claimed. Discarding it would cost the lane its queue
+    #: position.
     holds_position: bool
+    #: Infinite if the job has no `expires_at`.
     expires_in_s: float
     age_s: float
     tenant: str | None = None
 
 
 class Discard(NamedTuple):
-    """The decision to discard a job. With `max_age_s` of its destination, the database can check an expiry again."""
+    """The decision to discard a job. `max_age_s` is the destination's setting, so that SQL can recheck an expiry."""
 
     id: int
     destination: str

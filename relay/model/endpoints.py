@@ -1,16 +1,17 @@
-"""Values of the endpoints that tenants own. A replica turns an endpoint into a `Destination`, and sends to that."""
+"""Values for endpoints, the webhooks that tenants own. A replica converts each endpoint to a `Destination`."""
 
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from relay.model.destination import Destination, RevealOption, Signature
 
-#: The start of every endpoint's name. No configured destination can have a dot in its name.
+#: The prefix of every endpoint name. It cannot collide with a configured destination, whose name cannot contain a dot.
 PREFIX = "ep."
 NAME_LENGTH = len(PREFIX) + 20
-#: As the destination of a list, a report or outbox.traffic: every endpoint.
+#: The pseudo-destination that stands for all endpoints in listings, reports and outbox.traffic.
 ALL_ENDPOINTS = f"{PREFIX}*"
-#: The `endpoint_version` of a job that has another tenant than its endpoint, or a topic outside the catalogue.
+#: A special `endpoint_version` for a job that must not be sent: its tenant differs from the endpoint's tenant, or its
+#: topic is not in the catalog.
 FORBIDDEN_VERSION = 0
 
 EndpointState = Literal["active", "paused", "disabled"]
@@ -29,13 +30,13 @@ _PROXY_REMEDIES = {
 
 
 def is_endpoint(name: str) -> bool:
-    """Whether the destination of this name is an endpoint."""
+    """Whether `name` refers to a tenant's endpoint rather than a configured destination."""
     return name.startswith(PREFIX)
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointLabel:
-    """What people recognise an endpoint by: its tenant's `description`, and the scheme, host and port of its URL."""
+    """Identifies an endpoint for display: the tenant's `description`, and the URL's scheme, host and port."""
 
     description: str
     origin: str
@@ -48,7 +49,7 @@ class EndpointLabel:
 
 @dataclass(frozen=True, slots=True)
 class SigningSecret:
-    """A secret as its tenant sees it. After a rotation it signs until `until_epoch_s`, by the database's clock."""
+    """A signing secret as shown to the tenant. After a rotation, it is used until `until_epoch_s` (database time)."""
 
     text: str = field(repr=False)
     until_epoch_s: float | None = None
@@ -56,7 +57,7 @@ class SigningSecret:
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What is stored encrypted. `url` is in ASCII and has a path. The newest of the `secrets` comes first."""
+    """The endpoint fields that are stored encrypted. `url` is ASCII and has a path. `secrets` is newest first."""
 
     url: str = field(repr=False)
     headers: tuple[tuple[str, str], ...] = field(repr=False)
@@ -66,9 +67,7 @@ class Credentials:
 class StoredEndpoint(NamedTuple):
     """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text.
 
-    While it is `probing`, the replica that has loaded it `has_probe`, or may send extra first attempts if it `sifts`.
-    `sifting` counts the endpoints that sift at that time. `usual` says that all its pending jobs are first attempts of
-    the default priority.
+    `EndpointContext` describes `failures`, `probing`, `has_probe` and `sifts`.
     """
 
     name: str
@@ -77,12 +76,15 @@ class StoredEndpoint(NamedTuple):
     on_dead: Literal["block", "skip"]
     filter: str | None
     key_id: str
+    #: The encrypted `Credentials`.
     sealed: bytes
     failures: int = 0
     probing: bool = False
     has_probe: bool = False
     sifts: bool = False
+    #: The number of failing endpoints that allowed first attempts between probes when this row was loaded.
     sifting: int = 0
+    #: Whether all of the endpoint's pending jobs are first attempts at the default priority.
     default_range_only: bool = False
 
 
@@ -95,7 +97,11 @@ class CatalogTopic(NamedTuple):
 
 
 class SignatureScheme(NamedTuple):
-    """A signature that lacks its secrets. Its key is a secret's text, or with `decoded` that of Standard Webhooks."""
+    """The signature settings shared by all endpoints, to be combined with each endpoint's own secrets.
+
+    If `decodes_secret` is true, the HMAC key is the secret decoded as in Standard Webhooks. Otherwise it is the
+    secret's text.
+    """
 
     template: Signature
     decodes_secret: bool
@@ -103,9 +109,10 @@ class SignatureScheme(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EndpointProxy:
-    """The proxy for all requests to endpoints. It works if `test_url` answers through it.
+    """The proxy for all requests to endpoints. Its health is checked by connecting to `test_url` through it.
 
-    If it `enforces_egress`, it gets the names of hosts; otherwise addresses that the relay has checked.
+    If `enforces_egress` is true, the relay passes host names to the proxy. Otherwise it passes IP addresses that it has
+    already checked.
     """
 
     url: str = field(repr=False)
@@ -114,7 +121,7 @@ class EndpointProxy:
 
 
 class ProxyFailure(NamedTuple):
-    """Why the proxy has failed a test. With the cause `limits` or `test_url`, it may still work for endpoints."""
+    """Why the proxy failed a health check. If the cause is `limits` or `test_url`, deliveries may still work."""
 
     cause: Literal["connection", "credentials", "limits", "test_url"]
     why: str
@@ -132,9 +139,9 @@ class ProxyFailure(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EndpointPolicy:
-    """The section `endpoints` as plain values.
+    """The `endpoints` configuration section as plain values.
 
-    Each endpoint gets the settings of `template`, and the `signatures` with its own secrets.
+    Every endpoint uses the settings in `template`, and the `signatures` schemes with the endpoint's own secrets.
     """
 
     keys: tuple[bytes, ...] = field(repr=False)
@@ -158,12 +165,12 @@ class EndpointPolicy:
 
 @dataclass(frozen=True, slots=True)
 class EndpointWarning:
-    """What is probably not meant in an endpoint that was saved. Its tenant may read `text`."""
+    """A warning about a likely mistake in a saved endpoint. `text` is safe to show to the tenant."""
 
     code: Literal["no_allowed_address", "duplicate_url", "headers_removed", "not_retried"]
     text: str
 
 
 def url_origin(url: str) -> str:
-    """Returns the scheme, host and port of a stored URL, which are no secret."""
+    """Returns the scheme, host and port of a stored URL. Unlike the path and query, these are not secret."""
     return url[: url.index("/", len("https://"))]

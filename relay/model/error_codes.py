@@ -1,7 +1,7 @@
-"""Codes for the errors of endpoints, by which the portal chooses its words.
+"""Codes for endpoint errors, which the portal uses to choose its messages.
 
-The database holds these errors as sentences, also from earlier releases, and has no column for a code. So this module
-both writes and reads the part of a sentence that identifies it. That part must never change.
+The database stores these errors only as text, some of it written by older releases. This module therefore both formats
+and parses the part of a message that identifies the error. That part must never change.
 """
 
 import enum
@@ -11,7 +11,7 @@ from relay.model.delivery import ErrorClass
 
 
 class FailureCode(enum.Enum):
-    """Why an attempt failed. Unlike an `ErrorClass`, it tells an untrusted certificate from a missing file."""
+    """Why an attempt failed. Finer than `ErrorClass`: it distinguishes an untrusted certificate from a missing file."""
 
     STATUS = enum.auto()
     TIMED_OUT = enum.auto()
@@ -28,7 +28,10 @@ class FailureCode(enum.Enum):
 
 
 class ParsedFailure(NamedTuple):
-    """A code, with the `detail` if that tells only about the receiver. Others may name a file, a proxy or a replica."""
+    """A failure code, and the error detail if it is safe to show to a tenant.
+
+    Only details about the receiver are safe. Other details may name a file, a proxy or a replica.
+    """
 
     code: FailureCode
     detail: str = ""
@@ -42,11 +45,11 @@ class DisabledCode(enum.Enum):
     PAUSED_TOO_LONG = "it was paused for too long"
 
 
-#: Appears in the detail of a TLS error if the server rejected or missed the client certificate.
+#: Appears in the detail of a TLS error if the server rejected the client certificate or did not receive one.
 NEEDS_CLIENT_CERTIFICATE = "the server requires a valid client certificate"
 _TIMED_OUT, _UNRESOLVED, _UNTRUSTED = "timed out after ", "does not resolve: ", "certificate of "
 _STATUSES = frozenset(str(status) for status in range(100, 600))
-_BY_CLASS: dict[str, FailureCode] = {
+_CODE_BY_ERROR_CLASS: dict[str, FailureCode] = {
     ErrorClass.CONNECT: FailureCode.NO_CONNECTION,
     ErrorClass.TLS: FailureCode.NO_HANDSHAKE,
     ErrorClass.EGRESS: FailureCode.FORBIDDEN_ADDRESS,
@@ -54,7 +57,7 @@ _BY_CLASS: dict[str, FailureCode] = {
     ErrorClass.READ: FailureCode.CLOSED_BEFORE_RESPONSE,
     ErrorClass.PROTOCOL: FailureCode.NOT_HTTP,
 }
-_TENANTS_FIELDS = frozenset({"url", "headers", "filter", "secret"})
+_TENANT_EDITABLE_FIELDS = frozenset({"url", "headers", "filter", "secret"})
 
 
 def format_timeout(seconds: float, phase: str) -> str:
@@ -73,7 +76,7 @@ def format_untrusted(peer: str, reason: str) -> str:
 
 
 def parse_detail(detail: str) -> ParsedFailure:
-    """Returns the code of a detail without its class, as `outbox.endpoint.failing_why` has it."""
+    """Parses an error detail that has no class prefix, as stored in `outbox.endpoint.failing_why`."""
     first, _, rest = detail.partition(" ")
     if first.removesuffix(",") in _STATUSES:
         return ParsedFailure(FailureCode.STATUS, detail)
@@ -87,21 +90,21 @@ def parse_detail(detail: str) -> ParsedFailure:
 
 
 def parse_error(error: str) -> ParsedFailure:
-    """Returns the code of a class with its detail, such as `status: 503 Service Unavailable`."""
+    """Parses an error of the form `class: detail`, such as `status: 503 Service Unavailable`."""
     error_class, _, detail = error.partition(": ")
-    coded = parse_detail(detail)
-    if coded.code is FailureCode.UNKNOWN:
-        return ParsedFailure(_BY_CLASS.get(error_class, FailureCode.INTERRUPTED))
-    return coded
+    parsed = parse_detail(detail)
+    if parsed.code is FailureCode.UNKNOWN:
+        return ParsedFailure(_CODE_BY_ERROR_CLASS.get(error_class, FailureCode.INTERRUPTED))
+    return parsed
 
 
 def parse_disabled_code(state_why: str) -> DisabledCode | None:
-    """Returns the code of the reason that the relay has stored, which a colon and the last error may follow."""
+    """Parses the stored reason for disabling an endpoint, which may be followed by a colon and the last error."""
     reason, _, _ = state_why.partition(":")
     return next((code for code in DisabledCode if code.value == reason), None)
 
 
-def parse_invalid_field(fault: str) -> str | None:
-    """Returns the field of the InvalidFieldError in `outbox.endpoint.fault`; None if the operator must repair it."""
-    field, _, _ = fault.partition(": ")
-    return field if field in _TENANTS_FIELDS else None
+def parse_invalid_field(error: str) -> str | None:
+    """Returns the invalid field named in `outbox.endpoint.fault`, or None if only the operator can fix the error."""
+    field, _, _ = error.partition(": ")
+    return field if field in _TENANT_EDITABLE_FIELDS else None

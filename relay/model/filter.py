@@ -4,13 +4,13 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Literal
 
-#: The names and indexes that lead from the top of a payload to one value.
+#: The object keys and array indexes that lead from the root of a payload to one value.
 JsonPath = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Exists:
-    """Tests whether the payload has a value at `path`, null included. It passes if the answer is `wanted`."""
+    """Matches if the presence of a value at `path` equals `wanted`. A JSON null counts as present."""
 
     path: JsonPath
     wanted: bool
@@ -18,7 +18,7 @@ class Exists:
 
 @dataclass(frozen=True, slots=True)
 class OneOf:
-    """The value is one of these. Numbers are apart from the `others`, since Python takes `True` for 1."""
+    """Matches if the value at `path` is in either set. Numbers have their own set because `True == 1` in Python."""
 
     path: JsonPath
     numbers: frozenset[Decimal]
@@ -27,7 +27,7 @@ class OneOf:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The value is less or greater than a number, or than a text."""
+    """Compares the value at `path` with `bound`, which is a number or a string."""
 
     path: JsonPath
     operator: Literal["lt", "lte", "gt", "gte"]
@@ -36,7 +36,7 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True)
 class Prefix:
-    """The value is a text that begins with `start`."""
+    """Matches if the value at `path` is a string that begins with `start`."""
 
     path: JsonPath
     start: str
@@ -44,14 +44,14 @@ class Prefix:
 
 @dataclass(frozen=True, slots=True)
 class Contains:
-    """The whole text contains `substring`. Only `success_when` has this test."""
+    """Matches if the response body contains `substring`. Available only in `success_when`."""
 
     substring: str
 
 
 @dataclass(frozen=True, slots=True)
 class Junction:
-    """All, any or none of the `parts` hold."""
+    """Matches if all, any or none of the `parts` match, depending on `kind`."""
 
     kind: Literal["all", "any", "not"]
     parts: tuple["Predicate", ...]
@@ -63,7 +63,7 @@ Predicate = Condition | Junction
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """`text` is the filter as JSON. Two filters are equal if their texts are."""
+    """A parsed `filter` setting. `text` is its JSON form, which alone determines equality."""
 
     text: str
     predicate: Predicate = field(compare=False, repr=False)
@@ -71,7 +71,7 @@ class Filter:
 
 @dataclass(frozen=True, slots=True)
 class ResponseCheck:
-    """The setting `success_when`, with its JSON in `text`. If `statuses` is empty, it covers every status."""
+    """A parsed `success_when` setting. `text` is its JSON form. An empty `statuses` means every status."""
 
     text: str
     predicate: Predicate = field(compare=False, repr=False)

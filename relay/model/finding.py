@@ -1,4 +1,4 @@
-"""A reason why jobs do not arrive. docs/operate/runbook.md has a section for each code."""
+"""Findings: diagnosed problems that keep jobs from being delivered. docs/operate/runbook.md covers each code."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -8,11 +8,11 @@ from typing import Literal, Self, get_args
 from relay.text.commands import scope_to_database
 from relay.text.messages import Advice
 
-# Findings are shown in the order of `FindingCode`, so that a cause stands before its effects.
-_CriticalOfDestination = Literal[
+# Findings are displayed in the order of `FindingCode`, which lists causes before their effects.
+_DestinationCritical = Literal[
     "destination_failing", "destination_unregistered", "destination_unserved", "replicas_disagree"
 ]
-_WarningOfDestination = Literal[
+_DestinationWarning = Literal[
     "destination_paused",
     "answers_are_web_pages",
     "jobs_failing",
@@ -28,14 +28,14 @@ _Critical = Literal[
     "no_replica",
     "replica_failing",
     "database_copy",
-    _CriticalOfDestination,
+    _DestinationCritical,
     "capture_broken",
     "proxy_down",
     "endpoints_failing",
     "endpoint_topics_missing",
 ]
 _Warning = Literal[
-    _WarningOfDestination,
+    _DestinationWarning,
     "jobs_unrouted",
     "timers_overdue",
     "timers_set_aside",
@@ -55,14 +55,14 @@ LEVELS: Mapping[FindingCode, Level] = {
     code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(FindingCode)
 }
 #: The codes whose subject is a destination.
-DESTINATION_CODES: frozenset[FindingCode] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
-#: The codes that stop the deliveries to all destinations of a database.
+DESTINATION_CODES: frozenset[FindingCode] = frozenset(get_args(Literal[_DestinationCritical, _DestinationWarning]))
+#: The findings that mean that deliveries have stopped for all destinations of a database.
 OUTAGE_CODES: frozenset[FindingCode] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
 #: The codes that replicas report about themselves, in each database that they serve.
 REPLICA_CODES: frozenset[FindingCode] = frozenset({"configuration_refused", "database_list_faulty"})
-#: How many topics a finding names at most.
+#: The maximum number of topics listed in a finding.
 MAX_TOPICS = 5
-# What is wrong, in a few words. `{}` is the subject.
+# The headline template for each finding. `{}` is replaced with the finding's subject.
 _HEADLINES: Mapping[FindingCode, str] = {
     "database_unavailable": "{} is unavailable",
     "database_list_faulty": "the database list has errors",
@@ -102,13 +102,14 @@ _POSITIONS = {code: position for position, code in enumerate(LEVELS)}
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What keeps jobs from arriving, for as long as it does.
+    """An ongoing problem that keeps jobs from being delivered.
 
-    `code` and `subject` identify it. The subject is a destination, a table, a database, or a word such as `replicas`.
-    `since` is None if nothing records when it began. `topics` are those that it names as failing, at most five.
+    `code` and `subject` identify the finding. The subject is a destination, a table, a database, or a word such as
+    `replicas`. `since` is None if the start time is not recorded. `topics` lists up to five failing topics.
 
-    The other fields are for people, and their words may change. `headline` says what is wrong, with its size if it has
-    one. `advice` is the remedy without the commands for which the dashboard has buttons; None if that leaves nothing.
+    The text fields are for display, and their wording may change. `headline` summarizes the problem and, where known,
+    its size. `advice` is the remedy without the commands for which the dashboard has buttons, or None if nothing
+    remains.
     """
 
     code: FindingCode
@@ -142,7 +143,7 @@ class Finding:
         )
 
     def with_size(self, size: str | None) -> Self:
-        """Returns the finding with a size such as `183 jobs waiting` in its headline, if there is one."""
+        """Returns the finding with `size`, such as `183 jobs waiting`, appended to its headline if `size` is given."""
         return replace(self, headline=f"{self.headline}: {size}") if size else self
 
 
@@ -155,10 +156,13 @@ def make_finding(
     *,
     advice: str | None = None,
 ) -> Finding:
-    """Returns a finding with the level of its code. A user's text in a remedy needs `worded` or `shell_quote`."""
+    """Returns a finding with the level and headline for `code`.
+
+    User-supplied text in `remedy` must go through `format_message` or `shell_quote`.
+    """
     return Finding(code, subject, LEVELS[code], since, cause, remedy, _HEADLINES[code].format(subject), advice)
 
 
 def sort_by_severity(findings: Iterable[Finding]) -> list[Finding]:
     """Returns the findings in the order of `LEVELS`, and then by subject."""
-    return sorted(findings, key=lambda each: (_POSITIONS[each.code], each.subject))
+    return sorted(findings, key=lambda finding: (_POSITIONS[finding.code], finding.subject))

@@ -1,29 +1,29 @@
-"""What replicas tell each other through the database."""
+"""The information that replicas (relay processes) exchange through the database."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-#: The pause between two heartbeats, in seconds.
+#: The interval between heartbeats, in seconds.
 HEARTBEAT_S = 5.0
-#: For how long a replica counts after its last heartbeat, in seconds. Statements get it as the parameter `alive`.
-#: Replicas of all releases must agree on it, and so must the schema's functions, which run without the relay.
+#: How long a replica is considered alive after its last heartbeat, in seconds. SQL statements receive it as the
+#: parameter `alive`. It must be the same in all releases and in the schema's SQL functions, which run without the
+#: relay.
 HEARTBEAT_TTL_S = 3 * HEARTBEAT_S
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A live replica, as a heartbeat found it.
-
-    `knows` is whether it has read the row of the replica that asks. `rate_totals` has the `rate_per_s_total` of each
-    destination that has one. `started_us` is its start in microseconds since the epoch. `unserved` has the asking
-    replica's destinations that it does not serve.
-    """
+    """A live replica, as read by this replica's heartbeat."""
 
     name: str
+    #: Whether the peer has read this replica's row, and so takes this replica into account.
     has_seen_us: bool
+    #: The peer's `rate_per_s_total` for each destination that sets it.
     rate_totals: Mapping[str, float]
+    #: The peer's start time in microseconds since the epoch.
     started_us: int = 0
+    #: The destinations that this replica serves but the peer does not.
     unserved: frozenset[str] = frozenset()
 
 
@@ -39,9 +39,9 @@ class Fingerprint:
 
 @dataclass(frozen=True, slots=True)
 class Disagreement:
-    """Live replicas have disagreed `about` a destination for `for_s` seconds.
+    """Live replicas have had different settings for a destination for `for_s` seconds.
 
-    Each of the `groups` has the names of replicas that agree with each other.
+    `about` lists the settings that differ. Each list in `groups` names replicas that agree with each other.
     """
 
     about: list[Literal["url", "secrets"]]

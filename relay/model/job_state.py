@@ -1,4 +1,4 @@
-"""All that the database knows of one job, for people who ask about it. All times are the database's."""
+"""The full state of one job, for display in the CLI, the dashboard and the API. Times use the database's clock."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,7 +11,10 @@ from relay.model.timeline import Story
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """The job that holds the lane. `due_in_s` is negative once the job is due; `detail` is its last failure."""
+    """The job at the head of a lane (one entity's ordered jobs), which later jobs must wait for.
+
+    `due_in_s` is negative once the job is due. `detail` describes the job's last failure.
+    """
 
     id: int
     status: JobStatus
@@ -35,9 +38,10 @@ class LastOperation:
 
 @dataclass(frozen=True, slots=True)
 class FailedAttempt:
-    """One failed attempt. The start of the answer is in `response` if it is UTF-8, else in `response_base64`.
+    """One failed attempt.
 
-    `trace_id` is 32 hex digits, None if the attempt was not traced.
+    The start of the response body is in `response` if it is UTF-8, or else in `response_base64`. `trace_id` is 32 hex
+    digits, or None if the attempt was not traced.
     """
 
     claim: int
@@ -55,7 +59,7 @@ class FailedAttempt:
 
 @dataclass(frozen=True, slots=True)
 class DisabledEndpoint:
-    """An endpoint that did not get a job of its tenant, because it was disabled."""
+    """An endpoint that missed one of its tenant's events because the endpoint was disabled."""
 
     name: str
     origin: str
@@ -63,7 +67,7 @@ class DisabledEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class EarlierDelivery:
-    """A delivery after which the job was resent, redriven or replayed. `status` is that of the HTTP response."""
+    """A delivery that happened before the job was resent, redriven or replayed. `status` is the HTTP status."""
 
     attempt: int
     delivered_at: datetime
@@ -73,15 +77,19 @@ class EarlierDelivery:
 
 @dataclass(frozen=True, slots=True)
 class JobState:
-    """A row of `outbox.job`, with everything that decides when the job is sent.
+    """A row of `outbox.job`, with everything that determines when the job is sent.
 
-    `ahead` counts the due jobs of the same destination and priority that are claimed first. `holder` is the job that
-    holds the lane, which can be this one; None for a job in no lane. `failures` are in the order they happened. A
-    delivered job has the HTTP status of the `answer` and the duration of the attempt. `discard_reason` is the rule that
-    has discarded it. No rule applies to a `revived` job, which was replayed or redriven. The endpoints in `missed_by`
-    subscribe to its topic, but were disabled at its INSERT. `earlier_deliveries` has the newest 100, oldest first.
-    `story` says when it was sent, and why it waited. With `store_responses`, a delivered job has the start of the
-    response body in `response` if it is UTF-8, or else in `response_base64`.
+    - `answer`, `duration_s`: the HTTP status and duration of the successful attempt, if the job was delivered.
+    - `ahead`: the number of due jobs with the same destination and priority that will be claimed first.
+    - `holder`: the job at the head of this job's lane, possibly this job itself, or None if the job is in no lane.
+    - `failures`: the failed attempts, oldest first.
+    - `discard_reason`: the rule that discarded the job.
+    - `revived`: whether the job was replayed or redriven, which exempts it from discard rules.
+    - `missed_by`: the endpoints that subscribe to the topic but were disabled when the job was inserted.
+    - `earlier_deliveries`: the latest 100 earlier deliveries, oldest first.
+    - `story`: the timeline of the job's requests and waits.
+    - `response`, `response_base64`: with `store_responses`, the start of the successful response body. It is in
+      `response` if it is UTF-8, or else in `response_base64`.
     """
 
     id: int
@@ -128,11 +136,11 @@ class JobState:
 
     @property
     def is_erased(self) -> bool:
-        """Whether an operator has erased its content, so that it is never sent again."""
+        """Whether an operator has erased the job's content. An erased job is never sent again."""
         return self.operation is not None and self.operation.verb == "erase"
 
     @property
     def waits_for_retry(self) -> bool:
-        """Whether the job has failed and its planned attempt is not yet due, even if an early try is."""
+        """Whether the job has failed and its next counted attempt is not yet due. Early tries are ignored."""
         planned_after_s = ((self.story.planned_at or self.run_at) - self.run_at).total_seconds()
         return self.status == "pending" and self.attempts > 0 and self.due_in_s + planned_after_s > 0

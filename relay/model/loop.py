@@ -1,12 +1,12 @@
-"""The names of a replica's loops."""
+"""The names of a replica's background loops."""
 
 import enum
 
 
 class LoopName(enum.StrEnum):
-    """The log, the metrics and the health probes show a loop by its value, and list loops in this order."""
+    """Logs, metrics and health probes use these values as labels, and list the loops in this order."""
 
-    # The engine.
+    # Delivery engine
     CLAIM = enum.auto()
     POLL = "scout"
     POLL_RECENT = "glance"
@@ -28,7 +28,7 @@ class LoopName(enum.StrEnum):
     TIMERS = enum.auto()
     SAMPLE = enum.auto()
 
-    # Only with the section `endpoints`
+    # Tenant endpoints (only if the `endpoints` section is configured)
     ENDPOINT_CLAIM = enum.auto()
     ENDPOINT_POLL = "endpoint_scout"
     ENDPOINT_REPAIR = "endpoint_heal"
@@ -36,9 +36,9 @@ class LoopName(enum.StrEnum):
     ENDPOINT_LAPSE = enum.auto()
     ENDPOINT_ERASURE = enum.auto()
 
-    # The comparison with the configuration
+    # Compares the registered destinations with the configuration
     REGISTRY = enum.auto()
 
-    # The process
+    # Process-wide loops
     RELOAD = enum.auto()
     DATABASES = enum.auto()

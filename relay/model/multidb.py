@@ -1,4 +1,8 @@
-"""The name of a database, what a replica knows of one that sleeps, and what the two ends of a wake request agree on."""
+"""Values for serving multiple databases: names, sleep state and wake requests.
+
+A database is *asleep* while the replica holds no connection to it. A *visit* is a brief connection that checks a
+sleeping database for work.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -7,25 +11,25 @@ from typing import NamedTuple
 
 from relay.model.finding import Finding
 
-#: The name of a database. The configuration uses the same pattern for destinations.
+#: The pattern for database names. The configuration uses the same pattern for destination names.
 NAME_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 
 
 @dataclass(frozen=True, slots=True)
 class SleepState:
-    """Whether a database sleeps, when the replica last visited it, and when it will next."""
+    """Whether a database is asleep (disconnected), and the times of this replica's last and next check for work."""
 
     asleep: bool
-    #: The seconds since the replica last saw the database; infinite if it never has.
+    #: The seconds since this replica last read the database, or infinity if it never has.
     seen_age_s: float
-    #: The seconds until its next planned visit.
+    #: The seconds until the next scheduled check for work.
     next_visit_s: float
 
 
 class CachedFindings(NamedTuple):
-    """What a visit has read for the dashboard: the database's findings, and the result of sampled_jobs.sql.
+    """The dashboard data read during a visit to a sleeping database: findings, and the result of sampled_jobs.sql.
 
-    If the database is already served under another name, only `duplicate_of` is set, and has that name.
+    If the database is already served under another name, `duplicate_of` is that name and the other fields are empty.
     """
 
     findings: Sequence[Finding] = ()
@@ -34,7 +38,7 @@ class CachedFindings(NamedTuple):
 
 
 class VisitRow(NamedTuple):
-    """Whether and when a visited database has work for this replica; visit_work.sql explains the fields."""
+    """A row of visit_work.sql: whether and when a sleeping database has work for this replica."""
 
     due_in_s: float | None
     held: Sequence[tuple[str, bool, float]] | None
@@ -51,15 +55,16 @@ class VisitRow(NamedTuple):
     has_catalog: bool
 
 
-#: Marks the requests of the relay itself. A stopping replica refuses them: if it passed them on, they could circle.
+#: Marks wake requests that the relay itself sends. A stopping replica rejects such requests instead of forwarding them,
+#: to prevent forwarding loops.
 WAKE_HEADER = "Relay-Wake"
-#: How the answer begins if the token is right and the name is not known.
+#: The start of the response to an authenticated wake request for an unknown database.
 UNKNOWN_DATABASE = "no such database"
 
 
 @dataclass(frozen=True, slots=True)
 class WakeAddress:
-    """Where wake requests go. `url` is followed by `/wake`."""
+    """The base URL and token for requests that wake a sleeping database. `/wake` is appended to `url`."""
 
     url: str
     token: str = field(repr=False)

@@ -1,35 +1,38 @@
-"""What a NOTIFY on the channel `outbox` says, and the values by which a replica judges what NOTIFYs cost."""
+"""The NOTIFY payloads of the `outbox` channel, and the measurements used to estimate what NOTIFY costs producers."""
 
 import enum
 from typing import NamedTuple
 
 
 class NotifyCommand(enum.StrEnum):
-    """The payloads that name no destination. Each is empty or has a space, so no destination can have it as its name.
+    """The NOTIFY payloads that are commands rather than destination names.
 
-    Triggers and the replicas of other releases send and read these texts too, so they never change. Pass `value` to a
-    statement, because psycopg sends the name of an enum's member.
+    Each value is empty or contains a space, so it cannot be a destination name. The values must never change, because
+    triggers and other releases also use them. Pass `.value` to SQL statements, because psycopg sends an enum member's
+    name.
     """
 
-    #: A job becomes due within seconds, and the poller has to find out when. The trigger of outbox.job sends it too.
+    #: A job will become due within seconds, so replicas must poll for its due time. Also sent by the outbox.job
+    #: trigger.
     POLL = ""
-    #: An operator has ended the waits of a destination, which the next heartbeat reads.
+    #: An operator has ended a destination's circuit breaker and Retry-After waits. Triggers a heartbeat, which reads
+    #: the change.
     RESUME = "resume now"
     #: A replay was started or stopped.
     REPLAY = "replay now"
-    #: A replica has lowered the idle flag. idle.sql sends it.
+    #: A replica has cleared the idle flag, so producers stop sending NOTIFY. Sent by idle.sql.
     IDLE_CLEARED = "flag lowered"
 
 
 class CommitLatency(NamedTuple):
-    """How many `seconds` a commit took that waited for the disk. All databases of a server have the same `server`."""
+    """The measured duration of a synchronous commit. `server` identifies the PostgreSQL server by its start time."""
 
     server: float
     seconds: float
 
 
 class ProducerActivity(NamedTuple):
-    """What the producers of a database have done lately; producer_activity.sql explains the fields."""
+    """A row of producer_activity.sql: how many transactions have recently inserted jobs."""
 
     commits: float
     last_id: int

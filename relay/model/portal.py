@@ -1,4 +1,4 @@
-"""Values of the portal, in which the customers of an application look after their endpoints."""
+"""Values for the portal, the web UI in which an application's customers manage their endpoints."""
 
 from dataclasses import dataclass, field
 from typing import NamedTuple, Self
@@ -15,30 +15,30 @@ class Logo(NamedTuple):
 
 
 class Appearance(NamedTuple):
-    """How the application wants the pages of one link to look. It grants nothing, so it travels in their URLs."""
+    """The display options of one portal link. They grant no access, so they are safe to carry in page URLs."""
 
     theme: str = "auto"
     hide_header: bool = False
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Parses the form that the property `text` returns. Unknown words are ignored."""
+        """Parses the format that the `text` property returns. Unknown words are ignored."""
         words = text.split("-")
-        return cls(next((each for each in words if each in THEMES), "auto"), "bare" in words)
+        return cls(next((word for word in words if word in THEMES), "auto"), "bare" in words)
 
     @property
     def text(self) -> str:
-        """The look for a URL, such as `dark-bare`; empty for the default."""
+        """The options as they appear in a URL, such as `dark-bare`. Empty for the defaults."""
         return "-".join(filter(None, ("" if self.theme == "auto" else self.theme, "bare" if self.hide_header else "")))
 
     def path_segment(self, session: str) -> str:
-        """Returns the part of the path that names a session with this look."""
+        """Returns the URL path segment that combines the session and these display options."""
         return f"{session}-{self.text}" if self.text else session
 
 
 @dataclass(frozen=True, slots=True)
 class PortalPolicy:
-    """The section `portal` as plain values. `url` is as browsers write it, without a slash at its end."""
+    """The `portal` configuration section as plain values. `url` is normalized and has no trailing slash."""
 
     url: str
     name: str
@@ -53,10 +53,10 @@ class PortalPolicy:
 
     @property
     def base(self) -> str:
-        """The path that begins every link of a page; empty at the root of a host."""
+        """The path prefix of all portal URLs. Empty if the portal is served at the root of a host."""
         return urlsplit(self.url).path
 
     @property
     def origin(self) -> str:
-        """What browsers send as `Origin` from a page of the portal."""
+        """The `Origin` header that browsers send from a portal page."""
         return self.url.removesuffix(self.base)

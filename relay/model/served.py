@@ -1,4 +1,4 @@
-"""The destinations that a replica serves: the one place that knows them, and that a reload changes."""
+"""The single source of truth for the destinations that a replica serves. A configuration reload updates it."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
@@ -6,14 +6,14 @@ from relay.model.destination import Destination
 
 
 class ServedDestinations(Mapping[str, Destination]):
-    """The current destinations by name, in the order of the configuration. Only the event loop may use it.
+    """The current destinations by name, in configuration order. Use it only from the event loop's thread.
 
-    A part of the replica looks a destination up whenever it needs one. A part that has state for each destination,
-    such as a queue, also calls `watch`, and so learns which of that state it has to create, update or drop.
+    Components look up a destination each time they need it. A component with per-destination state, such as a queue,
+    also calls `watch` to be notified when that state must be created, updated or dropped.
     """
 
     def __init__(self, destinations: Iterable[Destination] = ()) -> None:
-        self._by_name = {each.name: each for each in destinations}
+        self._by_name = {destination.name: destination for destination in destinations}
         self._watchers: list[Callable[[Sequence[str]], None]] = []
 
     def __getitem__(self, name: str) -> Destination:
@@ -30,19 +30,19 @@ class ServedDestinations(Mapping[str, Destination]):
         self._watchers.append(on_replaced)
 
     def replace(self, destinations: Iterable[Destination]) -> None:
-        """Serves these destinations from now on. Every watcher has been called when this returns."""
-        before, after = self._by_name, {each.name: each for each in destinations}
-        added_or_changed = [name for name, each in after.items() if each != before.get(name)]
+        """Replaces all destinations, and calls every watcher before returning."""
+        before, after = self._by_name, {destination.name: destination for destination in destinations}
+        added_or_changed = [name for name, destination in after.items() if destination != before.get(name)]
         removed = [name for name in before if name not in after]
         self._by_name = after
         for on_replaced in self._watchers:
             on_replaced([*added_or_changed, *removed])
 
     def update(self, destinations: Sequence[Destination], *, removed: Sequence[str]) -> None:
-        """Adds or replaces some destinations and removes others, at a cost that does not depend on the rest."""
-        self._by_name.update((each.name, each) for each in destinations)
+        """Adds, replaces and removes the given destinations. The cost does not depend on the total number served."""
+        self._by_name.update((destination.name, destination) for destination in destinations)
         for name in removed:
             del self._by_name[name]
-        if names := [*(each.name for each in destinations), *removed]:
+        if names := [*(destination.name for destination in destinations), *removed]:
             for on_replaced in self._watchers:
                 on_replaced(names)

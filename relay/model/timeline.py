@@ -1,4 +1,4 @@
-"""When a job was sent, and why it waited. All times are the database's."""
+"""A job's timeline: when it was sent, and why it waited. Times use the database's clock."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,11 +12,12 @@ WaitReason = Literal[
 
 @dataclass(frozen=True, slots=True)
 class SentRequest:
-    """One of a job's kept requests, which are numbered from 1.
+    """One request in a job's stored history. Requests are numbered from 1.
 
-    `attempt` is its header Relay-Attempt. An early try has the number of the planned attempt that follows it, and has
-    not `used_attempt`. `status` is that of the response. A failed request has its `error`, and the `claim` of its entry
-    in `failures`. The start of a running request is not stored, so both its times are the present.
+    `attempt` is the value of the Relay-Attempt header. An early try (an uncounted retry) has the number of the next
+    planned attempt, and its `used_attempt` is false. `status` is the HTTP response status. For a failed request,
+    `error` is set and `claim` identifies the matching entry in the job's `failures`. The start time of a running
+    request is not stored, so both of its times are the current time.
     """
 
     number: int
@@ -32,9 +33,10 @@ class SentRequest:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """A time in which a job was not delivered for one reason. If it is `ongoing`, `until` is the present.
+    """A period during which a job was delayed for one reason. If `ongoing` is true, `until` is the current time.
 
-    `job_id` is the earlier job that was first in line for longest. `text` is for people, and its words may change.
+    `job_id` is the earlier job that blocked this job for the longest time. `text` is for display, and its wording may
+    change.
     """
 
     reason: WaitReason
@@ -48,11 +50,14 @@ class Wait:
 
 @dataclass(frozen=True, slots=True)
 class Story:
-    """A job's requests and waits, each in order. Up to `forgotten_requests` others are no longer kept.
+    """A job's timeline: its requests and its waits, each in chronological order.
 
-    `took_s` is the time from the INSERT of a delivered job to its latest delivery. `next_request_at` is null unless the
-    job waits for a time in the future. If `planned_at` is later than that, the request is an early try. While
-    the job is `held_by` a pause or by an earlier job of its entity, no request comes before that has ended either.
+    - `forgotten_requests`: an upper bound on the number of requests that are no longer stored.
+    - `took_s`: for a delivered job, the time from its INSERT to its latest delivery.
+    - `next_request_at`: when the next request is due, or None unless that time is in the future.
+    - `planned_at`: when the next counted attempt is due. If this is after `next_request_at`, the next request is an
+      early try (an uncounted retry).
+    - `held_by`: a pause, or an earlier job of the same entity, that must also end before the next request.
     """
 
     requests: Sequence[SentRequest] = ()
@@ -66,9 +71,9 @@ class Story:
     @property
     def failed(self) -> list[SentRequest]:
         """The requests that failed."""
-        return [each for each in self.requests if each.outcome == "failed"]
+        return [request for request in self.requests if request.outcome == "failed"]
 
     @property
     def is_next_early(self) -> bool:
-        """Whether the next request is an early try."""
+        """Whether the next request is an early try: an uncounted retry before the planned attempt."""
         return bool(self.next_request_at and self.planned_at and self.next_request_at < self.planned_at)

@@ -1,11 +1,11 @@
-"""What all replicas together have sent lately."""
+"""Recent delivery statistics, aggregated over all replicas."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The attempts of a period. Percentiles of their durations are estimated from histogram buckets."""
+    """Statistics for the attempts in one period. Duration percentiles are estimated from histogram buckets."""
 
     attempts: int
     success_ratio: float
@@ -17,7 +17,7 @@ class Traffic:
 class LastDelivery:
     """The last delivery was between `min_age_s` and `max_age_s` seconds ago.
 
-    `max_age_s` is null if none is known. `per_s` is the rate of the last whole minute.
+    `max_age_s` is None if no delivery is recorded. `per_s` is the delivery rate during the last full minute.
     """
 
     min_age_s: float

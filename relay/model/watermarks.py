@@ -1,4 +1,7 @@
-"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.engine.vacuum`."""
+"""Values for watermarks: saved index positions that let a scan skip dead tuples while vacuum is held back.
+
+See `relay.engine.vacuum`.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -8,9 +11,10 @@ from relay.model.claim import FirstDue
 
 
 class TransactionSnapshot(NamedTuple):
-    """What a reader learns just before it reads jobs: the database's time, its era (watermark_epoch.sql), and who may write.
+    """The database's time, watermark epoch and open transactions, read just before a scan of jobs.
 
-    `transactions` has the open transactions, each with whether it is prepared.
+    `era` is the epoch (watermark_epoch.sql); when it changes, watermarks become invalid. `transactions` maps each open
+    transaction to whether it is a prepared transaction.
     """
 
     at_s: float
@@ -20,23 +24,22 @@ class TransactionSnapshot(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Watermark:
-    """How far a reader has come. A position is a `run_at` in seconds since the epoch, or a job id.
-
-    Transactions that begin later write only after `position`. `open` has those that were open already, each with a
-    position from before it began, or None if none is known. `ids` are the jobs that were unfinished, if the reader
-    keeps them, except those of the destinations that are `left_out`.
-    """
+    """A saved index position from which the next scan can continue. It is valid only while `era` is unchanged."""
 
     at_s: float
     era: str | None
+    #: A `run_at` as a Unix timestamp, or a job id. Transactions that begin later write only after this position.
     position: float
+    #: Maps each transaction that was already open to a position from before it began, or to None if there is none.
     open: Mapping[str, float | None]
+    #: The ids of the jobs that were unfinished, if the scan tracks them.
     ids: Sequence[int] | None = None
+    #: The destinations whose jobs are excluded from `ids`.
     left_out: Sequence[str] = ()
 
 
 class FirstPending(NamedTuple):
-    """The first pending row of a range, and the seconds until it is due: 0 or less if it is."""
+    """The first pending job in an index range. `due_in_s` is 0 or negative if the job is already due."""
 
     row: FirstDue
     due_in_s: float
@@ -44,7 +47,10 @@ class FirstPending(NamedTuple):
 
 
 class UnfinishedJob(NamedTuple):
-    """A job that waits, runs or blocks its lane. `expired` refers to its lease; `due_for_s` is None unless due."""
+    """A job that is waiting, running, or blocking later jobs of its entity.
+
+    `expired` is whether the job's lease has expired. `due_for_s` is None unless the job is due.
+    """
 
     id: int
     destination: str
@@ -56,7 +62,7 @@ class UnfinishedJob(NamedTuple):
 
 
 class UnfinishedListing(NamedTuple):
-    """The unfinished jobs, in the order of their ids. It has none of the destinations that are `excluded`."""
+    """The unfinished jobs in id order, except for the jobs of the `excluded` destinations."""
 
     jobs: Sequence[UnfinishedJob]
     excluded: Sequence[str]

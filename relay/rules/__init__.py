@@ -1,1 +1,1 @@
-"""The decisions that the engine and the features share, as pure functions and state machines without I/O."""
+"""Decision logic shared by the engine and other packages: pure functions and state machines without I/O."""

@@ -1,4 +1,4 @@
-"""How many connections to receivers a replica may have, open or idle, given its limits of files and memory."""
+"""Computes a replica's limit on connections to receivers, active or idle, from its open file and memory limits."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -9,20 +9,22 @@ from relay.model.destination import Destination
 MIN_CONNECTIONS = 8
 # Enough for the largest `max_in_flight`, and below the 28,232 local ports that Linux has by default.
 MAX_CONNECTIONS = 16_384
-# Connections may take a quarter of the memory. Each counts with its buffers for TLS, or the thread of its look-up.
+# The estimated memory per connection, for TLS buffers or a DNS lookup thread. Connections may use 25% of memory.
 BYTES_PER_CONNECTION = 65_536
-_MEMORY_PARTS = 4
-# The log, the event loop, the clients of the web server, files that are read, and the database beyond its pool.
-_OTHER_FILES = 64
-# For each so many connections, one more socket may try a further address of a name.
-_FOR_EACH_EXTRA_SOCKET = 16
+_MEMORY_DIVISOR = 4
+# File descriptors reserved for logging, the event loop, web server clients, file reads and unpooled database
+# connections.
+_RESERVED_FILES = 64
+# One extra socket is allowed per this many connections, for trying a host's other addresses in parallel.
+_CONNECTIONS_PER_EXTRA_SOCKET = 16
 
 
 @dataclass(frozen=True, slots=True)
 class ConnectionBudget:
-    """`size` connections, and what keeps it from being larger. `wanted` is the size if there were enough files.
+    """A replica's connection limit (`size`), and what determined it.
 
-    If it is `halved`, endpoints have one half, and can take nothing of the other.
+    `wanted` is the size without the open file limit, and `files_wanted` is the file limit that this size needs. If
+    `halved` is true, configured destinations and tenant endpoints each get half of the budget, and cannot borrow.
     """
 
     size: int
@@ -33,12 +35,12 @@ class ConnectionBudget:
 
     @property
     def group_size(self) -> int:
-        """The connections of the configured destinations. If it is halved, the endpoints have as many."""
+        """The connection limit for configured destinations. If the budget is halved, endpoints get the same number."""
         return max(MIN_CONNECTIONS, self.size // 2) if self.halved else self.size
 
     @property
     def description(self) -> str:
-        """The size, its reason, and how to get more."""
+        """A message that states the budget, what limits it, and how to raise it."""
         reason = {
             "setting": "set by replica.connection_budget",
             "memory": "sized to fit in 25% of memory; set replica.connection_budget to override this",
@@ -54,45 +56,45 @@ class ConnectionBudget:
     def warnings(
         self, setting: int | None, destinations: Iterable[Destination], *, endpoint_in_flight: int = 0
     ) -> list[str]:
-        """A sentence for each kind of setting that cannot be kept with this budget."""
-        found, most = [], max_per_destination(self.group_size)
+        """Returns a warning for each kind of setting that this budget is too small to honor."""
+        messages, limit = [], max_per_destination(self.group_size)
         if setting is not None and self.size < setting:
-            found.append(f"replica.connection_budget is {setting}, but there is only {self.description}")
-        widest = max(destinations, key=lambda each: each.max_in_flight, default=None)
-        if widest is not None and widest.max_in_flight > most:
-            found.append(
-                f"{widest.name} has a max_in_flight of {widest.max_in_flight}, but one destination gets at most "
-                f"{most} of {self.description}"
+            messages.append(f"replica.connection_budget is {setting}, but there is only {self.description}")
+        largest = max(destinations, key=lambda destination: destination.max_in_flight, default=None)
+        if largest is not None and largest.max_in_flight > limit:
+            messages.append(
+                f"{largest.name} has a max_in_flight of {largest.max_in_flight}, but one destination gets at most "
+                f"{limit} of {self.description}"
             )
-        if self.halved and endpoint_in_flight > most:
-            found.append(
-                f"endpoints.max_in_flight is {endpoint_in_flight}, but one endpoint gets at most {most} of "
+        if self.halved and endpoint_in_flight > limit:
+            messages.append(
+                f"endpoints.max_in_flight is {endpoint_in_flight}, but one endpoint gets at most {limit} of "
                 f"{self.description}"
             )
-        return found
+        return messages
 
 
 def extra_sockets(size: int) -> int:
-    """How many sockets beyond a budget of `size` may try further addresses of names at the same time."""
-    return size // _FOR_EACH_EXTRA_SOCKET
+    """Returns how many sockets beyond the budget may be used to try a host's other addresses in parallel."""
+    return size // _CONNECTIONS_PER_EXTRA_SOCKET
 
 
 def default_connections(memory_bytes: int) -> int:
     """Returns the default budget for this much memory, provided that the open file limit allows it."""
-    return min(MAX_CONNECTIONS, max(MIN_CONNECTIONS, memory_bytes // _MEMORY_PARTS // BYTES_PER_CONNECTION))
+    return min(MAX_CONNECTIONS, max(MIN_CONNECTIONS, memory_bytes // _MEMORY_DIVISOR // BYTES_PER_CONNECTION))
 
 
 def connection_budget(
     setting: int | None, *, files: int | None, memory_bytes: int, pool_size: int, endpoints: bool = False
 ) -> ConnectionBudget:
-    """Returns the budget of a process that may open so many `files`; None if any number."""
+    """Returns a replica's connection budget. `files` is the open file limit, or None if unlimited."""
     by_memory = default_connections(memory_bytes)
     wanted = setting or by_memory
-    others = _OTHER_FILES + pool_size
-    files_wanted = wanted + extra_sockets(wanted) + others
+    reserved = _RESERVED_FILES + pool_size
+    files_wanted = wanted + extra_sockets(wanted) + reserved
     if files is not None and files < files_wanted:
-        sockets = files - min(others, files // 2)
-        size = sockets * _FOR_EACH_EXTRA_SOCKET // (_FOR_EACH_EXTRA_SOCKET + 1)
+        sockets = files - min(reserved, files // 2)
+        size = sockets * _CONNECTIONS_PER_EXTRA_SOCKET // (_CONNECTIONS_PER_EXTRA_SOCKET + 1)
         if size < wanted:
             return ConnectionBudget(max(MIN_CONNECTIONS, size), "files", wanted, files_wanted, endpoints)
     if setting:
@@ -103,5 +105,5 @@ def connection_budget(
 
 
 def max_per_destination(size: int) -> int:
-    """The slots that a destination can hold of a budget of `size`, if no other needs any."""
+    """Returns the maximum number of connection slots that a single destination can use in a budget of `size`."""
     return size - size // 8

@@ -1,35 +1,36 @@
-"""How long a loop pauses when its queries are slow."""
+"""Limits the database load of background loops by pausing in proportion to the duration of their queries."""
 
 _FACTOR = 20
-_LONGEST_S = 30.0
-# Deletion pauses nine times as long as it works, but less if it needs that to stay a tenth faster than the deliveries.
+_MAX_PAUSE_S = 30.0
+# Retention pauses 9 times as long as each DELETE took. The pause is shortened if necessary, so that a batch and its
+# pause take at most 90% of the time in which the deleted rows were written.
 _DELETION_FACTOR = 9
-_PACE = 0.9
+_KEEP_UP_RATIO = 0.9
 
 
 def deletion_pause_s(took_s: float, covered_s: float) -> float:
-    """Returns the seconds to pause after deleting, in `took_s`, the rows that were written in `covered_s` seconds.
+    """Returns the pause after a DELETE that took `took_s` and removed rows written over `covered_s` seconds.
 
-    So deletion takes a tenth of the time. It takes more, but at most half, if it would otherwise fall behind.
+    Deletion normally runs 10% of the time, and up to 50% if it would otherwise fall behind.
     """
-    return max(took_s, min(_DELETION_FACTOR * took_s, _PACE * covered_s - took_s))
+    return max(took_s, min(_DELETION_FACTOR * took_s, _KEEP_UP_RATIO * covered_s - took_s))
 
 
 class Cooldown:
-    """Sets the pause after a query that is repeated, so that it takes only a share of the time.
+    """Computes the pause after each run of a repeated query, to limit the fraction of time spent on the query.
 
-    One slow query does not count, since any query can be slow once. The pause follows the shorter of the last two.
-    `last_s` is the duration of the query before the next one that is reported.
+    The pause is based on the shorter of the last two durations, so that a single slow run is ignored. `last_s` is the
+    duration of the previous run, if there was one.
     """
 
     def __init__(self, last_s: float = 0.0) -> None:
         self._last_s = last_s
 
     def scaled_pause_s(self, factor: float, took_s: float) -> float:
-        """Returns the seconds to pause after a query: `factor` times the shorter of it and the one before."""
+        """Records the duration `took_s`, and returns `factor` times the shorter of the last two durations."""
         shorter_s, self._last_s = min(took_s, self._last_s), took_s
         return factor * shorter_s
 
     def pause_s(self, took_s: float) -> float:
-        """Returns the usual pause after a query that scans dead index entries: twenty times as long, at most 30 s."""
-        return min(_LONGEST_S, self.scaled_pause_s(_FACTOR, took_s))
+        """Returns the default pause for a query that dead tuples can slow down: 20 times its duration, up to 30 s."""
+        return min(_MAX_PAUSE_S, self.scaled_pause_s(_FACTOR, took_s))

@@ -1,29 +1,30 @@
-"""How a stopping process counts signals, and divides the grace period that its platform gives it."""
+"""Timing for a graceful shutdown: debounces signals, and divides the platform's grace period into phases."""
 
 from typing import NamedTuple
 
-#: A signal within this many seconds of the first is the same one. GNU timeout signals its child, and then its group.
+#: A signal within this many seconds of the first is ignored as a duplicate. GNU `timeout` signals both its child and
+#: its process group.
 SIGNAL_DEBOUNCE_S = 1.0
-#: The grace period of Docker.
+#: The shortest supported grace period, which is Docker's default.
 MIN_GRACE_S = 10
-#: A drain should outlast the longest attempt by so much, for its settle.
+#: The drain timeout should exceed the longest request timeout by this much, to leave time to record the outcome.
 SETTLE_MARGIN_S = 5
-_LONGEST_MARGIN_S = 10.0
+_MAX_MARGIN_S = 10.0
 
 
 class ShutdownDeadlines(NamedTuple):
-    """The seconds from the beginning of a stop until requests are cut off, and until outcomes are given up."""
+    """Seconds from the start of shutdown until requests are aborted, and until unsaved outcomes are abandoned."""
 
     drain_s: float
     settle_s: float
 
 
 def margin_s(grace_s: float) -> float:
-    """The least part of the grace period that must follow the drain, for the last outcomes and for closing."""
-    return min(_LONGEST_MARGIN_S, grace_s / 2)
+    """Returns the time reserved after draining requests, for saving the last outcomes and closing connections."""
+    return min(_MAX_MARGIN_S, grace_s / 2)
 
 
 def shutdown_deadlines(grace_s: float, *, wanted_drain_s: float) -> ShutdownDeadlines:
-    """Gives the drain what it wants, as far as the margin allows. Half of the margin is kept for closing."""
+    """Caps the drain time so that the margin fits into the grace period. Half of the margin is kept for closing."""
     drain_s = min(wanted_drain_s, grace_s - margin_s(grace_s))
-    return ShutdownDeadlines(drain_s, grace_s - min(_LONGEST_MARGIN_S, grace_s - drain_s) / 2)
+    return ShutdownDeadlines(drain_s, grace_s - min(_MAX_MARGIN_S, grace_s - drain_s) / 2)

@@ -12,7 +12,7 @@ from relay.rules.requests.body_syntax import MAX_BODY_BYTES
 
 _MIB = 1 << 20
 DEFAULT_BYTES = 256 * _MIB
-# A replica with the web server and tracing, before it claims a job.
+# The baseline memory of a replica with the web server and tracing enabled, before it claims any jobs.
 _BASE_BYTES = 100 * _MIB
 _DATABASE_BYTES = _MIB
 # A destination with a request in flight claims more jobs only while over 2 MiB are free, so a smaller budget would
@@ -23,7 +23,7 @@ _SETTING = "replica.payload_budget_bytes"
 
 @dataclass(frozen=True, slots=True)
 class PayloadPlan:
-    """The effective payload budget in bytes, a sentence that explains it, and a warning if it may not fit in memory."""
+    """The effective payload budget in bytes, a message that explains it, and a warning if it may not fit in memory."""
 
     size: int
     description: str
@@ -96,11 +96,11 @@ class _Bodies:
     @classmethod
     def of(cls, destinations: Collection[Destination]) -> "_Bodies":
         max_copies = max_bytes = 0
-        for each in destinations:
-            forms = (branch for form in each.requests for branch in form.branches.values())
-            copies = max((_payload_copies(form.body) for form in forms if form.body), default=0)
+        for destination in destinations:
+            branches = (branch for entry in destination.requests for branch in entry.branches.values())
+            copies = max((_payload_copies(branch.body) for branch in branches if branch.body), default=0)
             max_copies = max(max_copies, copies)
-            max_bytes += _concurrency(each) * min(copies * _MIB, MAX_BODY_BYTES)
+            max_bytes += _concurrency(destination) * min(copies * _MIB, MAX_BODY_BYTES)
         return cls(max_copies, max_bytes)
 
     def memory_for(self, budget: int) -> int:
@@ -111,18 +111,19 @@ class _Bodies:
 
 
 def _payload_copies(body: BodyTemplate) -> int:
-    """Returns how often the template can insert the same part of a payload. Disjoint paths add up to one copy."""
+    """Returns the maximum number of payload copies in a rendered body. Disjoint paths together count as one copy."""
     fields = [part for part in body.parts if isinstance(part, BodyField)]
-    paths = Counter(tuple(each.path) for each in fields if each.path is not None)
+    paths = Counter(tuple(field.path) for field in fields if field.path is not None)
     overlaps = (sum(paths[path[:length]] for length in range(len(path) + 1)) for path in paths)
-    return max(overlaps, default=0) + sum(each.name == "payload_text" for each in fields)
+    return max(overlaps, default=0) + sum(field.name == "payload_text" for field in fields)
 
 
 def _connection_bytes(
     destinations: Collection[Destination], memory_bytes: int, max_connections: int | None, *, endpoints: bool
 ) -> int:
     """Returns the memory to leave for TLS buffers, and for response bodies that `success_when` checks."""
-    # A connection budget above the default is rarely used up, so it must not take the memory from payloads.
+    # Assume at most the default connection budget. A larger budget is rarely used in full, so it should not reduce the
+    # memory available for payloads.
     default = default_connections(memory_bytes)
     budget = min(default, max_connections or default)
     for_endpoints = budget // 2 if endpoints else 0

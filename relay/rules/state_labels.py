@@ -1,4 +1,4 @@
-"""The label that people see for each job state. JSON output, filters and flags use the stored status instead."""
+"""The display label for each job status. JSON output, filters and command-line flags use the stored status instead."""
 
 from typing import NamedTuple
 

@@ -1,15 +1,15 @@
-"""A rate limit that allows short bursts."""
+"""A token bucket: a rate limit that allows short bursts."""
 
 import math
 
-_ROUNDING = 1e-6  # of a token; without it, a wait that was computed exactly could end slightly too early
+# Tolerance for floating-point error, in tokens. Without it, a computed wait could end just before a token is available.
+_EPSILON = 1e-6
 
 
 class TokenBucket:
-    """Gets `rate_per_s` tokens a second, at most `burst`; each request takes one.
+    """Refills at `rate_per_s` tokens per second, up to `burst` tokens. Each request takes one token.
 
-    The bucket starts full, or empty at the time `empty_s`. `now_s` is any monotonic clock in seconds, and never
-    decreases.
+    The bucket starts full, unless `empty_s` gives a time at which it was empty. `now_s` is monotonic time in seconds.
     """
 
     __slots__ = ("_burst", "_rate_per_s", "_refilled_s", "_tokens", "_until_s")
@@ -22,28 +22,28 @@ class TokenBucket:
         self._until_s = math.inf
 
     def configure(self, rate_per_s: float, burst: float, now_s: float, *, until_s: float = math.inf) -> None:
-        """Takes another rate, which is valid until `until_s`; then the bucket is empty and stays so."""
+        """Sets a new rate and burst size. From the time `until_s`, the bucket stays empty until it is reconfigured."""
         tokens = self._refill(now_s)
         self._rate_per_s, self._burst, self._until_s = rate_per_s, burst, until_s
         self._tokens = min(tokens, burst)
 
     def available(self, now_s: float) -> int:
-        """How many tokens can be taken now; negative if too many were."""
-        return math.floor(self._refill(now_s) + _ROUNDING)
+        """Returns the number of whole tokens available, which is negative if the bucket is overdrawn."""
+        return math.floor(self._refill(now_s) + _EPSILON)
 
     def wait_s(self, now_s: float) -> float:
-        """Seconds until a token can be taken at this rate; infinite if the rate is 0 or no longer valid."""
-        missing = 1.0 - _ROUNDING - self._refill(now_s)
+        """Returns the seconds until a token is available, or infinity if the rate is 0 or has expired."""
+        missing = 1.0 - _EPSILON - self._refill(now_s)
         if not self._rate_per_s or now_s >= self._until_s:
             return math.inf
         return max(0.0, missing / self._rate_per_s)
 
     def take(self, now_s: float, tokens: int = 1) -> None:
-        """Takes tokens, even if there are none: the next ones make up for it."""
+        """Takes tokens even if none are available. Later refills pay off the deficit."""
         self._tokens = self._refill(now_s) - tokens
 
     def put_back(self) -> None:
-        """Returns a token of a request that was not sent."""
+        """Refunds the token of a request that was not sent."""
         self._tokens = min(self._burst, self._tokens + 1.0)
 
     def _refill(self, now_s: float) -> float:

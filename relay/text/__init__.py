@@ -1,1 +1,1 @@
-"""How counts, times, JSON and text files are read and written. Pure, and without any term of the relay."""
+"""Pure helpers that parse and format counts, times, JSON and text files. They do not depend on the domain model."""

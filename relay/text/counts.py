@@ -1,4 +1,4 @@
-"""How counts appear in messages."""
+"""Formats counts, numbers and lists of names for messages."""
 
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
@@ -14,7 +14,7 @@ def pluralize(number: int, noun: str, plural: str = "", *, cap: int | None = Non
 
 
 def join_names(names: Sequence[str], limit: int = 10) -> str:
-    """Returns `north, south`, or the first names and `and 190 more`."""
+    """Joins names with commas. Names beyond `limit` are summarized, as in `north, south and 190 more`."""
     return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if names[limit:] else "")
 
 
@@ -30,5 +30,5 @@ def format_counts(counts: Mapping[str, int]) -> str:
 
 def exact_number(number: float) -> str:
     """Returns a configured number without rounding or an exponent, such as `2`, `0.25` or `1,234,567.5`."""
-    # 15 digits keep everything that a person wrote, and drop the noise of float arithmetic.
+    # 15 significant digits preserve the configured value and drop floating-point noise.
     return f"{Decimal(f'{number:.15g}'):,f}"

@@ -1,8 +1,8 @@
-"""How people write durations: `30s`, `1h30m`, `1.5 hours`. The chart has the same rule in templates/_config.tpl."""
+"""Parses durations such as `30s`, `1h30m` and `1.5 hours`. The Helm chart's templates/_config.tpl does the same."""
 
 import re
 
-# Only in lower case, since `M` may mean months.
+# Units must be lowercase, because `M` could mean months.
 _UNITS_MS = {
     "ms": 1,
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1_000),
@@ -16,7 +16,7 @@ DURATION_PATTERN = rf"(?:{_PART}\s?)+"
 
 
 def parse_duration_s(text: str) -> float | None:
-    """Return the seconds of a duration, in which every number has a unit; or None if the text is not one."""
+    """Returns the duration in seconds, or None if the text is not a duration. Every number needs a unit."""
     if not re.fullmatch(DURATION_PATTERN, text.strip()):
         return None
     return sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text)) / 1_000

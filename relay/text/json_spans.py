@@ -1,7 +1,7 @@
-"""Finds where values stand in JSON text, so that they can be copied as they were written.
+"""Locates values in JSON text, so that they can be copied exactly as written.
 
-Parsing and writing them again would round numbers or take several times as long. Only the objects and arrays on the way
-to a wanted value are read here, member by member. The scanner of `json` checks and skips everything else.
+Parsing and reserializing would either round numbers or take several times as long. This module iterates only over the
+objects and arrays that lead to a requested value. The standard `json` scanner validates and skips everything else.
 """
 
 import json
@@ -10,45 +10,45 @@ from collections import deque
 from collections.abc import Generator, Mapping
 from typing import NamedTuple, NoReturn
 
-#: The names and indexes to look for, each with those to look for in its value.
+#: A trie of the paths to locate: maps each object key or array index to the paths to locate inside its value.
 WantedPaths = Mapping[str | int, "WantedPaths"]
 
-# About a third of a millisecond of work.
-_MEMBERS_AT_ONCE = 200
+# The parser yields after this many members, which is about 0.3 ms of work.
+_MEMBERS_PER_YIELD = 200
 _SPACE = re.compile(r"[ \t\n\r]*")
 _PUNCTUATION = re.compile(r"[ \t\n\r]*([,:\]}])[ \t\n\r]*")
 
 
 class Span(NamedTuple):
-    """A value is `text[start:end]`. `inside` has those of its members that were wanted."""
+    """The location of a JSON value, `text[start:end]`. `children` contains the spans of its requested members."""
 
     start: int
     end: int
     children: Mapping[str | int, "Span"]
 
 
-def _refuse(constant: str) -> NoReturn:
+def _reject_constant(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not JSON")
 
 
-# `len` drops each number and object as soon as it is read.
-_scan = json.JSONDecoder(parse_float=len, parse_int=len, parse_constant=_refuse, object_hook=len).raw_decode
+# Only end positions are needed, so `len` serves as a cheap hook that discards each parsed number and object.
+_scan = json.JSONDecoder(parse_float=len, parse_int=len, parse_constant=_reject_constant, object_hook=len).raw_decode
 
 
 def find_spans(text: str, wanted: WantedPaths) -> Generator[None, None, Span]:
-    """Returns the span of the whole value. Yields now and then, so that the caller can let other work run.
+    """Returns the span of the root value. Yields periodically, so that the caller can let other tasks run.
 
-    The last of equal keys counts, and a negative index counts from the end. Raises ValueError unless all of `text` is
-    JSON, and RecursionError if it is nested too deeply.
+    If a key is duplicated, the last value wins. A negative index counts from the end. Raises ValueError if `text` is
+    not valid JSON, and RecursionError if it is nested too deeply.
     """
-    span = yield from _Reader(text).value(_after_space(text, 0), wanted)
-    if _after_space(text, span.end) < len(text):
+    span = yield from _Reader(text).value(_skip_whitespace(text, 0), wanted)
+    if _skip_whitespace(text, span.end) < len(text):
         raise ValueError("text follows the value")
     return span
 
 
 class _Reader:
-    """Counts the members that it has read, at any level."""
+    """A recursive JSON reader that counts members across all nesting levels, so that it can yield regularly."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -58,48 +58,48 @@ class _Reader:
         """Returns the span of the value that begins at `start`."""
         text = self._text
         closing = {"{": "}", "[": "]"}.get(text[start : start + 1])
-        if not wanted or closing is None or text.startswith(closing, position := _after_space(text, start + 1)):
+        if not wanted or closing is None or text.startswith(closing, position := _skip_whitespace(text, start + 1)):
             return Span(start, _scan(text, start)[1], {})
-        inside: dict[str | int, Span] = {}
+        children: dict[str | int, Span] = {}
         indexes = [step for step in wanted if isinstance(step, int) and closing == "]"]
         from_end = [step for step in indexes if step < 0]
         last_starts = deque[int](maxlen=-min(from_end, default=0))
-        index, mark = 0, ","
-        while mark == ",":
+        index, delimiter = 0, ","
+        while delimiter == ",":
             step, position = self._key(position) if closing == "}" else (index, position)
             last_starts.append(position)
             if step in wanted:
-                inside[step] = yield from self.value(position, wanted[step])
-                end = inside[step].end
+                children[step] = yield from self.value(position, wanted[step])
+                end = children[step].end
             else:
                 _, end = _scan(text, position)
-            found = self._punctuation(end, "," + closing)
-            index, mark, position = index + 1, found[1], found.end()
+            match = self._punctuation(end, "," + closing)
+            index, delimiter, position = index + 1, match[1], match.end()
             self._members += 1
-            if self._members % _MEMBERS_AT_ONCE == 0:
+            if self._members % _MEMBERS_PER_YIELD == 0:
                 yield
                 if closing == "]" and not from_end and index > max(indexes, default=0):
-                    # No later element is wanted, and the scanner is ten times as fast as this loop.
-                    return Span(start, _scan(text, start)[1], inside)
+                    # No later element is requested, so use the `json` scanner, which is 10 times faster than this loop.
+                    return Span(start, _scan(text, start)[1], children)
         for step in from_end:
             if -step <= index:
-                yield  # the element is read a second time
-                inside[step] = yield from self.value(last_starts[step], wanted[step])
-        return Span(start, found.end(1), inside)
+                yield  # let other tasks run before the element is parsed a second time
+                children[step] = yield from self.value(last_starts[step], wanted[step])
+        return Span(start, match.end(1), children)
 
     def _key(self, start: int) -> tuple[str | int, int]:
-        """Returns the key at `start`, and where its value begins."""
+        """Returns the object key at `start`, and the position at which its value begins."""
         key, end = _scan(self._text, start)
         if not isinstance(key, str):
-            raise ValueError("a key is not a string")  # noqa: TRY004 - the text is at fault, and not a caller
+            raise ValueError("a key is not a string")  # noqa: TRY004 - invalid input, not a wrong argument type
         return key, self._punctuation(end, ":").end()
 
     def _punctuation(self, position: int, expected: str) -> re.Match[str]:
-        found = _PUNCTUATION.match(self._text, position)
-        if found is None or found[1] not in expected:
+        match = _PUNCTUATION.match(self._text, position)
+        if match is None or match[1] not in expected:
             raise ValueError(f"expected one of {expected}")
-        return found
+        return match
 
 
-def _after_space(text: str, position: int) -> int:
-    return found.end() if (found := _SPACE.match(text, position)) else position
+def _skip_whitespace(text: str, position: int) -> int:
+    return match.end() if (match := _SPACE.match(text, position)) else position

@@ -1,15 +1,15 @@
-"""Reads and writes JSON without changing it. `json` alone rounds numbers, and drops all but one of equal keys."""
+"""Lossless JSON parsing and serialization. The standard `json` module rounds numbers and drops duplicate keys."""
 
 import json
 from collections.abc import Callable, Iterable
 from typing import Any, NoReturn
 
-# Python refuses to convert an integer of thousands of digits.
-_LONGEST_INTEGER = 300
+# Longer integers are kept as text, because Python raises an error when converting thousands of digits to an int.
+_MAX_INTEGER_DIGITS = 300
 
 
 class RawNumber:
-    """A number that neither an int nor a float would write as its `text` again."""
+    """A JSON number kept as `text`, because it would not round-trip through an int or a float."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -25,7 +25,7 @@ class RawNumber:
 
 
 class DuplicateKeyDict(dict[str, Any]):
-    """An object that has a key more than once. The last value counts, and `pairs` has all."""
+    """A JSON object with duplicate keys. Lookups return the last value, and `pairs` keeps every key-value pair."""
 
     def __init__(self, pairs: Iterable[tuple[str, Any]]) -> None:
         self.pairs = list(pairs)
@@ -33,10 +33,16 @@ class DuplicateKeyDict(dict[str, Any]):
 
 
 def read_json(text: str | bytes, *, keep_duplicates: bool = True) -> Any:
-    """Returns the value. Raises ValueError with a sentence for the author, which quotes nothing."""
-    pairs = _object if keep_duplicates else None
+    """Parses JSON losslessly. Raises ValueError with a user-facing message that does not quote the input."""
+    pairs = _build_object if keep_duplicates else None
     try:
-        return json.loads(text, parse_float=_float, parse_int=_int, parse_constant=_refuse, object_pairs_hook=pairs)
+        return json.loads(
+            text,
+            parse_float=_parse_float,
+            parse_int=_parse_int,
+            parse_constant=_reject_constant,
+            object_pairs_hook=pairs,
+        )
     except json.JSONDecodeError as error:
         if error.pos >= len(error.doc.rstrip()):
             raise ValueError("not valid JSON: unexpected end of input") from None
@@ -48,7 +54,7 @@ def read_json(text: str | bytes, *, keep_duplicates: bool = True) -> Any:
 
 
 def write_json(value: object, *, ensure_ascii: bool = True, default: Callable[[Any], object] | None = None) -> str:
-    """Returns what `json.dumps` does, with what `read_json` has read as it was written. Raises RecursionError."""
+    """Like `json.dumps`, but preserves the numbers and duplicate keys from `read_json`. May raise RecursionError."""
 
     def write(part: object) -> str:
         match part:
@@ -56,9 +62,9 @@ def write_json(value: object, *, ensure_ascii: bool = True, default: Callable[[A
                 return part.text
             case dict():
                 pairs = part.pairs if isinstance(part, DuplicateKeyDict) else part.items()
-                return "{" + ", ".join([f"{encode(str(key))}: {write(each)}" for key, each in pairs]) + "}"
+                return "{" + ", ".join([f"{encode(str(key))}: {write(item)}" for key, item in pairs]) + "}"
             case list() | tuple():
-                return "[" + ", ".join([write(each) for each in part]) + "]"
+                return "[" + ", ".join([write(item) for item in part]) + "]"
             case str() | int() | float() | None:
                 return encode(part)
         return encode(part) if default is None else write(default(part))
@@ -67,18 +73,18 @@ def write_json(value: object, *, ensure_ascii: bool = True, default: Callable[[A
     return write(value)
 
 
-def _float(text: str) -> float | RawNumber:
+def _parse_float(text: str) -> float | RawNumber:
     return number if repr(number := float(text)) == text else RawNumber(text)
 
 
-def _int(text: str) -> int | RawNumber:
-    return int(text) if len(text) <= _LONGEST_INTEGER else RawNumber(text)
+def _parse_int(text: str) -> int | RawNumber:
+    return int(text) if len(text) <= _MAX_INTEGER_DIGITS else RawNumber(text)
 
 
-def _refuse(constant: str) -> NoReturn:
+def _reject_constant(constant: str) -> NoReturn:
     raise ValueError(f"not valid JSON: {constant} is not allowed")
 
 
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    return found if len(found) == len(pairs) else DuplicateKeyDict(pairs)
+def _build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    mapping = dict(pairs)
+    return mapping if len(mapping) == len(pairs) else DuplicateKeyDict(pairs)

@@ -1,39 +1,39 @@
-"""Messages that keep their parts apart until they are printed, so that nobody has to search a user's text for them."""
+"""Structured messages that keep inline code separate from plain text, so user input is never parsed as code."""
 
 import re
 from dataclasses import dataclass
 from typing import Self
 
-# Commands are found first, so that a stray backtick in a quoted error does not hide them.
+# Commands are matched before other inline code, so that a stray backtick in a quoted error cannot hide them.
 _COMMAND = re.compile(r"(`relay [a-z][^`]*`(?!relay ))")
 _CODE = re.compile(r"(`[^`]+`)")
 
 
 @dataclass(frozen=True, slots=True)
 class InlineCode:
-    """A command, a statement or a setting in a sentence. It is printed in backticks."""
+    """A command, SQL statement or setting within a message. It is printed in backticks."""
 
     text: str
 
 
 class Message(str):
-    """A text that knows which of its parts are code. A `str` among the parts is plain text, whatever it contains.
+    """A string that records which of its parts are inline code. A `str` part is plain text, even with backticks.
 
-    It is a `str`, so that errors and JSON take it as it is. An f-string or `+` loses the parts.
+    It subclasses `str` so that it works unchanged in exceptions and JSON. An f-string or `+` loses the parts.
     """
 
     parts: tuple[str | InlineCode, ...]
 
     def __new__(cls, *parts: str | InlineCode) -> Self:
-        flat = tuple(each for part in parts for each in (part.parts if isinstance(part, Message) else [part]))
-        made = super().__new__(
-            cls, "".join(f"`{each.text}`" if isinstance(each, InlineCode) else each for each in flat)
+        flat = tuple(piece for part in parts for piece in (part.parts if isinstance(part, Message) else [part]))
+        message = super().__new__(
+            cls, "".join(f"`{piece.text}`" if isinstance(piece, InlineCode) else piece for piece in flat)
         )
-        made.parts = flat
-        return made
+        message.parts = flat
+        return message
 
     def __str__(self) -> str:
-        # So `str(error)` still has the parts of the error's sentence.
+        # Return self so that `str(error)` keeps the parts of the error's message.
         return self
 
     def __deepcopy__(self, _: object) -> Self:
@@ -41,28 +41,28 @@ class Message(str):
 
 
 class Advice(Message):
-    """A sentence that consists of a cause and its remedy. Findings show the two separately."""
+    """A message that consists of a cause and its remedy. Findings show the two separately."""
 
     cause: str
     remedy: str
 
     def __new__(cls, cause: str, remedy: str, separator: str = ": ") -> Self:
-        """Takes the cause as plain text, and the remedy as `worded` does."""
-        made = super().__new__(cls, cause, separator, format_message(remedy))
-        made.cause, made.remedy = cause, format_message(remedy)
-        return made
+        """Treats `cause` as plain text, and parses inline code in `remedy` with `format_message`."""
+        message = super().__new__(cls, cause, separator, format_message(remedy))
+        message.cause, message.remedy = cause, format_message(remedy)
+        return message
 
 
-def format_message(wording: str, /, **values: object) -> Message:
-    """Returns the relay's own wording, whose code stands in backticks, as a sentence.
+def format_message(template: str, /, **values: object) -> Message:
+    """Builds a `Message` from a trusted template in which code is marked with backticks.
 
-    A user's text must come as one of `values`, which fill the wording's `{fields}` after its code has been found. Only
-    a result of `shell_quote` may stand in the wording itself.
+    Pass user-supplied text in `values`, which fill the template's `{fields}` after the backticks have been parsed.
+    User-supplied text may appear in the template itself only after `shell_quote`.
     """
-    if isinstance(wording, Message):
-        return wording
-    pieces = [piece for part in _COMMAND.split(wording) for piece in _CODE.split(part)]
-    filled = [each.format_map(values) for each in pieces] if values else pieces
+    if isinstance(template, Message):
+        return template
+    pieces = [piece for part in _COMMAND.split(template) for piece in _CODE.split(part)]
+    filled = [piece.format_map(values) for piece in pieces] if values else pieces
     return Message(
         *(
             InlineCode(text[1:-1]) if _CODE.fullmatch(piece) else text

@@ -1,4 +1,4 @@
-"""Why OpenSSL cannot read a PEM file, or skips a part of it. Its own errors do not say."""
+"""Explains why OpenSSL cannot read a PEM file or skips part of it, because OpenSSL's own errors do not."""
 
 import re
 from typing import Literal
@@ -7,7 +7,7 @@ from relay.text.encoding import BOM, detect_encoding
 
 PemKind = Literal["certificate", "private key", "revocation list"]
 
-# Larger than any certificate bundle. The limit ends the read of a device such as /dev/zero.
+# Larger than any certificate bundle. The limit prevents endless reads from a device such as /dev/zero.
 MAX_FILE_BYTES = 16 << 20
 _LABELS: dict[PemKind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVATE KEY", "revocation list": "CRL"}
 _BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
@@ -16,7 +16,7 @@ _BINARY = re.compile(rb"\x30[\x80-\x84]")
 
 
 def has_block(data: bytes, kind: PemKind) -> bool:
-    """Whether the file has the first line of a block of this kind, in a form that OpenSSL recognises."""
+    """Whether the file contains a BEGIN line for this kind of PEM block, in a form that OpenSSL recognizes."""
     pattern = rf"^(?:{BOM})?-----BEGIN [A-Z0-9 ]*{_LABELS[kind]}-----[ \t\r]*$"
     return re.search(pattern.encode(), data, re.MULTILINE) is not None
 
@@ -27,7 +27,7 @@ def is_binary(data: bytes) -> bool:
 
 
 def pem_error(data: bytes, kind: PemKind) -> str | None:
-    """Return what is wrong with a file that should contain `kind`, and the remedy; or None. It quotes no content."""
+    """Returns the problem and remedy for a file that should contain `kind`, or None. Never quotes the content."""
     if (encoding := detect_encoding(data)) != "UTF-8":
         return f"is saved as {encoding}; save it as UTF-8"
     if "-----BEGIN".encode("utf-16-le") in data:
@@ -36,12 +36,12 @@ def pem_error(data: bytes, kind: PemKind) -> str | None:
         return "is empty"
     if is_binary(data):
         return "is binary (DER or PKCS #12); convert it to PEM, with `openssl x509`, `openssl pkey` or `openssl pkcs12`"
-    if fault := _line_fault(data.decode(errors="replace")):
-        return fault
+    if error := _boundary_line_error(data.decode(errors="replace")):
+        return error
     return None if has_block(data, kind) else f"contains no {kind}: no line is -----BEGIN {_LABELS[kind]}-----"
 
 
-def _line_fault(text: str) -> str | None:
+def _boundary_line_error(text: str) -> str | None:
     for number, line in enumerate(text.split("\n"), 1):
         content = line.removeprefix(BOM).rstrip(" \t\r")
         if not _BOUNDARY.search(content) or _BOUNDARY.fullmatch(content) or content.startswith("#"):

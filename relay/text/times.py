@@ -1,4 +1,4 @@
-"""How operators write times, and how messages show them."""
+"""Parses the times and durations that operators enter, and formats them for messages."""
 
 import re
 from dataclasses import dataclass
@@ -12,24 +12,25 @@ _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 # PostgreSQL stores years that Python cannot represent. These stand for every time before and after Python's range.
 EARLIEST, LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 
-_LONGEST_AGE = timedelta(days=36_500)
-_LONGEST_DURATION = timedelta(days=9_999)
+_MAX_AGE = timedelta(days=36_500)
+_MAX_DURATION = timedelta(days=9_999)
 
 
-# A day or a week of ISO 8601 without a time, and its zone. `fromisoformat` would read "+02:00" as a time of day.
+# An ISO 8601 date or week with an optional zone but no time. It needs special handling because `fromisoformat` would
+# parse the zone "+02:00" as a time of day.
 _DATE = re.compile(r"(?P<date>\d{4}-?\d\d-?\d\d|\d{4}-?W\d\d-?\d|(?P<week>\d{4}-?W\d\d))(?P<zone>Z|[+-]\d\d(:?\d\d)?)?")
 
 
 @dataclass(frozen=True, slots=True)
 class TimeRange:
-    """The times that `since` and `until` were understood as. Both belong to the range; None leaves that end open."""
+    """The resolved values of `since` and `until`. Both ends are inclusive, and None leaves an end open."""
 
     since: datetime | None
     until: datetime | None
 
     @property
     def text(self) -> str:
-        """The range for a sentence, such as `since 2026-01-31 00:00:00Z`."""
+        """The range as text for a message, such as `since 2026-01-31 00:00:00Z`."""
         if self.since is None or self.until is None:
             return f"since {format_time(self.since)}" if self.since else f"until {format_time(self.until)}"
         empty = ", which is empty: it ends before it begins" if self.until < self.since else ""
@@ -37,15 +38,15 @@ class TimeRange:
 
 
 def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
-    """Parses an ISO 8601 time, in UTC unless it names a zone, or an age such as 30m, 2h or 7d.
+    """Parses an ISO 8601 time (UTC unless it includes a zone), or an age such as 30m, 2h or 7d.
 
-    A date alone is the first moment of its day or, for the `end` of a range, the last. Raises ValueError with a message
-    for the operator.
+    A date without a time means the start of that day, or the end of that day if `end` is true. Raises ValueError with a
+    message for the operator.
     """
     if match := re.fullmatch(r"(\d{1,6})([smhd])", text):
         age = timedelta(**{_UNITS[match[2]]: int(match[1])})
-        if age > _LONGEST_AGE:
-            raise ValueError(f"{text!r} is more than {_LONGEST_AGE.days} days ago")
+        if age > _MAX_AGE:
+            raise ValueError(f"{text!r} is more than {_MAX_AGE.days} days ago")
         return age
     try:
         time = datetime.fromisoformat(_with_time_of_day(text, end=end))
@@ -53,12 +54,12 @@ def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
         raise ValueError(
             f"{text!r} is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d"
         ) from None
-    # A zone can put a time outside the years that Python can convert to UTC.
+    # Clamp first, because a zone offset can push the UTC time outside the range that Python supports.
     return min(max(time if time.tzinfo else time.replace(tzinfo=UTC), EARLIEST), LATEST).astimezone(UTC)
 
 
 def _with_time_of_day(text: str, *, end: bool) -> str:
-    """Completes a date alone to its first or last microsecond, which is PostgreSQL's resolution."""
+    """Extends a bare date to its first or last microsecond (PostgreSQL's resolution). Other text is unchanged."""
     if not (match := _DATE.fullmatch(text)):
         return text
     day = date.fromisoformat(match["date"])
@@ -70,7 +71,7 @@ def _with_time_of_day(text: str, *, end: bool) -> str:
 def parse_duration(text: str) -> float:
     """Parses a duration such as 30m, 2h or 7d. Returns seconds. Raises ValueError with a message for the operator."""
     seconds = parse_duration_s(text)
-    if seconds is None or seconds > _LONGEST_DURATION.total_seconds():
+    if seconds is None or seconds > _MAX_DURATION.total_seconds():
         raise ValueError(f"{text!r} is not a duration such as 30m, 2h, 7d")
     return seconds
 

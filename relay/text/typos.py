@@ -21,7 +21,7 @@ def is_typo(given: str, name: str) -> bool:
     short, long = sorted((normalize_name(given), normalize_name(name)), key=len)
     if short == long:
         return True
-    # `shard1` and `shard2` are different things.
+    # Names with different numbers, such as `shard1` and `shard2`, are not typos of each other.
     if len(long) < _MIN_LENGTH or len(long) > len(short) + 1 or _NUMBER.findall(short) != _NUMBER.findall(long):
         return False
     same = next((index for index, character in enumerate(short) if character != long[index]), len(short))
@@ -32,7 +32,7 @@ def is_typo(given: str, name: str) -> bool:
 
 
 def suggest_name(given: str, names: Iterable[str]) -> str | None:
-    """Returns the name that `given` misspells, or None unless there is exactly one."""
+    """Returns the name that `given` is probably a typo of, or None unless exactly one name matches."""
     close = [name for name in names if is_typo(given, name)]
     best = [name for name in close if normalize_name(name) == normalize_name(given)] or close
     return best[0] if len(best) == 1 else None

@@ -1,1 +1,1 @@
-"""What people are told about a job, a destination or an installation, and what they should check."""
+"""Turns the state of jobs, destinations and replicas into explanations and advice for operators."""

@@ -1,4 +1,9 @@
-"""What a full count says about a destination's backlog: how late it is, how it changes, and when it will be gone."""
+"""Estimates a destination's backlog: how late it is, whether it is growing, and when it will be drained.
+
+The input is the *full count*, a periodic count of all unfinished jobs and dead letters (backlog_count.sql). A *lane* is
+one entity's jobs for one destination. A lane is delivered one job at a time, so a long (*busy*) lane can determine the
+drain time.
+"""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -10,26 +15,29 @@ from relay.rules.cooldown import Cooldown
 from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
-# From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
+# The interval between counts is this multiple of a count's duration, so counting takes 2% of the time.
 _PERIOD_FACTOR = 50
-# An idle replica samples about once a minute.
-_RECENT_S = 90.0
+# A count is stale at this age, plus an allowance for slow counts. An idle replica refreshes it about once a minute.
+_MAX_COUNT_AGE_S = 90.0
 T = TypeVar("T")
 
-#: An entity with fewer waiting jobs does not count as busy.
+#: An entity counts as busy if it has at least this many waiting jobs.
 BUSY_THRESHOLD = 100
-# More busy entities than these keep enough requests in flight for another limit to decide.
-_FEW = 16
-# The change is measured over about this time, and at least over `_SHORTEST_S`.
-_WINDOW_S, _SHORTEST_S = 60.0, 2.0
-# A backlog that takes less time is the usual work in progress, whose trend is noise.
-_BRIEF_S = 10.0
-# A few jobs that have just failed are no trend, so their retry says more about the end.
-_FEW_RETRIES = 10
+# With more busy entities than this, concurrency is high enough that per-entity ordering is not the bottleneck.
+_MAX_LIMITING_LANES = 16
+# The backlog's rate of change is measured over about `_WINDOW_S`, and at least `_MIN_WINDOW_S`.
+_WINDOW_S, _MIN_WINDOW_S = 60.0, 2.0
+# A backlog that can be delivered within this time is normal work in progress, and its trend is only noise.
+_SMALL_BACKLOG_S = 10.0
+# Up to this many jobs do not count as a growing backlog. Their retry time is a better estimate of the drain time.
+_MIN_TREND_JOBS = 10
 
 
 class BlockedLanes(NamedTuple):
-    """The lanes that wait for one reason, the jobs behind their first ones, and the age of the oldest first one."""
+    """Totals for the lanes that are blocked for one reason.
+
+    `behind` counts the jobs that wait behind the first job of their lane. `age_s` is the age of the oldest first job.
+    """
 
     lanes: int
     behind: int
@@ -38,15 +46,7 @@ class BlockedLanes(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class JobCounts:
-    """The jobs of one destination in a full count; see backlog_count.sql.
-
-    `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `free_s` is
-    `overdue_s` without the wait behind a job that was then redriven. `queued_s` and `queued_id` are about the latest
-    lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
-    fields of a `BlockedLanes` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
-    `behind` jobs wait for an earlier one of their lane, and `stuck` of those for a dead or a scheduled one.
-    `urgent_s` is None unless jobs of priority 3 are due, and then the longest wait of a more urgent job that can move.
-    """
+    """One destination's job counts. See backlog_count.sql for the fields that are not documented here."""
 
     due: int = 0
     retrying: int = 0
@@ -54,25 +54,36 @@ class JobCounts:
     running: int = 0
     blocked: int = 0
     dead: int = 0
+    #: The number of lanes blocked by a dead letter.
     standing_lanes: int = 0
     unrouted: int = 0
     due_retries: int = 0
     due_early: int = 0
     postponed: int = 0
+    #: The number of jobs that wait for an earlier job of their lane.
     behind: int = 0
+    #: How many of the `behind` jobs wait for a dead letter or a scheduled job.
     stuck: int = 0
     retry_in_s: float | None = None
     next_retry_in_s: float | None = None
+    #: The backlog without scheduled and `stuck` jobs.
     sendable: int = 0
     late_s: float | None = None
+    #: How late the oldest `sendable` job is.
     overdue_s: float | None = None
+    #: Like `overdue_s`, but without time spent behind a dead letter that was later redriven.
     free_s: float | None = None
+    #: The longest wait of a sendable job that is more urgent than priority 3. None unless priority 3 jobs are due.
     urgent_s: float | None = None
+    #: The delay of the most delayed unblocked lane that has multiple jobs, and the id of that lane's last job.
     queued_s: float | None = None
     queued_id: int | None = None
     longest: int = 0
+    #: The lengths of the longest lanes, if they are few enough to determine the drain time.
     busy: Sequence[int] = ()
+    #: Maps each reason why lanes wait to the fields of a `BlockedLanes`.
     held: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    #: One job id from the most delayed lane for each reason in `held`, and one from each `busy` lane.
     lane_ids: Sequence[int] = ()
     failing_id: int | None = None
     death_id: int | None = None
@@ -82,17 +93,17 @@ class JobCounts:
 
     @property
     def later(self) -> int:
-        """The jobs that wait for a retry or for their time."""
+        """The number of jobs that wait for a retry or for their scheduled time."""
         return self.retrying + self.scheduled
 
     @property
     def unfinished(self) -> int:
-        """The jobs that wait or run."""
+        """The number of waiting or running jobs."""
         return self.due + self.later + self.running + self.blocked
 
 
 class TrendPoint(NamedTuple):
-    """An earlier count: its time in seconds since the epoch, and `sendable` and `longest` of each destination."""
+    """An earlier count, kept to compute trends: its Unix time, and (`sendable`, `longest`) for each destination."""
 
     at_s: float
     sizes: Mapping[str, Sequence[int]]
@@ -100,17 +111,24 @@ class TrendPoint(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """The unfinished `jobs`, and what will become of them. Times are in seconds.
+    """A destination's backlog and its estimated drain time. Times are in seconds.
 
-    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed. The
-    first planned retry is due in `next_retry_in_s`, and the last in `retry_in_s`. `behind` wait for an earlier job of
-    their entity, and `stuck` of those for a dead letter or a scheduled job.
+    - `jobs`: all unfinished jobs.
+    - `waiting`: the unfinished jobs, except jobs that a producer scheduled for later.
+    - `retrying`: the waiting jobs that have failed.
+    - `next_retry_in_s`, `retry_in_s`: the time until the first and the last planned retry.
+    - `behind`: the jobs that wait for an earlier job of their entity.
+    - `stuck`: the `behind` jobs that wait for a dead letter or a scheduled job.
+    - `late_s`: how late the oldest job is, measured from when it first became due or was last resent manually.
 
-    The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The next fields
-    leave out scheduled and stuck jobs. `overdue_s` is the lateness of the rest, and `change_per_s` how their number has
-    changed in about the last minute; null before a second count. `ends_in_s` is null unless it shrinks, and never
-    before the last retry. If `busy_entities` is not 0, so many entities decide that time, since each gets one request
-    at a time.
+    The remaining fields exclude scheduled and stuck jobs:
+
+    - `overdue_s`: how late the oldest job is.
+    - `change_per_s`: the change in the number of jobs per second over about the last minute, or None until the jobs have
+      been counted twice.
+    - `ends_in_s`: the estimated drain time, never earlier than the last retry, or None if the backlog is not shrinking.
+    - `busy_entities`: if not 0, the number of entities that determine the drain time, because each entity's jobs are
+      sent one at a time.
     """
 
     jobs: int
@@ -128,42 +146,45 @@ class Outlook:
 
 
 class DrainEta(NamedTuple):
-    """When a backlog will be gone, in words. `in_s` orders several ends, and is infinite if none is in sight."""
+    """When a backlog will be drained, as display text. `in_s` is for sorting, and is infinite without an estimate."""
 
     in_s: float
     text: str
 
 
 def estimate_drain(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float = 0.0) -> DrainEta:
-    """Returns the end of a backlog that is delivered at `per_s`, and whose next request has to wait for `wait_s`."""
+    """Estimates when a backlog will be drained at `per_s` jobs per second, if sending resumes in `wait_s`."""
     if outlook is None:
         return DrainEta(math.inf, "not known yet")
     retry_s = max(outlook.retry_in_s or 0.0, wait_s)
-    found, first = _end_of_sendable(outlook, per_s, retry_s), "dead letters" if has_dead else "scheduled jobs"
-    if outlook.stuck and not retry_s and (outlook.stuck >= outlook.waiting or not found.in_s):
-        return DrainEta(math.inf, f"blocked by {first}")
+    eta, blocker = _sendable_eta(outlook, per_s, retry_s), "dead letters" if has_dead else "scheduled jobs"
+    if outlook.stuck and not retry_s and (outlook.stuck >= outlook.waiting or not eta.in_s):
+        return DrainEta(math.inf, f"blocked by {blocker}")
     if outlook.busy_entities:
         entities = pluralize(outlook.busy_entities, "busy entity", "busy entities")
-        found = DrainEta(found.in_s, f"{found.text}; limited by {entities}, so more replicas would not help")
-    if outlook.stuck and found.in_s < math.inf:
-        return DrainEta(math.inf, f"{found.text}, except {outlook.stuck:,} behind {first}")
-    return found
+        eta = DrainEta(eta.in_s, f"{eta.text}; limited by {entities}, so more replicas would not help")
+    if outlook.stuck and eta.in_s < math.inf:
+        return DrainEta(math.inf, f"{eta.text}, except {outlook.stuck:,} behind {blocker}")
+    return eta
 
 
-def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
+def _sendable_eta(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
     ends_in_s, change_per_s = outlook.ends_in_s, outlook.change_per_s
     jobs = outlook.waiting - outlook.stuck
-    grows = (change_per_s or 0.0) > 0 and jobs > max(_FEW_RETRIES, _BRIEF_S * per_s)
-    if retry_s and retry_s >= (ends_in_s or 0.0) and not grows:
-        # A job that arrives can bring the retries along, but it ends no wait of a circuit breaker or a Retry-After.
-        when = _roughly(retry_s)
-        is_own = retry_s == outlook.retry_in_s
-        return DrainEta(retry_s, f"with a retry in {when}, or sooner" if is_own else f"not before a retry in {when}")
-    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and jobs <= max(1.0, _BRIEF_S * per_s)
-    if is_brief and not retry_s:
+    is_growing = (change_per_s or 0.0) > 0 and jobs > max(_MIN_TREND_JOBS, _SMALL_BACKLOG_S * per_s)
+    if retry_s and retry_s >= (ends_in_s or 0.0) and not is_growing:
+        # A successful delivery can expedite other jobs' retries, but cannot shorten a circuit breaker or Retry-After
+        # wait.
+        when = _format_estimate(retry_s)
+        is_job_retry = retry_s == outlook.retry_in_s
+        return DrainEta(
+            retry_s, f"with a retry in {when}, or sooner" if is_job_retry else f"not before a retry in {when}"
+        )
+    is_small = (outlook.overdue_s or 0.0) < _SMALL_BACKLOG_S and jobs <= max(1.0, _SMALL_BACKLOG_S * per_s)
+    if is_small and not retry_s:
         return DrainEta(0.0, "within seconds")
     if ends_in_s is not None:
-        return DrainEta(ends_in_s, f"in about {_roughly(ends_in_s)}")
+        return DrainEta(ends_in_s, f"in about {_format_estimate(ends_in_s)}")
     if change_per_s is None or change_per_s < 0:
         return DrainEta(math.inf, "not known yet")
     growth = f"{change_per_s:,.0f}/s" if change_per_s >= 10 else f"{math.ceil(60 * change_per_s):,}/min"
@@ -171,61 +192,61 @@ def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta
 
 
 def describe_next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
-    """Says by when a destination gets its next request, if that is known. A new job can come sooner."""
+    """Describes when the destination's next request is due, or returns None if unknown. A new job may go sooner."""
     due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
     if due_in_s is None:
         return None
     in_s = max(due_in_s, wait_s)
-    return f"next try within {_roughly(in_s)}" if in_s > 0 else "next try due now"
+    return f"next try within {_format_estimate(in_s)}" if in_s > 0 else "next try due now"
 
 
-def _roughly(seconds: float) -> str:
-    """Returns an estimated duration, rounded up. It has seconds only below two minutes."""
+def _format_estimate(seconds: float) -> str:
+    """Formats an estimated duration, rounded up. Seconds are shown only below two minutes."""
     unit_s = 1 if seconds < 120 else 60 if seconds < 86_400 else 3_600
     return format_duration(unit_s * math.ceil(seconds / unit_s))
 
 
 def urgent_age_s(count: JobCounts, per_s: float) -> float | None:
-    """Returns how long more urgent jobs have waited beside a backlog of priority 3; None unless that drains.
+    """Returns the longest wait of higher-priority jobs while a priority 3 backlog is draining, or else None.
 
-    A backlog also shrinks when its jobs expire or die, so the rate of deliveries, `per_s`, must be above 0 too.
+    A backlog also shrinks when jobs expire or become dead letters, so the delivery rate `per_s` must be positive too.
     """
     is_draining = per_s > 0 and (count.change_per_s or 0.0) < 0
     return count.urgent_s if is_draining else None
 
 
 def limiting_lanes(lanes: Sequence[T]) -> Sequence[T]:
-    """Returns the busy lanes, or nothing if there are too many to decide the end."""
-    return lanes if len(lanes) <= _FEW else ()
+    """Returns the busy lanes if they are few enough to limit throughput, or else an empty sequence."""
+    return lanes if len(lanes) <= _MAX_LIMITING_LANES else ()
 
 
 def baseline(points: Sequence[TrendPoint], now_s: float) -> TrendPoint | None:
-    """Returns the point from which the change is measured: the oldest in the window, or else the newest before it."""
-    usable = [each for each in points if now_s - each.at_s >= _SHORTEST_S]
-    return next((each for each in usable if now_s - each.at_s <= _WINDOW_S), usable[-1] if usable else None)
+    """Returns the point to measure the trend from: the oldest point in the window, or else the newest before it."""
+    usable = [point for point in points if now_s - point.at_s >= _MIN_WINDOW_S]
+    return next((point for point in usable if now_s - point.at_s <= _WINDOW_S), usable[-1] if usable else None)
 
 
 def append_point(points: Sequence[TrendPoint], new: TrendPoint) -> list[TrendPoint]:
-    """Returns the points that a later count can need, oldest first."""
-    kept = [each for each in points if 0 <= new.at_s - each.at_s <= _WINDOW_S]
-    return kept if kept and new.at_s - kept[-1].at_s < _SHORTEST_S else [*kept, new]
+    """Drops points outside the trend window, and appends `new` unless it is too close to the previous point."""
+    kept = [point for point in points if 0 <= new.at_s - point.at_s <= _WINDOW_S]
+    return kept if kept and new.at_s - kept[-1].at_s < _MIN_WINDOW_S else [*kept, new]
 
 
 def build_outlook(count: JobCounts, jobs: int, *, is_sending: bool, attempt_s: float | None = None) -> Outlook:
-    """Returns the outlook of a destination whose attempts usually take `attempt_s`.
+    """Builds a destination's backlog estimate. `attempt_s` is the typical duration of an attempt.
 
-    Unless it `is_sending`, something other than its entities holds it up.
+    If `is_sending` is false, something else is blocking delivery, so busy entities are not reported as the bottleneck.
     """
-    together_s = _gone_in_s(count.sendable, count.change_per_s)
-    alone_s = _longest_gone_in_s(count, attempt_s) if count.busy else None
-    ends_in_s = together_s
-    decide = 2 * sum(count.busy) > count.sendable
-    if together_s is not None and alone_s is not None:
-        ends_in_s, decide = max(together_s, alone_s), decide or alone_s > together_s
-    busy = len(count.busy) if decide and is_sending else 0
+    total_drain_s = _drain_time_s(count.sendable, count.change_per_s)
+    lane_drain_s = _longest_lane_drain_time_s(count, attempt_s) if count.busy else None
+    ends_in_s = total_drain_s
+    is_lane_limited = 2 * sum(count.busy) > count.sendable
+    if total_drain_s is not None and lane_drain_s is not None:
+        ends_in_s, is_lane_limited = max(total_drain_s, lane_drain_s), is_lane_limited or lane_drain_s > total_drain_s
+    busy = len(count.busy) if is_lane_limited and is_sending else 0
     retry_in_s = count.retry_in_s if count.later else None
     if count.retrying and retry_in_s is None:
-        ends_in_s = None  # the count is older than the retries, or was taken by an earlier version
+        ends_in_s = None  # the count predates the retries, or an older release made it
     return Outlook(
         jobs,
         count.late_s,
@@ -242,33 +263,28 @@ def build_outlook(count: JobCounts, jobs: int, *, is_sending: bool, attempt_s: f
     )
 
 
-def _longest_gone_in_s(count: JobCounts, attempt_s: float | None) -> float | None:
-    """Returns the time that the longest lane needs.
+def _longest_lane_drain_time_s(count: JobCounts, attempt_s: float | None) -> float | None:
+    """Estimates the time needed to drain the longest lane.
 
-    While other jobs take the slots, each job of a lane queues behind them. Its present pace would then give days for
-    what takes minutes once they are gone.
+    While other jobs fill the slots, each job of the lane queues behind them. Extrapolating the lane's current rate
+    could then predict days for work that takes minutes once the other jobs are delivered.
     """
-    at_this_pace_s = _gone_in_s(count.longest, count.longest_change_per_s)
-    others_s = _gone_in_s(count.sendable - sum(count.busy), count.change_per_s)
-    of_busy_per_s = len(count.busy) * (count.longest_change_per_s or 0.0)
-    if others_s is None or attempt_s is None or (count.change_per_s or 0.0) >= 2 * of_busy_per_s:
-        return at_this_pace_s
-    afterwards_s = others_s + count.longest * attempt_s
-    return min(afterwards_s, at_this_pace_s or afterwards_s)
+    at_current_rate_s = _drain_time_s(count.longest, count.longest_change_per_s)
+    others_s = _drain_time_s(count.sendable - sum(count.busy), count.change_per_s)
+    busy_change_per_s = len(count.busy) * (count.longest_change_per_s or 0.0)
+    if others_s is None or attempt_s is None or (count.change_per_s or 0.0) >= 2 * busy_change_per_s:
+        return at_current_rate_s
+    after_others_s = others_s + count.longest * attempt_s
+    return min(after_others_s, at_current_rate_s or after_others_s)
 
 
-def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:
+def _drain_time_s(jobs: int, change_per_s: float | None) -> float | None:
     return jobs / -change_per_s if change_per_s is not None and change_per_s < 0 else None
 
 
 @dataclass(frozen=True, slots=True)
 class BacklogCount:
-    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds.
-
-    `took_before_s` is the duration of the count before it. `stranded` is the number of stranded lanes, if it is known.
-    The count stays true while the job table has the `stamp` (backlog_lock.sql), until a job's time comes at
-    `changes_at_s`. At `counting_at_s`, a replica was taking the next count. Both are seconds since the epoch.
-    """
+    """The job counts of all destinations at one time. If `complete` is false, the counts are lower bounds."""
 
     counted_at: datetime
     age_s: float
@@ -276,10 +292,15 @@ class BacklogCount:
     complete: bool
     counts: Mapping[str, JobCounts]
     earlier: Sequence[TrendPoint] = ()
+    #: The duration of the previous count.
     took_before_s: float = 0.0
+    #: The number of lanes whose first job is `blocked` although no job precedes it, if known.
     stranded: int | None = None
+    #: A token that changes when the job table changes (backlog_lock.sql), which makes the count outdated.
     stamp: str | None = None
+    #: The Unix time at which the next pending job becomes due, which makes the count outdated.
     changes_at_s: float | None = None
+    #: The Unix time at which a replica was last known to be working on the next count.
     counting_at_s: float | None = None
 
     @property
@@ -289,72 +310,76 @@ class BacklogCount:
 
     @property
     def jobs(self) -> int:
-        """All jobs that were counted."""
-        return sum(each.unfinished + each.dead + each.unrouted for each in self.counts.values())
+        """The total number of jobs counted."""
+        return sum(count.unfinished + count.dead + count.unrouted for count in self.counts.values())
 
     @property
     def is_idle(self) -> bool:
         """Whether no job was due or running, and none has become due since."""
-        is_active = any(each.due or each.running for each in self.counts.values())
+        is_active = any(count.due or count.running for count in self.counts.values())
         return self.complete and not is_active and self.age_s >= 0 and self.now_s < (self.changes_at_s or math.inf)
 
     @property
     def period_s(self) -> float:
-        """The least age at which a replica may replace it."""
+        """The minimum age of this count before a replica may count again."""
         return Cooldown(self.took_before_s).scaled_pause_s(_PERIOD_FACTOR, self.took_s)
 
     @property
     def is_recent(self) -> bool:
-        """Whether replicas that count as often as they may would not have replaced it long ago."""
-        return 0 <= self.age_s <= _RECENT_S + self.period_s + 2 * self.took_s
+        """Whether the count is no older than expected while replicas are refreshing it regularly."""
+        return 0 <= self.age_s <= _MAX_COUNT_AGE_S + self.period_s + 2 * self.took_s
 
     def for_destination(self, name: str) -> JobCounts:
-        """Returns the jobs of a destination."""
+        """Returns a destination's counts, which are all zero if it has no jobs."""
         return self.counts.get(name) or JobCounts()
 
 
 def with_trend(count: BacklogCount, last: BacklogCount | None) -> BacklogCount:
-    """Returns a complete count with the change since the counts that the `last` one remembers."""
+    """Returns `count` with rates of change, computed from the earlier counts stored in `last`."""
     now_s, counts = count.counted_at.timestamp(), count.counts
     points = last.earlier if last and last.is_recent else ()
-    if since := baseline(points, now_s):
-        counts = {name: _compared(each, since.sizes.get(name), now_s - since.at_s) for name, each in counts.items()}
-    sizes = {name: (each.sendable, each.longest) for name, each in counts.items() if each.sendable}
+    if start := baseline(points, now_s):
+        counts = {
+            name: _with_change_rates(jobs, start.sizes.get(name), now_s - start.at_s) for name, jobs in counts.items()
+        }
+    sizes = {name: (jobs.sendable, jobs.longest) for name, jobs in counts.items() if jobs.sendable}
     return replace(count, counts=counts, earlier=append_point(points, TrendPoint(now_s, sizes)))
 
 
-def _compared(now: JobCounts, then: Sequence[int] | None, passed_s: float) -> JobCounts:
-    sendable, longest = then or (0, 0)
+def _with_change_rates(counts: JobCounts, earlier_sizes: Sequence[int] | None, elapsed_s: float) -> JobCounts:
+    sendable, longest = earlier_sizes or (0, 0)
     return replace(
-        now, change_per_s=(now.sendable - sendable) / passed_s, longest_change_per_s=(now.longest - longest) / passed_s
+        counts,
+        change_per_s=(counts.sendable - sendable) / elapsed_s,
+        longest_change_per_s=(counts.longest - longest) / elapsed_s,
     )
 
 
 def extrapolate_count(last: BacklogCount) -> BacklogCount:
-    """Returns what a new count would find if the `last` one `is_idle` and no job has changed."""
+    """Advances `last` to the current time without recounting. Valid only if `last.is_idle` and no job has changed."""
     count = replace(
         last,
         counted_at=last.counted_at + timedelta(seconds=last.age_s),
         age_s=0.0,
         took_s=0.0,
         took_before_s=last.took_s or last.took_before_s,
-        counts={name: _aged(each, last.age_s) for name, each in last.counts.items()},
+        counts={name: _advance_times(jobs, last.age_s) for name, jobs in last.counts.items()},
     )
     return with_trend(count, last)
 
 
-def _aged(each: JobCounts, passed_s: float) -> JobCounts:
-    def plus(seconds: float | None, more_s: float) -> float | None:
-        return None if seconds is None else seconds + more_s
+def _advance_times(counts: JobCounts, elapsed_s: float) -> JobCounts:
+    def plus(seconds: float | None, delta_s: float) -> float | None:
+        return None if seconds is None else seconds + delta_s
 
     return replace(
-        each,
-        retry_in_s=plus(each.retry_in_s, -passed_s),
-        next_retry_in_s=plus(each.next_retry_in_s, -passed_s),
-        late_s=plus(each.late_s, passed_s),
-        overdue_s=plus(each.overdue_s, passed_s),
-        free_s=plus(each.free_s, passed_s),
-        queued_s=plus(each.queued_s, passed_s),
+        counts,
+        retry_in_s=plus(counts.retry_in_s, -elapsed_s),
+        next_retry_in_s=plus(counts.next_retry_in_s, -elapsed_s),
+        late_s=plus(counts.late_s, elapsed_s),
+        overdue_s=plus(counts.overdue_s, elapsed_s),
+        free_s=plus(counts.free_s, elapsed_s),
+        queued_s=plus(counts.queued_s, elapsed_s),
         # The age of a lane is 0 while its first job is scheduled for later.
-        held={why: (lanes, behind, age_s and age_s + passed_s) for why, (lanes, behind, age_s) in each.held.items()},
+        held={why: (lanes, behind, age_s and age_s + elapsed_s) for why, (lanes, behind, age_s) in counts.held.items()},
     )

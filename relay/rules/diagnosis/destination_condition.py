@@ -1,4 +1,4 @@
-"""What the live replicas know of a destination, as one value and as one sentence. All times are the database's."""
+"""Aggregates a destination's health over all live replicas, and describes it. Times use the database's clock."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -11,22 +11,23 @@ from relay.model.destination_state import BREAKER_STATUSES, NORMAL, BreakerStatu
 from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
-_LIMITS: Mapping[LimitKind, str] = {
+_LIMIT_MESSAGES: Mapping[LimitKind, str] = {
     "rate": "due jobs are waiting for the rate limit",
     "payload": "a replica has reached payload_budget_bytes",
     "total": "concurrency has reached max_in_flight_total",
     "connections": "a replica has reached its connection_budget",
     "resources": "a replica has run out of a system resource; see `resources_exhausted` in its log",
 }
-#: What a due job does in a database that sleeps.
+#: The status text for a due job in a sleeping database, to which no replica is connected.
 WAITS_FOR_VISIT = "waits for the next visit or wake request"
-# A full receiver opens a breaker or asks for a wait now and then. Such waits are shorter than this.
-_BRIEF_S = 5.0
+# An overloaded receiver causes occasional breaker or Retry-After waits. Waits shorter than this are reported as
+# throttling, not as a stop.
+_BRIEF_WAIT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class LastError:
-    """A failed attempt. `trace_id` is None if it was not traced, `job_id` if a replica before 1.9 reports it."""
+    """A failed attempt. `trace_id` is None if it was not traced. Releases before 1.9 do not report `job_id`."""
 
     at: datetime
     error_class: str
@@ -37,14 +38,17 @@ class LastError:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What the `replicas` that send to a destination know of it.
+    """A destination's health, aggregated over the replicas that send to it.
 
-    `breaker` is the worst state of their circuit breakers, and `affected` replicas have it. The first of these sends
-    its next request in `wait_s`. `error` is their newest of the last 10 minutes.
-    Due jobs wait for the `limit`, if there is one. If it is `asleep`, no replica is
-    connected, but one that has the destination visits the database. If it `sifts`, jobs that were not tried yet are
-    still sent. `learned` is the sum of the limits that the replicas have learned from a full receiver. It is
-    `excused` if only bad jobs have failed at the affected replicas since the last delivery.
+    - `breaker`: the worst circuit breaker state on any replica.
+    - `affected`: the number of replicas in that state, or 0 if all breakers are closed.
+    - `wait_s`: the seconds until the first affected replica sends its next request.
+    - `error`: the newest error of the last 10 minutes.
+    - `limit`: the limit that makes due jobs wait, if any.
+    - `asleep`: no replica is connected, but a replica that serves the destination checks the database periodically.
+    - `sifts`: first attempts are still sent although the breaker is open.
+    - `learned`: the sum of the replicas' adaptive limits for an overloaded receiver.
+    - `excused`: on the affected replicas, only poison jobs (jobs that always fail) have failed since the last delivery.
     """
 
     replicas: int = 0
@@ -60,13 +64,13 @@ class Condition:
 
 
 def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
-    """Returns the condition from what `replicas` publish in outbox.replica; those without a problem have no state."""
-    states = [DestinationState.from_json(each) for each in published]
+    """Aggregates the states published in outbox.replica. `replicas` also counts healthy replicas with no state."""
+    states = [DestinationState.from_json(stored) for stored in published]
     worst = max((state.breaker for state in states), key=BREAKER_STATUSES.index, default=NORMAL.breaker)
     affected = [state for state in states if state.breaker == worst != "closed"]
     newest = max((state.error for state in states if state.error), key=lambda error: error.at_epoch_s, default=None)
     limits = [state.learned for state in states if state.learned]
-    learned = Learned(sum(each.at_once for each in limits), round(sum(each.per_s for each in limits), 1))
+    learned = Learned(sum(limit.at_once for limit in limits), round(sum(limit.per_s for limit in limits), 1))
     return Condition(
         replicas,
         worst,
@@ -81,37 +85,38 @@ def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s
 
 
 def format_learned_limit(learned: Learned) -> str:
-    """Returns a learned limit as `at most 8 requests at a time and 80 per second`."""
+    """Formats adaptive limits, for example as `at most 8 requests at a time and 80 per second`."""
     rate = f"{learned.per_s:,.0f}" if learned.per_s >= 10 else f"{learned.per_s:.2g}"
     return f"at most {pluralize(learned.at_once, 'request')} at a time and {rate} per second"
 
 
 def describe_blocker(condition: Condition | None) -> str | None:
-    """Says what keeps replicas from sending to a destination; None if nothing does.
+    """Describes what blocks or limits deliveries to a destination, or returns None if nothing does.
 
-    The condition is None if no replica is connected or visits. Sleep is no obstacle, since it ends by itself.
+    `condition` is None if no replica is connected to the database or checks it periodically. A sleeping database does
+    not count as blocked, because it wakes automatically.
     """
     if condition is None:
         return "no replica is connected"
     if condition.replicas == 0 and not condition.asleep:
         return "no connected replica has this destination configured"
-    is_stopped = condition.affected >= condition.replicas and condition.wait_s >= _BRIEF_S
+    is_stopped = condition.affected >= condition.replicas and condition.wait_s >= _BRIEF_WAIT_S
     if condition.learned and not (condition.limit or condition.sifts or is_stopped):
         return f"limited: the receiver is at capacity, so it is sent {format_learned_limit(condition.learned)}"
-    return _wait(condition)
+    return _describe_wait(condition)
 
 
-def _wait(condition: Condition) -> str | None:
+def _describe_wait(condition: Condition) -> str | None:
     where = f" on {condition.affected} of {condition.replicas} replicas" if condition.replicas > 1 else ""
     error = f" ({condition.error.detail})" if condition.error else ""
-    limited = f"limited: {_LIMITS[condition.limit]}" if condition.limit else None
+    limited = f"limited: {_LIMIT_MESSAGES[condition.limit]}" if condition.limit else None
     if condition.sifts:
         return f"circuit open{where}{error}; untried jobs are still sent, and retries wait for a probe"
     match condition.breaker:
         case "open":
-            return f"circuit open{where}{error}; next probe {_when(condition.wait_s)}"
+            return f"circuit open{where}{error}; next probe {_format_wait(condition.wait_s)}"
         case "held":
-            return f"on hold{where}: the receiver sent Retry-After; next request {_when(condition.wait_s)}"
+            return f"on hold{where}: the receiver sent Retry-After; next request {_format_wait(condition.wait_s)}"
         case "half_open":
             probe = (
                 limited
@@ -122,6 +127,6 @@ def _wait(condition: Condition) -> str | None:
     return limited
 
 
-def _when(wait_s: float) -> str:
+def _format_wait(wait_s: float) -> str:
     # Replicas publish their state every 5 s, so the wait may be over.
     return f"in {format_duration(wait_s)}" if wait_s else "due now"

@@ -1,8 +1,8 @@
-"""The advice for expired leases, which the replica causes and the receiver does not."""
+"""Troubleshooting advice for expired leases, which indicate a problem with the replica rather than the receiver."""
 
 from relay.model.delivery import ErrorClass
 
-#: Part of a sentence, without code, so that every front end can print it as it is.
+#: A sentence fragment without inline code, so that the CLI and the dashboard can both display it unchanged.
 LEASE_ADVICE = (
     "check whether the replica was killed (for example, at its memory limit), froze or lost its database connection"
 )

@@ -1,11 +1,12 @@
-"""Whether replicas send a destination's jobs to the same URL and sign them alike, without publishing either.
+"""Detects replicas that use different URLs or signing secrets for a destination, by comparing hashes (fingerprints).
 
-Whoever reads a fingerprint can test guesses against it. So it is a salted scrypt hash, which makes each guess cost
-16 MB and as much time as the fingerprint itself.
+Anyone who can read a fingerprint can test guesses against it. Fingerprints are therefore salted scrypt hashes, so each
+guess costs 16 MB of memory and as much time as computing the fingerprint.
 
-Headers and `auth` are not compared: each replica may have a token of its own. But the cloud of an identity counts as a
-part of the URL, and so does the use of bodies in `requests`, `httpx.auth` or `success_when`. So a replica that cannot
-read such a setting, and goes on without it, is reported whatever its version.
+Headers and `auth` are not compared, because each replica may have its own token. However, the URL fingerprint includes
+the cloud provider of an identity, and whether the destination uses `httpx.auth`, `success_when`, or bodies, `when` or
+`query` in `requests`. A replica that cannot load such a setting and runs without it is therefore reported, whatever its
+version.
 """
 
 import hashlib
@@ -17,14 +18,14 @@ from typing import Literal
 from relay.model.destination import Destination, HttpxAuth, Identity, PrivateKey
 from relay.model.fleet import Disagreement, Fingerprint
 
-#: For how many seconds replicas may disagree, as they do during a rollout.
+#: The time allowed for a rolling deployment. Configuration differences are reported only if they last longer.
 ROLLOUT_S = 600.0
-_BYTES = 8
+_HASH_BYTES = 8
 
 
 @dataclass(frozen=True, slots=True)
 class FingerprintInput:
-    """What is compared of a destination: its URL, and its signing secrets in hexadecimal, sorted."""
+    """The values to hash for one destination: its URL, and its sorted, hex-encoded signing secrets."""
 
     url: str = field(repr=False)
     secrets: tuple[str, ...] = field(repr=False)
@@ -32,12 +33,12 @@ class FingerprintInput:
 
 def fingerprint_input(destination: Destination) -> FingerprintInput:
     """Returns the parts of a destination that fingerprints compare: its URL and its signing keys."""
-    keys = {each.secret if isinstance(each, PrivateKey) else each for each in destination.secrets}
-    keys |= {each.secret for each in destination.signatures}
+    keys = {key.secret if isinstance(key, PrivateKey) else key for key in destination.secrets}
+    keys |= {signature.secret for signature in destination.signatures}
     url = f"{destination.url} {destination.auth.cloud}" if isinstance(destination.auth, Identity) else destination.url
-    if any(form.overrides_content for form in destination.requests):
+    if any(template.overrides_content for template in destination.requests):
         url += " with bodies"
-    if any(form.has_when_or_query for form in destination.requests):
+    if any(template.has_when_or_query for template in destination.requests):
         url += " with when or query"
     if isinstance(destination.auth, HttpxAuth) and destination.auth.factory:
         url += " with httpx.auth"
@@ -47,25 +48,26 @@ def fingerprint_input(destination: Destination) -> FingerprintInput:
 
 
 def combined_fingerprint(targets: Mapping[str, FingerprintInput], salt: str) -> str:
-    """Returns one fingerprint of all destinations. It confirms only a guess of all URLs and secrets at once."""
-    return _hash([(name, each.url, each.secrets) for name, each in sorted(targets.items())], salt)
+    """Returns one hash for all destinations. To match it, an attacker must guess every URL and secret together."""
+    return _hash([(name, target.url, target.secrets) for name, target in sorted(targets.items())], salt)
 
 
-def compute_fingerprints(name: str, compared: FingerprintInput, salt: str) -> dict[str, object]:
-    """Returns the fingerprints of one destination. They do not show that another destination has the same secret."""
+def compute_fingerprints(name: str, target: FingerprintInput, salt: str) -> dict[str, object]:
+    """Returns one destination's fingerprints. Salting with the name hides whether destinations share a secret."""
     return {
-        "url": _hash(compared.url, f"{salt} {name} url"),
-        "secrets": sorted(_hash(each, f"{salt} {name} secret") for each in compared.secrets),
+        "url": _hash(target.url, f"{salt} {name} url"),
+        "secrets": sorted(_hash(secret, f"{salt} {name} secret") for secret in target.secrets),
     }
 
 
 def find_disagreement(published: Sequence[Fingerprint]) -> Disagreement | None:
-    """Returns how the replicas of one destination disagree, or None if they agree.
+    """Returns how the replicas' settings for one destination differ, or None if they agree.
 
-    They agree on secrets if one is common to all, as during a rotation: a receiver that has it accepts every request.
+    The secrets agree if all replicas share at least one secret, as during a rotation. A receiver with that secret
+    accepts every request.
     """
-    urls = {each.url for each in published}
-    secrets = {each.secrets for each in published}
+    urls = {fingerprint.url for fingerprint in published}
+    secrets = {fingerprint.secrets for fingerprint in published}
     about: list[Literal["url", "secrets"]] = []
     if len(urls) > 1:
         about.append("url")
@@ -74,15 +76,17 @@ def find_disagreement(published: Sequence[Fingerprint]) -> Disagreement | None:
     if not about:
         return None
     groups: dict[object, list[Fingerprint]] = {}
-    for each in published:
-        groups.setdefault((each.url, each.secrets if "secrets" in about else None), []).append(each)
-    # It began when the second group appeared.
-    ages_s = sorted(max(each.age_s for each in group) for group in groups.values())
-    return Disagreement(about, sorted(_names(group) for group in groups.values()), ages_s[-2])
+    for fingerprint in published:
+        groups.setdefault((fingerprint.url, fingerprint.secrets if "secrets" in about else None), []).append(
+            fingerprint
+        )
+    # The disagreement began when the second-oldest group appeared.
+    ages_s = sorted(max(fingerprint.age_s for fingerprint in group) for group in groups.values())
+    return Disagreement(about, sorted(_replica_names(group) for group in groups.values()), ages_s[-2])
 
 
-def _names(group: Iterable[Fingerprint]) -> list[str]:
-    return sorted(each.replica for each in group)
+def _replica_names(group: Iterable[Fingerprint]) -> list[str]:
+    return sorted(fingerprint.replica for fingerprint in group)
 
 
 def _hash(value: object, salt: str) -> str:
@@ -90,4 +94,4 @@ def _hash(value: object, salt: str) -> str:
 
     Replicas of different versions compare the results, so neither the input nor the parameters may change.
     """
-    return hashlib.scrypt(json.dumps(value).encode(), salt=salt.encode(), n=2**14, r=8, p=1, dklen=_BYTES).hex()
+    return hashlib.scrypt(json.dumps(value).encode(), salt=salt.encode(), n=2**14, r=8, p=1, dklen=_HASH_BYTES).hex()

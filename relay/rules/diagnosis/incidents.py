@@ -19,14 +19,16 @@ from typing import Literal, NamedTuple
 
 from relay.model.finding import Finding
 
-# The quiet period is `after_s` up to this limit, so that a high threshold does not delay the recovery by hours.
+# An incident closes after `after_s` without a finding. That quiet period is capped here, so that a high threshold does
+# not delay the recovery event by hours.
 _MAX_QUIET_S = 300.0
-#: The longest time between two checks of a sleeping database that has something to follow up, if it is visited.
+#: The maximum interval between checks of a sleeping database that has an incident to follow up, if periodic checks are
+#: enabled.
 RECHECK_S = 300.0
 
 
 class BacklogSample(NamedTuple):
-    """The late jobs of a destination that is delivering. `is_shrinking` is the trend of about the last minute."""
+    """The number of late jobs for a destination that is still delivering. `is_shrinking` covers about a minute."""
 
     jobs: int
     counted_s: float
@@ -35,7 +37,7 @@ class BacklogSample(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A finding that can open an incident. With a `backlog`, it does so only if the destination is not catching up."""
+    """A finding that can open an incident. If `backlog` is set, no incident opens while the backlog is shrinking."""
 
     finding: Finding
     backlog: BacklogSample | None = None
@@ -51,7 +53,10 @@ Observation = Problem | Waiting | None
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """The stored state of one subject. It is pending until it `is_open`. A new field needs a default."""
+    """The stored incident state of one subject, which is pending until `is_open` is true.
+
+    New fields need defaults, so that previously stored states can still be loaded.
+    """
 
     destination: str | None
     code: str
@@ -60,9 +65,9 @@ class Incident:
     since_s: float
     seen_s: float
     is_open: bool = False
-    #: Since when an open incident has had no finding.
+    #: When the finding of an open incident disappeared, or None if the finding is still present.
     clear_since_s: float | None = None
-    #: The backlog at `since_s`, and the latest count.
+    #: The backlog size at `since_s`, followed by the size and time of the latest count.
     lowest_jobs: int | None = None
     jobs: int = 0
     counted_s: float = 0.0
@@ -90,7 +95,7 @@ def decide(incident: Incident | None, observation: Observation, *, now_s: float,
     """Applies one observation to a subject. `after_s` is the subject's `failing_after_s`."""
     if incident is None:
         return Decision(_start(observation, now_s, after_s) if isinstance(observation, Problem) else None)
-    # min() replaces a time in the future, from before the clock was set back.
+    # `since_s` can be in the future if the clock was set back, so clamp it to the current time.
     incident = replace(incident, after_s=after_s, since_s=min(incident.since_s, now_s))
     if incident.is_open:
         return _while_open(incident, observation, now_s)
@@ -104,7 +109,7 @@ def decide(incident: Incident | None, observation: Observation, *, now_s: float,
 
 def next_check_s(incidents: Iterable[Incident], now_s: float) -> float:
     """Returns the earliest deadline that is still ahead, at most `RECHECK_S` from now."""
-    deadlines = [now_s + each.after_s if each.is_due(now_s) else each.deadline_s for each in incidents]
+    deadlines = [now_s + incident.after_s if incident.is_due(now_s) else incident.deadline_s for incident in incidents]
     return min([now_s + RECHECK_S, *filter(None, deadlines)])
 
 
@@ -121,7 +126,8 @@ def _while_pending(incident: Incident, problem: Problem, now_s: float) -> Decisi
     if backlog := problem.backlog:
         if incident.lowest_jobs is None or backlog.jobs < incident.lowest_jobs:
             return Decision(_start(problem, now_s, incident.after_s))
-        # A large backlog is counted only every few minutes, and the same count twice is no trend.
+        # A large backlog is counted only every few minutes, and seeing the same count twice says nothing about its
+        # trend.
         is_new_count = backlog.counted_s != incident.counted_s
         may_open = is_new_count and backlog.jobs >= incident.jobs and not backlog.is_shrinking
         incident = replace(incident, jobs=backlog.jobs, counted_s=backlog.counted_s)

@@ -1,4 +1,4 @@
-"""The findings that a replica reports about itself, and their form in outbox.replica and outbox.visit."""
+"""The problems that a replica reports about itself, and their JSON format in outbox.replica and outbox.visit."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -8,13 +8,13 @@ from relay.model.finding import Finding, FindingCode, make_finding
 from relay.text.copy_advice import with_copy_warning
 from relay.text.escaping import printable
 
-#: The key of these findings in a replica's `state`. No destination can have this name.
+#: The key under which these findings are stored in a replica's `state`. It cannot collide with a destination name.
 REPLICA_KEY = "(replica)"
 #: The subject of the findings about the list of databases.
 LIST_SUBJECT = "databases.listed"
-_LONGEST_CAUSE = 500
-# A restart or a failover of the list's server takes less.
-_LASTING_S = 300.0
+_MAX_CAUSE_LENGTH = 500
+# A database list error counts as persistent after this long. A restart or failover of the list's server takes less.
+_LIST_ERROR_GRACE_S = 300.0
 _SUBJECTS: Mapping[FindingCode, str] = {
     "configuration_refused": "configuration",
     "database_list_faulty": LIST_SUBJECT,
@@ -34,17 +34,17 @@ _REMEDIES: Mapping[FindingCode, str] = {
 
 
 class ReplicaFindings:
-    """What is wrong with this replica, and since when."""
+    """This replica's current problems, each with its cause and start time."""
 
     def __init__(self) -> None:
         self._causes: dict[FindingCode, tuple[str, float]] = {}
 
     def record(self, code: FindingCode, cause: str | None, now_epoch_s: float) -> bool:
-        """Records the cause of a finding, or None for its end. Returns whether it has begun or ended."""
+        """Sets a finding's cause, or clears the finding if `cause` is None. Returns whether it started or ended."""
         before = self._causes.pop(code, None)
         if cause is not None:
-            # jsonb refuses some characters, and a heartbeat must not fail because of a file's content.
-            self._causes[code] = printable(cause[:_LONGEST_CAUSE]), before[1] if before else now_epoch_s
+            # The cause may quote a file. Escape it, because jsonb rejects some characters and the heartbeat would fail.
+            self._causes[code] = printable(cause[:_MAX_CAUSE_LENGTH]), before[1] if before else now_epoch_s
         return (before is None) != (cause is None)
 
     def to_json(self) -> list[dict[str, object]]:
@@ -52,19 +52,21 @@ class ReplicaFindings:
         return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
 
     def for_visits(self, now_epoch_s: float) -> list[dict[str, object]]:
-        """Returns the findings that a visit to a sleeping database records there.
+        """Returns the findings to store in a sleeping database during a periodic check (a visit).
 
-        A new fault of the list of databases is left out, since the record would long outlast a brief fault.
+        A recent database list error is omitted, because the stored finding would remain long after a brief error ended.
         """
-        fault = self._causes.get("database_list_faulty")
-        is_new = fault is not None and now_epoch_s - fault[1] < _LASTING_S
-        return [each for each in self.to_json() if not (is_new and each["code"] == "database_list_faulty")]
+        list_error = self._causes.get("database_list_faulty")
+        is_new = list_error is not None and now_epoch_s - list_error[1] < _LIST_ERROR_GRACE_S
+        return [finding for finding in self.to_json() if not (is_new and finding["code"] == "database_list_faulty")]
 
 
 def parse_findings(published: Sequence[Mapping[str, Any]]) -> list[Finding]:
-    """Returns the findings that a replica has published. Leaves out the codes of later releases."""
+    """Parses the findings that a replica has published. Unknown codes from newer releases are skipped."""
     return [
-        make_finding(code, _SUBJECTS[code], each["cause"], _REMEDIES[code], datetime.fromtimestamp(each["since"], UTC))
-        for each in published
-        if (code := each["code"]) in _SUBJECTS
+        make_finding(
+            code, _SUBJECTS[code], stored["cause"], _REMEDIES[code], datetime.fromtimestamp(stored["since"], UTC)
+        )
+        for stored in published
+        if (code := stored["code"]) in _SUBJECTS
     ]
