@@ -1,1 +1,1 @@
-"""The command line: a file or package for each group of commands, their output, and what they share."""
+"""The command-line interface: one module or package per command group, plus shared options and output formatting."""

@@ -1,4 +1,4 @@
-"""How a command changes many jobs: it counts them, asks for confirmation, and reports what it did."""
+"""The shared flow of bulk commands: count the matching jobs, ask for confirmation, change them and print a report."""
 
 import functools
 from collections.abc import Awaitable, Callable
@@ -29,14 +29,17 @@ _NOT_FILTERS = {"ids", "limit", "unrouted"}
 
 
 def has_filter(options: dict[str, Any]) -> bool:
-    """Whether any filter was given."""
-    return any(options.get(each.name) is not None for each in fields(Selection) if each.name not in _NOT_FILTERS)
+    """Whether `options` contains a value for any job filter, such as --destination or --since."""
+    return any(options.get(field.name) is not None for field in fields(Selection) if field.name not in _NOT_FILTERS)
 
 
 async def resolve_and_print_range(
     database: Database, selection: Selection, event: str
 ) -> tuple[Selection, TimeRange | None]:
-    """Like `resolve_range`, and says on standard error which times of `event`, such as died, are selected."""
+    """Converts relative --since and --until values to timestamps, and prints the range on standard error.
+
+    `event`, such as "died", names the filtered timestamp in that message.
+    """
     selection, time_range = await resolve_range(database, selection)
     if time_range is not None:
         print_notice(f"range: {event} {time_range.text}")
@@ -44,13 +47,13 @@ async def resolve_and_print_range(
 
 
 async def check_destination(database: Database, jobs: BulkOperation, selection: Selection, settings: Settings) -> None:
-    """Raises RelayError for a selected destination that is not configured or registered, and has no such jobs."""
+    """Raises RelayError if --destination is neither configured nor registered, unless `jobs` finds jobs for it."""
     if (name := selection.destination) is not None and name != ALL_ENDPOINTS and not await jobs.has_jobs(name):
         await Destinations(database).reject_unknown_filter(name, settings.destinations)
 
 
 def warn_endpoints_excluded(selection: Selection, settings: Settings) -> None:
-    """Prints a remark if a selection of dead letters leaves out those of endpoints."""
+    """Prints a notice if `selection` implicitly excludes the dead letters of customer endpoints."""
     if settings.endpoints.is_present and excludes_endpoints(selection):
         print_notice(
             "dead letters of endpoints are excluded unless you select them with --tenant or --destination; list them "
@@ -60,26 +63,26 @@ def warn_endpoints_excluded(selection: Selection, settings: Settings) -> None:
 
 async def validate_and_change_jobs(
     context: click.Context,
-    kind: type[BulkOperation],
+    operation_class: type[BulkOperation],
     method: Callable[..., Awaitable[Report]],
     *,
     everything: bool,
     **options: Any,
 ) -> int:
-    """Calls `change_jobs` for IDs, for filters, or for everything; exactly one of them has to be given."""
-    ways = bool(options["ids"]) + has_filter(options) + everything
-    if ways == 0:
+    """Checks that exactly one of IDs, filters and --all (`everything`) was given, then calls `change_jobs`."""
+    selector_count = bool(options["ids"]) + has_filter(options) + everything
+    if selector_count == 0:
         raise click.UsageError("nothing selected: pass IDs, a filter such as --destination, or --all")
-    if ways > 1:
+    if selector_count > 1:
         raise click.UsageError("IDs, filters and --all cannot be combined")
     if options["ids"] and options["limit"]:
         raise click.UsageError("--limit cannot be combined with IDs")
-    return await change_jobs(context, kind, method, **options)
+    return await change_jobs(context, operation_class, method, **options)
 
 
 async def change_jobs(
     context: click.Context,
-    kind: type[BulkOperation],
+    operation_class: type[BulkOperation],
     method: Callable[..., Awaitable[Report]],
     *,
     by: str,
@@ -88,22 +91,28 @@ async def change_jobs(
     dry_run: bool,
     yes: bool,
     as_json: bool,
-    **selected: Any,
+    **filters: Any,
 ) -> int:
-    """Calls `method` of `kind` for the selected jobs; returns 5 if the change is incomplete."""
+    """Runs a bulk operation by calling `method` on an instance of `operation_class`.
+
+    Returns exit code 5 if some of the selected jobs could not be changed, otherwise 0.
+    """
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = await select_database(context)
     async with open_database(settings, wake=not dry_run) as database:
-        event = "discarded" if selected.get("discard_reason") else "died" if kind is DeadLetters else "inserted"
-        selection, time_range = await resolve_and_print_range(database, Selection(**selected), event)
-        text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
-        jobs = kind(database, actor=by, max_ages_s=settings.max_ages_s())
+        event = (
+            "discarded" if filters.get("discard_reason") else "died" if operation_class is DeadLetters else "inserted"
+        )
+        selection, time_range = await resolve_and_print_range(database, Selection(**filters), event)
+        format_report = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
+        jobs = operation_class(database, actor=by, max_ages_s=settings.max_ages_s())
         await check_destination(database, jobs, selection, settings)
-        if kind is DeadLetters:
+        if operation_class is DeadLetters:
             warn_endpoints_excluded(selection, settings)
         pinned = await jobs.pin(selection)
-        # An erasure must be complete, so it also covers the jobs that appear while the prompt is open.
-        if not (yes or dry_run or kind is Erasure):
+        # Restrict the operation to the jobs that the user confirms. An erasure is exempt: it must be complete, so it
+        # also covers jobs that appear while the prompt is open.
+        if not (yes or dry_run or operation_class is Erasure):
             jobs.restrict_to_next_count()
 
         async def change(*, dry_run: bool) -> Report:
@@ -118,12 +127,15 @@ async def change_jobs(
             click.confirm(question, abort=True, err=True)
             report = None
         if report is None:
-            with stop_on_signal(jobs.stop), report_on_error(lambda: text(jobs.report) if jobs.report else None):
+            with (
+                stop_on_signal(jobs.stop),
+                report_on_error(lambda: format_report(jobs.report) if jobs.report else None),
+            ):
                 report = await change(dry_run=False)
         elif isinstance(jobs, Erasure) and not dry_run:
-            # There was no job to confirm, but deleted jobs may have left responses behind.
+            # The dry run found nothing to erase, but jobs that were already deleted may have left stored responses.
             await jobs.clear_orphaned_responses(pinned)
-    click.echo(text(report))
+    click.echo(format_report(report))
     for reason in report.reasons:
         print_notice(reason)
     is_partial_erasure = isinstance(jobs, Erasure) and jobs.stopped_at_limit

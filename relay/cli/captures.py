@@ -1,4 +1,4 @@
-"""`relay capture`."""
+"""`relay capture`: commands that manage change data capture on application tables."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ from relay.text.escaping import printable, printable_json
 from relay.text.messages import Message, format_message
 from relay.text.times import format_time
 
-_OF_OWNER = add_options(
+_table_and_user = add_options(
     click.argument("table", callback=not_blank),
     click.option(
         "--user",
@@ -37,7 +37,7 @@ _OF_OWNER = add_options(
 
 @dataclass(frozen=True, slots=True)
 class _Removed:
-    """`removed` is false if the table was not captured."""
+    """The result of `relay capture remove`. `removed` is false if the table was not captured."""
 
     table: str
     removed: bool
@@ -45,7 +45,7 @@ class _Removed:
 
 @dataclass(frozen=True, slots=True)
 class _Aborted:
-    """`aborted` is false if no snapshot was unfinished."""
+    """The result of `relay capture snapshot --abort`. `aborted` is false if there was no unfinished snapshot."""
 
     table: str
     destination: str | None
@@ -85,37 +85,39 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
         async with tables.connect(settings.database) as (database, user):
             if user.may_read:
                 listed = await list_captures(database)
-                captures, faulty = listed.captures, listed.faulty_jobs_advice
+                captures, advice = listed.captures, listed.faulty_jobs_advice
             else:
-                captures, faulty = await defined_captures(database), None
-        problems = [] if as_json else [each.sentence for found in captures for each in found.problems]
-        rows = [map_remedies(each, scope_commands) for each in captures]
-        return ListResult(rows, notices=[*problems, *([faulty] if faulty else [])])
+                captures, advice = await defined_captures(database), None
+        problems = [] if as_json else [problem.sentence for captured in captures for problem in captured.problems]
+        rows = [map_remedies(entry, scope_commands) for entry in captures]
+        return ListResult(rows, notices=[*problems, *([advice] if advice else [])])
 
-    return await print_list(context, load_settings(context), read, _list_text, as_json=as_json)
+    return await print_list(context, load_settings(context), read, _captures_text, as_json=as_json)
 
 
-def _list_text(captures: Sequence[Capture]) -> str:
-    head = ("TABLE", "TOPICS", "SHAPE", "COLUMNS", "TENANT", "SUBSCRIBED BY", "STATE")
+def _captures_text(captures: Sequence[Capture]) -> str:
+    header = ("TABLE", "TOPICS", "SHAPE", "COLUMNS", "TENANT", "SUBSCRIBED BY", "STATE")
     rows = [
         (
-            each.table,
-            f"{each.topic}.*",
-            each.shape,
-            ", ".join(each.columns or ["all"]),
-            each.tenant or "-",
-            "?" if each.subscribers is None else ", ".join(each.subscribers) or "none",
-            ", ".join(dict.fromkeys(problem.kind.replace("_", " ") for problem in each.problems)) or "ok",
+            entry.table,
+            f"{entry.topic}.*",
+            entry.shape,
+            ", ".join(entry.columns or ["all"]),
+            entry.tenant or "-",
+            "?" if entry.subscribers is None else ", ".join(entry.subscribers) or "none",
+            ", ".join(dict.fromkeys(problem.kind.replace("_", " ") for problem in entry.problems)) or "ok",
         )
-        for each in captures
+        for entry in captures
     ]
     return (
-        "\n".join(output.table([head, *(tuple(map(printable, row)) for row in rows)])) if rows else "no captured tables"
+        "\n".join(output.table([header, *(tuple(map(printable, row)) for row in rows)]))
+        if rows
+        else "no captured tables"
     )
 
 
 @capture.command()
-@_OF_OWNER
+@_table_and_user
 @click.option("--topic", help="Topic prefix for the .created, .updated and .deleted events.  [default: the table name]")
 @click.option(
     "--column", "columns", metavar="NAME", multiple=True, help="Include only this column in the payload. Repeatable."
@@ -147,22 +149,22 @@ async def add(context: click.Context, /, *, table: str, user: str | None, as_jso
     """
 
     async def work(settings: Settings) -> None:
-        async with tables.owned_table(settings.database.as_user(user), table, _warn) as found:
-            added = await tables.add(found, **definition)
-        for each in added.problems:
-            _warn(each.sentence)
-        topics = ", ".join(f"{added.topic}.{each}" for each in EVENTS)
+        async with tables.owned_table(settings.database.as_user(user), table, _warn) as owned:
+            added = await tables.add(owned, **definition)
+        for problem in added.problems:
+            _warn(problem.sentence)
+        topics = ", ".join(f"{added.topic}.{event}" for event in EVENTS)
         output.print_result(added, f"{printable(added.table)} sends {topics}", json=as_json)
 
     return await run_on_all(context, load_settings(context), work)
 
 
-def _warn(sentence: str) -> None:
-    print_notice(Message("warning: ", format_message(sentence)))
+def _warn(message: str) -> None:
+    print_notice(Message("warning: ", format_message(message)))
 
 
 @capture.command()
-@_OF_OWNER
+@_table_and_user
 @json_option
 @async_command
 async def remove(context: click.Context, *, table: str, user: str | None, as_json: bool) -> int:
@@ -176,8 +178,8 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
     """
 
     async def work(settings: Settings) -> None:
-        async with tables.owned_table(settings.database.as_user(user), table) as found:
-            result = _Removed(found.name, await tables.remove(found))
+        async with tables.owned_table(settings.database.as_user(user), table) as owned:
+            result = _Removed(owned.name, await tables.remove(owned))
         text = f"{printable(result.table)} {'is no longer captured' if result.removed else 'was not captured'}"
         output.print_result(result, text, json=as_json)
 
@@ -185,7 +187,7 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
 
 
 @capture.command()
-@_OF_OWNER
+@_table_and_user
 @async_command
 async def example(context: click.Context, *, table: str, user: str | None) -> None:
     """Print a sample payload for an INSERT into TABLE, without sending it.
@@ -195,12 +197,12 @@ async def example(context: click.Context, *, table: str, user: str | None) -> No
     \b
     Example: relay capture example orders --user shop | jq
     """
-    async with tables.owned_table((await select_database(context)).database.as_user(user), table) as found:
-        click.echo(printable_json(await tables.example_payload(found)))
+    async with tables.owned_table((await select_database(context)).database.as_user(user), table) as owned:
+        click.echo(printable_json(await tables.example_payload(owned)))
 
 
 @capture.command()
-@_OF_OWNER
+@_table_and_user
 @destination_option
 @click.option(
     "--backlog",
@@ -239,23 +241,23 @@ async def snapshot(
     """
     settings = await select_database(context)
     async with (
-        tables.owned_table(settings.database.as_user(user), table) as found,
+        tables.owned_table(settings.database.as_user(user), table) as owned,
         keep_awake(settings, enabled=not abort),
     ):
-        sending, name = Snapshot(found, destination, print_notice), printable(found.name)
+        sender, name = Snapshot(owned, destination, print_notice), printable(owned.name)
         if abort:
-            aborted = _Aborted(found.name, destination, await sending.abort())
+            aborted = _Aborted(owned.name, destination, await sender.abort())
             text = "snapshot aborted" if aborted.aborted else "no unfinished snapshot to abort"
             output.print_result(aborted, f"{name}: {text}", json=as_json)
             return
-        with stop_on_signal(sending.stop):
-            done = await sending.run(backlog)
-    text = f"{name}: snapshot finished, {pluralize(done.sent, 'row')} queued for {destination or 'its subscribers'}"
-    output.print_result(done, text, json=as_json)
+        with stop_on_signal(sender.stop):
+            result = await sender.run(backlog)
+    text = f"{name}: snapshot finished, {pluralize(result.sent, 'row')} queued for {destination or 'its subscribers'}"
+    output.print_result(result, text, json=as_json)
 
 
 @capture.command()
-@_OF_OWNER
+@_table_and_user
 @json_option
 @async_command
 async def dismiss(context: click.Context, *, table: str, user: str | None, as_json: bool) -> None:
@@ -268,14 +270,16 @@ async def dismiss(context: click.Context, *, table: str, user: str | None, as_js
     Example: relay capture dismiss orders --user shop
     """
     settings = await select_database(context)
-    async with tables.owned_table(settings.database.as_user(user), table) as found, keep_awake(settings, enabled=True):
-        done = await tables.dismiss(found)
-    if done.truncated_at and not done.snapshot_sent:
+    async with tables.owned_table(settings.database.as_user(user), table) as owned, keep_awake(settings, enabled=True):
+        result = await tables.dismiss(owned)
+    if result.truncated_at and not result.snapshot_sent:
         _warn(
             "no complete snapshot was sent after this TRUNCATE; if a receiver keeps a copy of the table, empty the "
             "copy and send a snapshot"
         )
     text = (
-        f"dismissed the TRUNCATE at {format_time(done.truncated_at)}" if done.truncated_at else "no TRUNCATE to dismiss"
+        f"dismissed the TRUNCATE at {format_time(result.truncated_at)}"
+        if result.truncated_at
+        else "no TRUNCATE to dismiss"
     )
-    output.print_result(done, f"{printable(done.table)}: {text}", json=as_json)
+    output.print_result(result, f"{printable(result.table)}: {text}", json=as_json)

@@ -1,4 +1,4 @@
-"""`relay check`."""
+"""`relay check`: runs the configuration and database checks and prints their results."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -62,86 +62,90 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     try:
         settings = load_settings(context)
     except ConfigError as error:
-        return _print(config_error_results(error), as_json=as_json)
-    found, destinations = check_configuration(settings)
-    found += await check_identities(destinations)
-    found += await check_proxy(settings)
-    found += await check_wake(settings)
+        return _print_results(config_error_results(error), as_json=as_json)
+    results, destinations = check_configuration(settings)
+    results += await check_identities(destinations)
+    results += await check_proxy(settings)
+    results += await check_wake(settings)
     if targets_all(context, settings):
-        code = _print(found, as_json=as_json, keyed=True)
+        code = _print_results(results, as_json=as_json, null_database=True)
         return await _check_all(context, settings, destinations, schema=schema, as_json=as_json) or code
     settings = await select_database(context, settings)
-    code = _print(found, as_json=as_json)
+    code = _print_results(results, as_json=as_json)
     citus = CitusChecker(settings)
-    async for verdict in check_database(settings, destinations, compare_schema=schema):
-        code |= _print([verdict], as_json=as_json)
-        if verdict == REACHABLE:
+    async for result in check_database(settings, destinations, compare_schema=schema):
+        code |= _print_results([result], as_json=as_json)
+        if result == REACHABLE:
             await citus.add(settings.database)
-    return code | _print(await citus.results(is_complete=not settings.databases.is_present), as_json=as_json)
+    return code | _print_results(await citus.results(is_complete=not settings.databases.is_present), as_json=as_json)
 
 
 async def _check_all(
     context: click.Context, settings: Settings, destinations: tuple[Destination, ...], *, schema: bool, as_json: bool
 ) -> int:
-    survey, citus = CrossDatabaseCheck(settings), CitusChecker(settings)
+    cross_check, citus = CrossDatabaseCheck(settings), CitusChecker(settings)
 
-    async def work(own: Settings) -> list[CheckResult]:
-        found = [each async for each in check_database(own, destinations, compare_schema=schema)]
-        await survey.add(own.database)
-        await citus.add(own.database)
-        return found
+    async def work(db_settings: Settings) -> list[CheckResult]:
+        results = [result async for result in check_database(db_settings, destinations, compare_schema=schema)]
+        await cross_check.add(db_settings.database)
+        await citus.add(db_settings.database)
+        return results
 
-    covered = await run_per_database(context, settings, work, quiet=True)
-    by_database = results_by_database(settings, covered.outcomes)
-    has_all = not (covered.list_errors or any(isinstance(each, Failed) for each in covered.outcomes.values()))
-    of_citus = await citus.results(is_complete=has_all)
-    level: Literal["fault", "warning"] = "fault" if covered.list_errors else "warning"
-    of_list = [CheckResult("list", level, each.cause, (each,)) for each in covered.findings]
-    together = [*survey.results(), *of_citus, *of_list]
+    fan_out = await run_per_database(context, settings, work, quiet=True)
+    by_database = results_by_database(settings, fan_out.outcomes)
+    is_complete = not (fan_out.list_errors or any(isinstance(outcome, Failed) for outcome in fan_out.outcomes.values()))
+    citus_results = await citus.results(is_complete=is_complete)
+    level: Literal["fault", "warning"] = "fault" if fan_out.list_errors else "warning"
+    list_results = [CheckResult("list", level, finding.cause, (finding,)) for finding in fan_out.findings]
+    combined = [*cross_check.results(), *citus_results, *list_results]
     if as_json:
-        for name, found in by_database.items():
-            for each in found:
-                sentence = scope_to_database(each.sentence, name, from_all_databases=not _resumes(each))
-                findings = tuple(finding.in_database(name) for finding in each.findings)
-                click.echo(output.as_json(replace(each, sentence=sentence, findings=findings), database=name))
+        for name, db_results in by_database.items():
+            for db_result in db_results:
+                message = scope_to_database(
+                    db_result.sentence, name, from_all_databases=not _suggests_resume(db_result)
+                )
+                findings = tuple(finding.in_database(name) for finding in db_result.findings)
+                click.echo(output.as_json(replace(db_result, sentence=message, findings=findings), database=name))
     else:
-        # The faults come last, where a terminal still shows them.
-        together = sorted([*_merged(by_database), *together], key=lambda each: _LEVELS.index(each.level))
-    _print(together, as_json=as_json, keyed=True)
-    code = _code(each for found in (*by_database.values(), of_citus) for each in found)
-    return replace(covered, list_errors=()).report_failures() or (EXIT_PARTIAL_FAILURE if covered.list_errors else code)
+        # Print errors last, so that they do not scroll off the screen.
+        combined = sorted([*_merge_results(by_database), *combined], key=lambda result: _LEVELS.index(result.level))
+    _print_results(combined, as_json=as_json, null_database=True)
+    code = _exit_code(result for db_results in (*by_database.values(), citus_results) for result in db_results)
+    return replace(fan_out, list_errors=()).report_failures() or (EXIT_PARTIAL_FAILURE if fan_out.list_errors else code)
 
 
-def _merged(by_database: Mapping[str, Sequence[CheckResult]]) -> list[CheckResult]:
-    """Returns each distinct verdict once, with the names of its databases in the subject."""
+def _merge_results(by_database: Mapping[str, Sequence[CheckResult]]) -> list[CheckResult]:
+    """Merges identical results from multiple databases, and appends the database names to each result's subject."""
     return [
-        replace(each, subject=f"{each.subject} ({join_names(names)})", sentence=_about(each, names))
-        for each, names in group_by_value(by_database).items()
+        replace(result, subject=f"{result.subject} ({join_names(names)})", sentence=_scoped_message(result, names))
+        for result, names in group_by_value(by_database).items()
     ]
 
 
-def _about(verdict: CheckResult, names: Sequence[str]) -> str:
-    if _resumes(verdict):
-        return scope_to_database(verdict.sentence, "NAME" if names[1:] else names[0])
-    return scope_to_databases(verdict.sentence, names)
+def _scoped_message(result: CheckResult, names: Sequence[str]) -> str:
+    if _suggests_resume(result):
+        return scope_to_database(result.sentence, "NAME" if names[1:] else names[0])
+    return scope_to_databases(result.sentence, names)
 
 
-def _resumes(verdict: CheckResult) -> bool:
-    """Whether the remedy has `relay resume`, which without --database would end other databases' pauses too."""
-    return any(suggests_command(each.remedy, "resume") for each in verdict.findings)
+def _suggests_resume(result: CheckResult) -> bool:
+    """Whether a remedy suggests `relay resume`, which needs --database so that it does not affect every database."""
+    return any(suggests_command(finding.remedy, "resume") for finding in result.findings)
 
 
-def _print(verdicts: Sequence[CheckResult], *, as_json: bool, keyed: bool = False) -> int:
-    """Prints the verdicts, and returns the exit code. With `keyed`, each line of JSON has `"database": null`."""
-    for found in verdicts:
-        findings = tuple(finding.in_database(OUTPUT_CONTEXT.get().database) for finding in found.findings)
-        each = replace(found, sentence=scope_commands(found.sentence), findings=findings)
+def _print_results(results: Sequence[CheckResult], *, as_json: bool, null_database: bool = False) -> int:
+    """Prints check results and returns the exit code. `null_database` adds `"database": null` to each JSON line."""
+    for result in results:
+        findings = tuple(finding.in_database(OUTPUT_CONTEXT.get().database) for finding in result.findings)
+        scoped = replace(result, sentence=scope_commands(result.sentence), findings=findings)
         if not as_json:
-            click.echo(output.check_result_text(each))
+            click.echo(output.check_result_text(scoped))
         else:
-            click.echo(output.json_line({"database": None} | asdict(each)) if keyed else output.as_json(each))
-    return _code(verdicts)
+            click.echo(
+                output.json_line({"database": None} | asdict(scoped)) if null_database else output.as_json(scoped)
+            )
+    return _exit_code(results)
 
 
-def _code(verdicts: Iterable[CheckResult]) -> int:
-    return int(any(each.level == "fault" for each in verdicts))
+def _exit_code(results: Iterable[CheckResult]) -> int:
+    return int(any(result.level == "fault" for result in results))

@@ -1,4 +1,4 @@
-"""The commands in the order of `relay --help`. The module of each is imported only when it is used."""
+"""The table of top-level commands, in the order of `relay --help`. Each command's module is imported lazily."""
 
 import importlib
 import inspect
@@ -12,7 +12,11 @@ CONFIG_HELP = "Configuration file. Accepted before or after the command.  [defau
 
 
 class CommandEntry(NamedTuple):
-    """Where a command is, as MODULE:NAME below `relay.cli`; its line in the help; and whether it has --database."""
+    """Describes a top-level command without importing it.
+
+    `import_path` is MODULE:NAME, relative to `relay.cli`. `summary` is the command's line in `relay --help`.
+    `takes_database` is whether the command accepts --database.
+    """
 
     import_path: str
     summary: str
@@ -62,7 +66,7 @@ ENTRIES = {name: entry for section in SECTIONS.values() for name, entry in secti
 
 
 class LazyCommands(Mapping[str, click.Command]):
-    """The commands by name."""
+    """Maps command names to click commands, importing each command on first access."""
 
     def __init__(self) -> None:
         self._loaded: dict[str, click.Command] = {}
@@ -80,32 +84,34 @@ class LazyCommands(Mapping[str, click.Command]):
 
 
 def config_option() -> click.Option:
-    """Returns `--config` for a command below `relay`, since people type it there too."""
+    """Returns a hidden --config option for a subcommand, so that it is also accepted after the command name."""
 
-    def take(context: click.Context, _: click.Parameter, config: Path | None) -> None:
+    def store_config(context: click.Context, _: click.Parameter, config: Path | None) -> None:
         if config is not None:
             context.obj = config
 
-    kind = click.Path(path_type=Path)
-    return click.Option(["--config", "-c"], type=kind, expose_value=False, callback=take, hidden=True, help=CONFIG_HELP)
+    path_type = click.Path(path_type=Path)
+    return click.Option(
+        ["--config", "-c"], type=path_type, expose_value=False, callback=store_config, hidden=True, help=CONFIG_HELP
+    )
 
 
 def _load(entry: CommandEntry) -> click.Command:
     module, _, name = entry.import_path.partition(":")
     command: click.Command = getattr(importlib.import_module(f"relay.cli.{module}"), name)
-    _complete(command, takes_database=entry.takes_database)
+    _add_common_options(command, takes_database=entry.takes_database)
     command.short_help = entry.summary
     return command
 
 
-def _complete(command: click.Command, *, takes_database: bool) -> None:
-    """Adds what all commands have to `command` and those below it."""
-    from relay.cli.options import database_option  # noqa: PLC0415 - it needs the configuration
+def _add_common_options(command: click.Command, *, takes_database: bool) -> None:
+    """Adds --config, --database and the short help to `command` and, recursively, to its subcommands."""
+    from relay.cli.options import database_option  # noqa: PLC0415 - imports relay.config, which is slow
 
     command.params.append(config_option())
     if takes_database and (not isinstance(command, click.Group) or command.invoke_without_command):
         database_option(command)
-    # click would cut the summary off at the end of the line, but wraps one that is set.
+    # click truncates a default short help to one line, but wraps a short help that is set explicitly.
     command.short_help = " ".join(inspect.cleandoc(command.help or "").partition("\n\n")[0].split())
-    for each in command.commands.values() if isinstance(command, click.Group) else ():
-        _complete(each, takes_database=takes_database)
+    for subcommand in command.commands.values() if isinstance(command, click.Group) else ():
+        _add_common_options(subcommand, takes_database=takes_database)

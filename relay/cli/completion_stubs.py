@@ -1,6 +1,6 @@
-"""Stand-ins for the commands, with which the shell completes a line without importing them.
+"""Lightweight stubs of the commands, which let shell completion run without importing the real commands.
 
-`make generate` writes completion_stubs.jsonl from the real commands: a line for each command, and one for each parameter.
+`make generate` writes completion_stubs.jsonl from the real commands, with one line per command and one per parameter.
 """
 
 import json
@@ -19,33 +19,33 @@ Line = Mapping[str, Any]
 
 
 def load_stubs() -> Mapping[str, click.Command]:
-    """Returns a stand-in for each command."""
-    found: dict[str, click.Command] = {"": (top := click.Group())}
+    """Reads completion_stubs.jsonl and returns the stubs of the top-level commands, by name."""
+    by_path: dict[str, click.Command] = {"": (root := click.Group())}
     for line in map(json.loads, FILE.read_text(encoding="utf-8").splitlines()):
         path = line["command"]
         if "summary" not in line:
-            found[path].params.append(_parameter(line))
+            by_path[path].params.append(_build_parameter(line))
             continue
-        above, _, name = path.rpartition(" ")
-        kind = click.Group if line.get("group") else click.Command
-        found[path] = kind(name, params=[config_option()], short_help=line["summary"])
-        if isinstance(group := found[above], click.Group):
-            group.add_command(found[path])
-    return top.commands
+        parent_path, _, name = path.rpartition(" ")
+        command_class = click.Group if line.get("group") else click.Command
+        by_path[path] = command_class(name, params=[config_option()], short_help=line["summary"])
+        if isinstance(group := by_path[parent_path], click.Group):
+            group.add_command(by_path[path])
+    return root.commands
 
 
-def _parameter(line: Line) -> click.Parameter:
-    kind = click.Choice(line["choices"]) if "choices" in line else click.Path() if line.get("path") else None
-    shared: dict[str, Any] = {
-        "type": kind,
+def _build_parameter(line: Line) -> click.Parameter:
+    parameter_type = click.Choice(line["choices"]) if "choices" in line else click.Path() if line.get("path") else None
+    common_kwargs: dict[str, Any] = {
+        "type": parameter_type,
         "shell_complete": NameCompleter(tuple(line["names"])) if "names" in line else None,
     }
     if "flags" not in line:
-        return click.Argument([line["name"]], nargs=-1 if line.get("many") else 1, required=False, **shared)
+        return click.Argument([line["name"]], nargs=-1 if line.get("many") else 1, required=False, **common_kwargs)
     return click.Option(
         [line["name"], *line["flags"]],
         is_flag=line.get("switch", False),
         multiple=line.get("many", False),
         help=line.get("help"),
-        **shared,
+        **common_kwargs,
     )

@@ -1,4 +1,4 @@
-"""The commands for dead letters."""
+"""`relay dead`: commands that list, inspect, redrive and discard dead letters."""
 
 import functools
 from collections.abc import Sequence
@@ -85,7 +85,7 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
             with ProgressDisplay() as dead_letters.progress:
                 jobs = await dead_letters.find(selection)
         counts.append(len(jobs))
-        # The table has this remark in its last line.
+        # Only JSON output needs the --limit notice, because the text table includes it in its last line.
         limit = filters["limit"]
         return ListResult(jobs, time_range, limit_notices(limit, has_more=as_json and len(jobs) == limit))
 
@@ -119,11 +119,11 @@ async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filt
             await check_destination(database, DeadLetters(database, actor=current_actor()), selection, settings)
             warn_endpoints_excluded(selection, settings)
             with ProgressDisplay() as progress:
-                found, _ = await dead_groups(database, selection, limit=limit, progress=progress)
-        remarks = [f"showing the {limit:,} largest of {found.total:,} groups"] if found.total > limit else []
-        if any(advice_for_error(each.error) for each in found.groups):
-            remarks.append(f"for lease_expired, {LEASE_ADVICE}")
-        return ListResult(found.groups, time_range, remarks)
+                result, _ = await dead_groups(database, selection, limit=limit, progress=progress)
+        notices = [f"showing the {limit:,} largest of {result.total:,} groups"] if result.total > limit else []
+        if any(advice_for_error(group.error) for group in result.groups):
+            notices.append(f"for lease_expired, {LEASE_ADVICE}")
+        return ListResult(result.groups, time_range, notices)
 
     return await print_list(context, load_settings(context), read, dead_groups_text, as_json=as_json)
 
@@ -139,11 +139,11 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     Example: relay dead show 4711
     """
     settings = await select_database(context)
-    budgets = settings.max_attempts_by_destination()
+    max_attempts = settings.max_attempts_by_destination()
     async with open_database(settings) as database:
-        shown = await DeadLetters(database, actor=current_actor()).show(job_id, budgets=budgets)
-    shown = await add_request_preview(shown, settings.destinations_without_secrets(), settings.database.name)
-    click.echo(output.as_json(shown) if as_json else dead_letter_text(shown))
+        details = await DeadLetters(database, actor=current_actor()).show(job_id, budgets=max_attempts)
+    details = await add_request_preview(details, settings.destinations_without_secrets(), settings.database.name)
+    click.echo(output.as_json(details) if as_json else dead_letter_text(details))
 
 
 @dead.command()

@@ -1,4 +1,4 @@
-"""`relay demo`."""
+"""`relay demo`: starts the self-contained demo in `relay.demo`."""
 
 import sys
 
@@ -23,7 +23,7 @@ def demo(*, seconds: int, as_json: bool, tenants: bool) -> None:
     """
     try:
         unblock_signals()
-        from relay.demo.main import run as run_demo  # noqa: PLC0415 - its packages come with the demo extra
+        from relay.demo.main import run as run_demo  # noqa: PLC0415 - needs the optional `demo` extra
 
         sys.exit(run_demo(seconds, as_json, tenants=tenants))
     except ImportError as error:

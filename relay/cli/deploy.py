@@ -1,4 +1,4 @@
-"""The commands of a deployment: `migrate` and `sync`."""
+"""The commands to run during a deployment: `relay migrate` and `relay sync`."""
 
 import functools
 
@@ -58,7 +58,7 @@ async def migrate(
     if sql:
         click.echo(upgrade.build_script(after, one_login=roles is False), nl=False)
         return 0
-    work = _compare if only_check else functools.partial(_migrate, roles=roles)
+    work = _check_schema_version if only_check else functools.partial(_migrate, roles=roles)
     return await run_on_all(
         context, load_settings(context), work, skip_unreachable=skip_unreachable, reject_empty_list=False
     )
@@ -68,7 +68,7 @@ def _warn(text: str) -> None:
     print_notice(f"warning: {text}")
 
 
-async def _compare(settings: Settings) -> int:
+async def _check_schema_version(settings: Settings) -> int:
     comparison = await migrations.compare_schema_version(
         settings.database.current_dsn(),
         endpoints=settings.endpoints.is_present,
@@ -121,25 +121,25 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
             "destinations: none is configured; add one to the configuration file (--config, RELAY_CONFIG or "
             "./relay.yaml)"
         )
-    several, known = targets_all(context, settings), set[str]()
+    is_multidb, found_names = targets_all(context, settings), set[str]()
 
-    async def work(own: Settings) -> int:
-        async with open_database(own, wake=True) as database:
-            registry, unwanted = Destinations(database, actor=current_actor()), retire
-            if several and retire:
-                # A database that joined later may never have had the destination.
-                here = {*own.destinations, *(each.name for each in await registry.registered())}
-                unwanted = tuple(name for name in retire if name in here)
-                known.update(unwanted)
-            generation = own.registry.generation
-            synced = await registry.sync(destinations, generation=generation, retire=unwanted, endpoints=policy)
+    async def work(db_settings: Settings) -> int:
+        async with open_database(db_settings, wake=True) as database:
+            registry, to_retire = Destinations(database, actor=current_actor()), retire
+            if is_multidb and retire:
+                # Retire only the names that this database has: a database added later may never have had them.
+                existing = {*db_settings.destinations, *(entry.name for entry in await registry.registered())}
+                to_retire = tuple(name for name in retire if name in existing)
+                found_names.update(to_retire)
+            generation = db_settings.registry.generation
+            synced = await registry.sync(destinations, generation=generation, retire=to_retire, endpoints=policy)
             code = _report_sync(synced, await registry.served_names(), as_json=as_json)
-            if warning := retention_warning(own.retention, synced.not_configured):
+            if warning := retention_warning(db_settings.retention, synced.not_configured):
                 print_notice(warning)
             return code
 
     code = await run_on_all(context, settings, work, skip_unreachable=skip_unreachable, reject_empty_list=False)
-    if several and (unknown := sorted(set(retire) - known)):
+    if is_multidb and (unknown := sorted(set(retire) - found_names)):
         print_notice(f"{', '.join(unknown)}: not retired, because it is not registered in any of the synced databases")
         return code or 5
     return code

@@ -48,23 +48,23 @@ async def ping(
     \b
     Example: relay ping billing
     """
-    from relay.operator.trials import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
+    from relay.operator.trials import ping as pinging  # noqa: PLC0415 - loads the HTTP client, which is slow
 
     settings = await select_database(context)
     if dry_run:
-        request = sending.preview_ping(settings.resolved_destinations(), destination, settings.database.name)
+        request = pinging.preview_ping(settings.resolved_destinations(), destination, settings.database.name)
         click.echo(output.as_json(request) if as_json else request.text)
         return 0
     destinations = settings.resolved_destinations()
-    pinged = await sending.ping(destinations, destination, settings.database.name)
+    pinged = await pinging.ping(destinations, destination, settings.database.name)
     click.echo(output.as_json(pinged) if as_json else output.ping_text(pinged))
     if not (once or as_json) and (
-        checked := await sending.check_signature(destinations, pinged, settings.database.name)
+        checked := await pinging.check_signature(destinations, pinged, settings.database.name)
     ):
         click.secho(printable(checked.message), fg="yellow" if checked.accepted else None)
     try:
         async with open_database(settings) as database:
-            await sending.record_ping(database, pinged, actor=by, why=why)
+            await pinging.record_ping(database, pinged, actor=by, why=why)
     except (RelayError, *DATABASE_ERRORS) as error:
         print_notice(f"not recorded in the audit log: {to_relay_error(error)}")
     return 0 if pinged.delivered else 1
@@ -140,14 +140,14 @@ async def resume(
             if dry_run:
                 print_text(printable((await registry.forecast(destination, "resume", now=now)).sentence))
                 return
-            probes = _probes(settings, asleep=await registry.is_asleep()) if now else ""
+            probe_text = _probe_text(settings, asleep=await registry.is_asleep()) if now else ""
             was_paused = await registry.resume(destination, now=now, why=why)
-        print_text(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
+        print_text(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probe_text}")
 
     return await run_on_all(context, load_settings(context), work)
 
 
-def _probes(settings: Settings, *, asleep: bool) -> str:
+def _probe_text(settings: Settings, *, asleep: bool) -> str:
     if not asleep:
         return f"; a replica will send a request within {HEARTBEAT_S:g} s"
     when = "after the wake request" if settings.web.wake_url else "at the next visit, or after a wake request"

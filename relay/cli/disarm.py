@@ -1,4 +1,4 @@
-"""The command for a copy of production."""
+"""`relay disarm-copy`: empties the outbox in a copy of a production database."""
 
 import click
 
@@ -57,13 +57,13 @@ async def disarm_copy(
             why=why,
             on_message=print_notice,
         )
-    click.echo(output.as_json(disarmed) if as_json else _sentence(disarmed))
+    click.echo(output.as_json(disarmed) if as_json else _result_text(disarmed))
     if disarmed.captures:
         print_notice(Message("captures are kept on these tables: ", ", ".join(disarmed.captures)))
         print_notice(_ANONYMIZE_FIRST)
 
 
-def _sentence(disarmed: disarming.DisarmResult) -> str:
+def _result_text(disarmed: disarming.DisarmResult) -> str:
     cap = disarming.COUNT_CAP
     timers = f"{pluralize(disarmed.timers, 'timer', cap=cap)}, " if disarmed.timers else ""
     counts = (

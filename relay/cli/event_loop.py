@@ -1,4 +1,4 @@
-"""The event loop of a command: uvloop where it is installed, since a delivery takes an eighth less CPU time on it."""
+"""Runs a command's event loop. Uses uvloop if it is installed, which cuts CPU time per delivery by about 12%."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,8 @@ def run(coroutine: Coroutine[Any, Any, _T]) -> _T:
     try:
         return runner.run(coroutine)
     finally:
-        # Closing takes a thread and two file descriptors. A lack of them must not replace the command's exit code.
+        # Closing the loop needs a thread and two file descriptors. If they are exhausted, the resulting error must not
+        # replace the command's exit code.
         with contextlib.suppress(OSError, RuntimeError):
             runner.close()
 
@@ -27,10 +28,10 @@ def _new_loop() -> asyncio.AbstractEventLoop:
         return asyncio.new_event_loop()
 
     class Loop(uvloop.Loop):
-        """Connects to an IP address without a thread, as asyncio's own loop does.
+        """A uvloop loop that connects to an IP address without using a thread, like asyncio's default loop.
 
-        uvloop's `sock_connect` looks its address up without a socket type, and such a look-up always goes to the
-        threads of libuv. If these cannot be started, libuv aborts the process.
+        uvloop's `sock_connect` calls `getaddrinfo` without a socket type, and such a lookup always runs in libuv's
+        thread pool. libuv aborts the process if it cannot start those threads.
         """
 
         async def getaddrinfo(self, host: Any, port: Any, **hints: int) -> Any:

@@ -1,4 +1,4 @@
-"""Formats the findings for `relay status`."""
+"""Formats findings (diagnosed problems, each with a cause and a remedy) for `relay status`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -10,50 +10,55 @@ from relay.text.counts import join_names
 from relay.text.escaping import printable
 from relay.text.times import format_time
 
-_SHOWN = 20
+_MAX_FINDINGS = 20
 
 
 def findings_lines(findings: Sequence[Finding]) -> list[str]:
-    """Four lines for each of the first findings; nothing without a finding."""
-    return _block([_lines(each, each.subject) for each in findings[:_SHOWN]], len(findings))
+    """Formats up to `_MAX_FINDINGS` findings as four lines each, and notes how many were omitted."""
+    return _join_blocks(
+        [_finding_lines(finding, finding.subject) for finding in findings[:_MAX_FINDINGS]], len(findings)
+    )
 
 
 def merged_findings_lines(by_database: Mapping[str, Sequence[Finding]]) -> list[str]:
-    """The same for several databases. A finding that has the same remedy in several of them is shown once."""
+    """Formats the findings of multiple databases. Findings with the same code, subject and remedy are shown once."""
     groups: dict[tuple[str, str, str], dict[str, Finding]] = {}
     for name, findings in by_database.items():
-        for each in findings:
-            key = each.code, "" if each.subject == name else each.subject, each.remedy
-            groups.setdefault(key, {}).setdefault(name, each)
-    by_first = {next(iter(group.values())): group for group in groups.values()}
-    return _block([_merged(first, by_first[first]) for first in sort_by_severity(by_first)[:_SHOWN]], len(by_first))
+        for finding in findings:
+            key = finding.code, "" if finding.subject == name else finding.subject, finding.remedy
+            groups.setdefault(key, {}).setdefault(name, finding)
+    groups_by_first = {next(iter(group.values())): group for group in groups.values()}
+    return _join_blocks(
+        [_group_lines(first, groups_by_first[first]) for first in sort_by_severity(groups_by_first)[:_MAX_FINDINGS]],
+        len(groups_by_first),
+    )
 
 
-def _merged(first: Finding, group: Mapping[str, Finding]) -> list[str]:
+def _group_lines(first: Finding, group: Mapping[str, Finding]) -> list[str]:
     names = [name for name in group if name]
     if not names or first.code in REPLICA_CODES:
-        return _lines(first, first.subject)
-    about = join_names(names, 3) if first.subject == names[0] else f"{first.subject} in {join_names(names, 3)}"
-    if any(each.cause != first.cause for each in group.values()):
+        return _finding_lines(first, first.subject)
+    subject = join_names(names, 3) if first.subject == names[0] else f"{first.subject} in {join_names(names, 3)}"
+    if any(finding.cause != first.cause for finding in group.values()):
         first = replace(first, cause=f"in {names[0]}, {first.cause}")
     if names[1:]:
-        first = replace(first, headline=f"in {names[0]}, {first.headline}")  # its size is that of one database
-    # Without --database, a resume would also end the pauses of other databases.
-    return _lines(first.in_database("NAME" if names[1:] else names[0]), about)
+        first = replace(first, headline=f"in {names[0]}, {first.headline}")  # its counts cover only that database
+    # Always add --database to the suggested command. Without it, `relay resume` would affect every database.
+    return _finding_lines(first.in_database("NAME" if names[1:] else names[0]), subject)
 
 
-def _lines(each: Finding, about: str) -> list[str]:
-    since = f", since {format_time(each.since)}" if each.since else ""
-    colour = "red" if each.level == "critical" else "yellow"
-    head = click.style(printable(f"{each.level} {each.code}: {about}"), fg=colour, bold=True)
+def _finding_lines(finding: Finding, subject: str) -> list[str]:
+    since = f", since {format_time(finding.since)}" if finding.since else ""
+    color = "red" if finding.level == "critical" else "yellow"
+    heading = click.style(printable(f"{finding.level} {finding.code}: {subject}"), fg=color, bold=True)
     return [
-        head + since,
-        f"  {printable(each.headline)}",
-        f"  cause:  {printable(each.cause)}",
-        f"  remedy: {printable(each.remedy)}",
+        heading + since,
+        f"  {printable(finding.headline)}",
+        f"  cause:  {printable(finding.cause)}",
+        f"  remedy: {printable(finding.remedy)}",
     ]
 
 
-def _block(blocks: Sequence[list[str]], total: int) -> list[str]:
+def _join_blocks(blocks: Sequence[list[str]], total: int) -> list[str]:
     more = [f"{total - len(blocks):,} more findings; use --json to see all"] if total > len(blocks) else []
-    return [*(line for each in blocks for line in each), *more]
+    return [*(line for block in blocks for line in block), *more]

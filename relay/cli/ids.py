@@ -1,4 +1,4 @@
-"""The command for after a restore or a failover."""
+"""`relay advance-ids`: prevents the reuse of job ids after a restore or failover."""
 
 import click
 
@@ -9,7 +9,7 @@ from relay.cli.printing import print_notice
 from relay.cli.runner import async_command, current_actor, open_database
 from relay.operator.restore import advance_ids as ids
 
-_AHEAD = (
+_IDS_AHEAD_OF_CLOCK = (
     "relay: job ids are ahead of the database's clock, so lost transactions may have used even higher ones: run the "
     "command again with --past and the highest Relay-Sequence that any receiver has seen"
 )
@@ -42,10 +42,10 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     """
     async with open_database(await select_database(context), wake=True) as database:
         advanced = await ids.advance_ids(database, past=past, actor=current_actor(), why=why)
-    sentence = f"new job ids start above {advanced.to_id}; the sequence was at {advanced.from_id}"
-    click.echo(output.as_json(advanced) if as_json else sentence)
+    message = f"new job ids start above {advanced.to_id}; the sequence was at {advanced.from_id}"
+    click.echo(output.as_json(advanced) if as_json else message)
     if advanced.overtaking:
         print_notice(advanced.overtaking.message)
     if not advanced.complete:
-        click.echo(_AHEAD, err=True)
+        click.echo(_IDS_AHEAD_OF_CLOCK, err=True)
     return 0 if advanced.complete else 5

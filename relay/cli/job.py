@@ -1,4 +1,4 @@
-"""The commands for jobs in any status."""
+"""`relay job`: commands that list, inspect, retry, cancel and erase jobs in any status."""
 
 import asyncio
 import functools
@@ -51,7 +51,7 @@ def job() -> None:
     """List, inspect, retry, cancel or erase jobs."""
 
 
-def _cursor(context: click.Context, parameter: click.Parameter, value: str | None) -> Cursor | None:
+def _cursor_callback(context: click.Context, parameter: click.Parameter, value: str | None) -> Cursor | None:
     try:
         return None if value is None else parse_cursor(value)
     except ValueError as error:
@@ -82,17 +82,21 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     Example: relay job show 4711
     """
     settings = await select_database(context)
-    budgets, makers, gap = settings.max_attempts_by_destination(), settings.destinations_without_secrets(), ""
+    max_attempts, destinations, separator = (
+        settings.max_attempts_by_destination(),
+        settings.destinations_without_secrets(),
+        "",
+    )
     async with open_database(settings) as database:
         with ProgressDisplay() as progress:
             jobs = Jobs(database, actor=current_actor())
-            async for found in jobs.search(
-                id_or_key, by_key=by_key, budgets=budgets, content=content, in_id_order=as_json, progress=progress
+            async for matches in jobs.search(
+                id_or_key, by_key=by_key, budgets=max_attempts, content=content, in_id_order=as_json, progress=progress
             ):
-                for each in found:
-                    shown = scope_job_commands(await add_request_preview(each, makers, settings.database.name))
-                    progress.echo(output.as_json(shown) if as_json else gap + job_text(shown, budgets))
-                    gap = "\n"
+                for match in matches:
+                    details = scope_job_commands(await add_request_preview(match, destinations, settings.database.name))
+                    progress.echo(output.as_json(details) if as_json else separator + job_text(details, max_attempts))
+                    separator = "\n"
 
 
 @job.command(name="list")
@@ -116,7 +120,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 )
 @click.option(
     "--cursor",
-    callback=_cursor,
+    callback=_cursor_callback,
     help="Fetch the next page, using the cursor printed by the previous command.",
 )
 @json_option
@@ -144,21 +148,23 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
     if cursor is not None:
         await select_database(context, settings)
 
-    stop, so_far = asyncio.Event(), dict[str, ListResult[ListedJob]]()
-    several, early = targets_all(context, settings), IncrementalPrinter(jobs_text, as_json=as_json)
+    stop, partial_results = asyncio.Event(), dict[str, ListResult[ListedJob]]()
+    is_multidb, printer = targets_all(context, settings), IncrementalPrinter(jobs_text, as_json=as_json)
 
-    async def read(own: Settings) -> ListResult[ListedJob]:
-        async with open_database(own) as database:
+    async def read(db_settings: Settings) -> ListResult[ListedJob]:
+        async with open_database(db_settings) as database:
             selection, time_range = await resolve_and_print_range(database, Selection(**options), "inserted")
             command = await timer_list_command(database, entity_key=selection.entity_key, tenant=selection.tenant)
-            of_timers = [f"timers are not listed here; see `{command}`"] if command else []
+            timer_notices = [f"timers are not listed here; see `{command}`"] if command else []
 
-            def keep(page: JobPage) -> None:
-                # The lists of several databases are printed one after the other.
-                if not (several or page.complete):
-                    early.print(page.jobs, time_range, own.database.name, progress.echo)
-                remarks = [*of_timers, *_remarks_on(page, selection, payloads=bool(payload))]
-                so_far[own.database.name] = ListResult(page.jobs[len(early.printed_rows) :], time_range, remarks)
+            def record_page(page: JobPage) -> None:
+                # Print rows early only for a single database. Concurrent searches would interleave their output.
+                if not (is_multidb or page.complete):
+                    printer.print(page.jobs, time_range, db_settings.database.name, progress.echo)
+                notices = [*timer_notices, *_page_notices(page, selection, has_payload_filter=bool(payload))]
+                partial_results[db_settings.database.name] = ListResult(
+                    page.jobs[len(printer.printed_rows) :], time_range, notices
+                )
 
             query = JobQuery(selection, status, payload=payload, sort=sort)
             try:
@@ -170,22 +176,26 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
                         cursor=cursor,
                         max_batches=None,
                         progress=progress,
-                        on_partial_page=keep,
+                        on_partial_page=record_page,
                     )
             except ValueError as error:
                 raise click.UsageError(str(error)) from error
-            keep(page)
+            record_page(page)
             if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
-                await Destinations(database).reject_unknown_filter(options["destination"], own.destinations)
-        return so_far[own.database.name]
+                await Destinations(database).reject_unknown_filter(options["destination"], db_settings.destinations)
+        return partial_results[db_settings.database.name]
 
     def text(jobs: Sequence[ListedJob]) -> str:
-        return "no match so far" if stop.is_set() and not (jobs or early.printed_rows) else early.format_remaining(jobs)
+        return (
+            "no match so far"
+            if stop.is_set() and not (jobs or printer.printed_rows)
+            else printer.format_remaining(jobs)
+        )
 
     with stop_on_signal(stop):
         code = await run_until(stop, print_list(context, settings, read, text, as_json=as_json))
     if code is None:
-        print_results(so_far, text, multidb=several, as_json=as_json)
+        print_results(partial_results, text, multidb=is_multidb, as_json=as_json)
     if code is None or stop.is_set():
         raise StoppedError("interrupted")
     return code
@@ -196,14 +206,16 @@ def _check_payload_range(payload: str | None, options: dict[str, Any]) -> None:
         raise click.UsageError("--payload needs --since: payloads have no index")
 
 
-def _remarks_on(page: JobPage, selection: Selection, *, payloads: bool) -> Iterator[str]:
-    dead_of_endpoints = any(each.status == "dead" and is_endpoint(each.destination or "") for each in page.jobs)
-    if dead_of_endpoints and selection.tenant is None and selection.one_destination is None:
+def _page_notices(page: JobPage, selection: Selection, *, has_payload_filter: bool) -> Iterator[str]:
+    has_endpoint_dead_letters = any(
+        listed.status == "dead" and is_endpoint(listed.destination or "") for listed in page.jobs
+    )
+    if has_endpoint_dead_letters and selection.tenant is None and selection.one_destination is None:
         yield (
             "`relay dead redrive` and `relay dead discard` exclude dead letters of endpoints unless you select them "
             "by ID, --tenant or --destination"
         )
-    if payloads:
+    if has_payload_filter:
         yield f"{pluralize(page.payloads, 'payload')} examined"
     if page.cursor is not None:
         reason = "more jobs match" if page.complete else "not all jobs were examined"
@@ -310,10 +322,10 @@ async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> 
 
 
 def _check_selection(job_id: int | None, options: dict[str, Any]) -> None:
-    many = has_filter(options) or options["unrouted"]
-    if job_id is None and not many:
+    is_bulk = has_filter(options) or options["unrouted"]
+    if job_id is None and not is_bulk:
         raise click.UsageError("nothing selected: pass an ID, a filter such as --destination, or --unrouted")
-    if job_id is not None and many:
+    if job_id is not None and is_bulk:
         raise click.UsageError("an ID and filters cannot be combined")
     if job_id is not None and (options["limit"] or options["rate_per_s"]):
         raise click.UsageError("--limit and --rate cannot be combined with an ID")

@@ -1,4 +1,4 @@
-"""Formats jobs, dead letters and attempts for people."""
+"""Formats jobs, dead letters and delivery attempts as human-readable text."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -25,68 +25,78 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable
 from relay.text.times import format_time
 
-# A tenant writes the description of its endpoint, and a long one would push every other column aside.
-_LONGEST_DESCRIPTION = 40
-# The delays that a job's history already shows.
-_IN_HISTORY = frozenset({"failures", "dead", "redrive", "replay"})
+# Endpoint descriptions are truncated to this length in tables, because tenants can write very long descriptions.
+_MAX_DESCRIPTION_LENGTH = 40
+# The reasons for a delay that a job's history table already shows, so they need no separate breakdown.
+_REASONS_IN_HISTORY = frozenset({"failures", "dead", "redrive", "replay"})
 
 
-def scope_job_commands(shown: JobDetails) -> JobDetails:
-    """Returns the job with --database in the command that its reason suggests."""
-    why = scope_commands(shown.why)
-    timeline = [replace(each, event=why) if each.event == shown.why else each for each in shown.timeline]
-    return replace(shown, why=why, timeline=timeline)
+def scope_job_commands(details: JobDetails) -> JobDetails:
+    """Returns `details` with --database added to any command that the job's status explanation (`why`) suggests."""
+    why = scope_commands(details.why)
+    timeline = [replace(entry, event=why) if entry.event == details.why else entry for entry in details.timeline]
+    return replace(details, why=why, timeline=timeline)
 
 
 def job_text(details: JobDetails, max_attempts: Mapping[str, int]) -> str:
-    """A job's summary, latest response, details and history. `budgets` comes from `Settings.budgets`."""
+    """Formats a job's summary, latest response, fields and history for `relay job show`.
+
+    `max_attempts` is the attempt limit per destination, from `Settings.max_attempts_by_destination`.
+    """
     job = details.job
     name = f"job {job.id} for {job.destination}" if job.destination else f"job {job.id}"
     lines = [click.style(printable(f"{name}: {details.why}"), bold=True), ""]
-    earlier = group_responses(job)
-    if latest := next((each for each in reversed(job.story.requests) if each.outcome != "running"), None):
-        body = earlier.pop() if earlier and latest.number in earlier[-1].numbers else None
+    responses = group_responses(job)
+    if latest := next((request for request in reversed(job.story.requests) if request.outcome != "running"), None):
+        body = responses.pop() if responses and latest.number in responses[-1].numbers else None
         status = latest.status or ("none" if latest.error else "not recorded")
-        lines += [*_response(f"latest response: {status}", body), ""]
+        lines += [*_response_lines(f"latest response: {status}", body), ""]
     lines += table(
-        [(f"  {name}", printable(str(value))) for name, value in _facts(details, max_attempts) if value is not None]
+        [
+            (f"  {name}", printable(str(value)))
+            for name, value in _job_fields(details, max_attempts)
+            if value is not None
+        ]
     )
-    lines += [*_waits(job), *_history(details)]
-    for each in earlier:
-        lines += ["", *_response(f"response to {each.requests}:", each)]
+    lines += [*_wait_lines(job), *_history_lines(details)]
+    for group in responses:
+        lines += ["", *_response_lines(f"response to {group.requests}:", group)]
     if details.content is not None:
         lines += ["", *(f"  {name}: {printable(value)}" for name, value in details.content.headers.items())]
         lines.append(
             f"  {printable(details.content.text) if details.content.text is not None else details.content.base64}"
         )
-    if details.request and (result := request_body_text(details.request)):
-        lines += ["", "  request with the current configuration:", f"  {result}"]
+    if details.request and (body_text := request_body_text(details.request)):
+        lines += ["", "  request with the current configuration:", f"  {body_text}"]
     return "\n".join(lines)
 
 
-def _response(heading: str, response: ResponseGroup | None) -> list[str]:
+def _response_lines(heading: str, response: ResponseGroup | None) -> list[str]:
     if response is None:
         return [f"  {heading}"]
     return [f"  {heading}", f"  {'' if response.is_text else 'base64: '}{printable(response.body)}"]
 
 
 def request_line(request: JobRequest) -> str:
-    """The method, the path, and the content type that an entry of `requests` sets."""
+    """Formats a request's method and path, plus its content type if the request template sets one."""
     line = f"{request.method} {request.path}".strip() + (f" as {request.content_type}" if request.content_type else "")
     return f"{line} or {request.otherwise}, depending on the payload" if request.otherwise else line
 
 
 def request_body_text(request: JobRequest) -> str | None:
-    """The body of a request, or why it would not be sent; None if the payload is sent, or is not shown."""
+    """Returns the body rendered from the request template, or the error that would dead-letter the job.
+
+    Returns None if the payload is sent unmodified, or if the payload was not loaded.
+    """
     if request.fault:
         return printable(f"would be a dead letter: {request.fault}")
     return None if request.body is None else printable(request.body) or "no body"
 
 
-def _facts(shown: JobDetails, budgets: Mapping[str, int]) -> list[tuple[str, object]]:
-    job, story, request = shown.job, shown.job.story, shown.request
+def _job_fields(details: JobDetails, max_attempts: Mapping[str, int]) -> list[tuple[str, object]]:
+    job, story, request = details.job, details.job.story, details.request
     destination = job.destination or ""
-    limit = job.max_attempts or budgets.get(PREFIX if is_endpoint(destination) else destination)
+    limit = job.max_attempts or max_attempts.get(PREFIX if is_endpoint(destination) else destination)
     is_waiting, due = job.status in {"pending", "blocked"}, format_time(job.run_at)
     return [
         ("status", state_label(job.status, job.attempts).text.lower()),
@@ -97,7 +107,7 @@ def _facts(shown: JobDetails, budgets: Mapping[str, int]) -> list[tuple[str, obj
         ("idempotency key", job.idempotency_key),
         ("attempts left", attempts_left(job.attempts, limit) if is_waiting and limit else None),
         ("priority", job.priority),
-        ("due", due if is_waiting and f"scheduled for {due}" not in shown.why else None),
+        ("due", due if is_waiting and f"scheduled for {due}" not in details.why else None),
         ("planned attempt", f"{format_time(story.planned_at)}, after early tries" if story.is_next_early else None),
         ("expires", format_time(job.expires_at) if job.expires_at else None),
         ("extra header", "Relay-Redrive: true" if job.redrive else None),
@@ -108,28 +118,33 @@ def _facts(shown: JobDetails, budgets: Mapping[str, int]) -> list[tuple[str, obj
     ]
 
 
-def _waits(job: JobState) -> list[str]:
-    """The breakdown of a job's delay, unless it would only repeat the summary or the history."""
+def _wait_lines(job: JobState) -> list[str]:
+    """Formats a table of when and why the job waited, unless it would only repeat the summary or the history."""
     story = job.story
-    if all(each.reason in _IN_HISTORY for each in story.waits) or (job.status == "done" and len(story.waits) == 1):
+    if all(wait.reason in _REASONS_IN_HISTORY for wait in story.waits) or (
+        job.status == "done" and len(story.waits) == 1
+    ):
         return []
     rows = [
         (
-            f"  {format_time(each.since)}",
-            format_elapsed(each.duration_s) + " so far" * each.ongoing,
-            printable(each.text),
+            f"  {format_time(wait.since)}",
+            format_elapsed(wait.duration_s) + " so far" * wait.ongoing,
+            printable(wait.text),
         )
-        for each in story.waits
+        for wait in story.waits
     ]
     return ["", *table([("  WAITED FROM", "FOR", "WHY"), *rows])]
 
 
-def _history(shown: JobDetails) -> list[str]:
-    """The timeline. A row of several requests has the time of the first, and the other values of the last."""
+def _history_lines(details: JobDetails) -> list[str]:
+    """Formats the job's timeline as a table.
+
+    Repeated requests are collapsed into one row, which shows the first request's time and the last request's details.
+    """
     rows: list[tuple[str, ...]] = [("  AT", "TOOK", "REPLICA", "TRACE", "EVENT")]
-    traces = {None, producer_trace_id(shown.job)}
-    # The moment without a time repeats the summary.
-    for entry in collapse_timeline(shown.job, [each for each in shown.timeline if each.at]):
+    seen_traces = {None, producer_trace_id(details.job)}
+    # Skip the timeline entry without a timestamp: it describes the current state, which the summary already shows.
+    for entry in collapse_timeline(details.job, [moment for moment in details.timeline if moment.at]):
         first, last = entry.moments[0], entry.moments[-1]
         event = entry.event + (f" ({entry.attempts})" if entry.attempts else "")
         rows.append(
@@ -137,35 +152,35 @@ def _history(shown: JobDetails) -> list[str]:
                 f"  {format_time(first.at)}",
                 "-" if last.duration_s is None else format_elapsed(last.duration_s),
                 printable(last.replica or "-"),
-                "-" if last.trace_id in traces else str(last.trace_id),
+                "-" if last.trace_id in seen_traces else str(last.trace_id),
                 printable(event) + (f", last at {format_time(last.at)}" if last is not first else ""),
             )
         )
-        traces.add(last.trace_id)
+        seen_traces.add(last.trace_id)
     if all(row[3] == "-" for row in rows[1:]):
         rows = [(*row[:3], row[4]) for row in rows]
-    notes = (pruned_note(shown.job.story), restart_note(shown.job.story))
+    notes = (pruned_note(details.job.story), restart_note(details.job.story))
     return ["", *table(rows), *(f"  {note}" for note in notes if note)]
 
 
 def jobs_text(jobs: Sequence[ListedJob]) -> str:
-    """The table of `relay job list`."""
-    head = ("ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "TOOK", "ERROR")
+    """Formats jobs as the table that `relay job list` prints."""
+    header = ("ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "TOOK", "ERROR")
     rows = [
         (
-            str(each.id),
-            _status_text(each),
-            each.destination or "-",
-            each.topic,
-            printable(each.entity_key or "-"),
-            str(each.attempts),
-            format_time(each.created_at),
-            "-" if (seconds := delivery_latency_s(each)) is None else format_elapsed(seconds),
-            printable(each.error or "-"),
+            str(job.id),
+            _status_text(job),
+            job.destination or "-",
+            job.topic,
+            printable(job.entity_key or "-"),
+            str(job.attempts),
+            format_time(job.created_at),
+            "-" if (seconds := delivery_latency_s(job)) is None else format_elapsed(seconds),
+            printable(job.error or "-"),
         )
-        for each in jobs
+        for job in jobs
     ]
-    return "\n".join(_jobs_table(head, rows, jobs)) if jobs else "no job matches"
+    return "\n".join(_jobs_table(header, rows, jobs)) if jobs else "no job matches"
 
 
 def _status_text(job: ListedJob) -> str:
@@ -175,38 +190,42 @@ def _status_text(job: ListedJob) -> str:
 
 
 def _jobs_table(
-    head: tuple[str, ...], rows: Sequence[tuple[str, ...]], jobs: Sequence[ListedJob | JobSummary]
+    header: tuple[str, ...], rows: Sequence[tuple[str, ...]], jobs: Sequence[ListedJob | JobSummary]
 ) -> list[str]:
-    """Returns a table with TENANT and ENDPOINT after DESTINATION, each only if one of the jobs has it."""
-    added = {
+    """Returns the lines of a table, adding TENANT and ENDPOINT columns after DESTINATION if any job has a value."""
+    extra_columns = {
         "TENANT": [job.tenant for job in jobs],
         "ENDPOINT": [_endpoint_text(job.destination, job.endpoint) for job in jobs],
     }
-    columns = [[name, *(printable(cell or "-") for cell in cells)] for name, cells in added.items() if any(cells)]
-    at = head.index("DESTINATION") + 1
-    return table([(*row[:at], *cells, *row[at:]) for row, *cells in zip([head, *rows], *columns, strict=True)])
+    columns = [
+        [name, *(printable(cell or "-") for cell in cells)] for name, cells in extra_columns.items() if any(cells)
+    ]
+    position = header.index("DESTINATION") + 1
+    return table(
+        [(*row[:position], *cells, *row[position:]) for row, *cells in zip([header, *rows], *columns, strict=True)]
+    )
 
 
 def _endpoint_text(destination: str | None, endpoint: EndpointLabel | None) -> str | None:
     if endpoint is None:
         return "(deleted)" if is_endpoint(destination or "") else None
-    if len(endpoint.description) > _LONGEST_DESCRIPTION:
-        return f"{endpoint.description[: _LONGEST_DESCRIPTION - 3]}..."
+    if len(endpoint.description) > _MAX_DESCRIPTION_LENGTH:
+        return f"{endpoint.description[: _MAX_DESCRIPTION_LENGTH - 3]}..."
     return endpoint.description or endpoint.host
 
 
 def dead_letters_text(jobs: Sequence[JobSummary], *, reached_limit: int | None) -> str:
-    """The table of `relay dead list`. `reached` is its limit, if a database has returned so many."""
-    head = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
-    lines = _jobs_table(head, [_dead_letter_row(each) for each in jobs], jobs) if jobs else []
+    """Formats the table of `relay dead list`. `reached_limit` is the --limit value if a database reached it."""
+    header = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
+    lines = _jobs_table(header, [_dead_letter_row(job) for job in jobs], jobs) if jobs else []
     more = f"; there may be more: try --limit {10 * reached_limit}" if reached_limit else ""
     return "\n".join([*lines, f"{pluralize(len(jobs), 'dead letter')}{more}"])
 
 
 def dead_groups_text(groups: Sequence[DeadGroup]) -> str:
-    """The table of `relay dead groups`."""
-    head = ("DESTINATION", "TOPIC", "JOBS", "BLOCKING", "FIRST DIED", "LAST DIED", "ERROR")
-    return "\n".join(table([head, *map(_group_row, groups)])) if groups else "0 dead letters"
+    """Formats groups of dead letters as the table that `relay dead groups` prints."""
+    header = ("DESTINATION", "TOPIC", "JOBS", "BLOCKING", "FIRST DIED", "LAST DIED", "ERROR")
+    return "\n".join(table([header, *map(_group_row, groups)])) if groups else "0 dead letters"
 
 
 def _group_row(group: DeadGroup) -> tuple[str, ...]:
@@ -229,22 +248,22 @@ def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:
 
 
 def dead_letter_text(dead_letter: DeadLetterDetails) -> str:
-    """The text of `relay job show`, and how many jobs wait behind the dead letter."""
+    """Formats a dead letter like `relay job show`, and adds the number of later jobs that it blocks."""
     text = job_text(dead_letter, max_attempts={})
     if dead_letter.behind is None:
         return text
     return f"{text}\n\n  later jobs blocked: {format_capped(dead_letter.behind, BEHIND_CAP)}"
 
 
-def attempt_text(each: EndedAttempt) -> str:
-    """A line of `relay tail`."""
-    entity = f" {printable(each.entity_key)}" if each.entity_key else ""
-    known_as = ", ".join(filter(None, (each.tenant, _endpoint_text(each.destination, each.endpoint))))
-    destination = f"{each.destination} ({printable(known_as)})" if known_as else each.destination
-    line = f"{format_time(each.at)} {destination} job {each.job_id} {each.topic}{entity}"
-    if each.discard_reason is not None:
-        return f"{line}: {click.style(each.error, fg='yellow')}"
-    line += f", attempt {each.attempt}"
-    if each.error is None:
+def attempt_text(attempt: EndedAttempt) -> str:
+    """Formats a finished attempt or a discarded job as one line of `relay tail`."""
+    entity = f" {printable(attempt.entity_key)}" if attempt.entity_key else ""
+    label = ", ".join(filter(None, (attempt.tenant, _endpoint_text(attempt.destination, attempt.endpoint))))
+    destination = f"{attempt.destination} ({printable(label)})" if label else attempt.destination
+    line = f"{format_time(attempt.at)} {destination} job {attempt.job_id} {attempt.topic}{entity}"
+    if attempt.discard_reason is not None:
+        return f"{line}: {click.style(attempt.error, fg='yellow')}"
+    line += f", attempt {attempt.attempt}"
+    if attempt.error is None:
         return f"{line}: {click.style('delivered', fg='green')}"
-    return f"{line}: {click.style(printable(each.error), fg='red')}"
+    return f"{line}: {click.style(printable(attempt.error), fg='red')}"

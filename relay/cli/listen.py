@@ -1,4 +1,4 @@
-"""`relay listen`."""
+"""`relay listen`: a local webhook receiver for development and testing."""
 
 import os
 import re
@@ -9,22 +9,22 @@ from urllib.parse import SplitResult, urlsplit
 
 import click
 
-from relay.cli.runner import fail as end
+from relay.cli.runner import fail as exit_with_error
 from relay.cli.runner import unblock_signals
 from relay.config.secrets import from_option
 from relay.errors import RelayError
 from relay.rules.requests.signing import secret_bytes
 
 
-def _secrets(context: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> tuple[bytes, ...]:
-    """Reads `env:NAME` and `file:PATH`. Raises BadParameter, which never contains a value."""
+def _read_secrets(context: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> tuple[bytes, ...]:
+    """Reads each `env:NAME` or `file:PATH` secret. Raises BadParameter with a message that never reveals a secret."""
     try:
         return tuple(secret_bytes(from_option(value).trimmed().text()) for value in values)
     except ValueError as error:
         raise click.BadParameter(str(error), context, parameter) from error
 
 
-def _url(context: click.Context, parameter: click.Parameter, value: str | None) -> SplitResult | None:
+def _parse_url(context: click.Context, parameter: click.Parameter, value: str | None) -> SplitResult | None:
     if value is None:
         return None
     try:
@@ -36,15 +36,15 @@ def _url(context: click.Context, parameter: click.Parameter, value: str | None) 
     raise click.BadParameter("must be a URL such as http://localhost:8000/hooks", context, parameter)
 
 
-def _share(context: click.Context, parameter: click.Parameter, value: str) -> float:
-    if (found := re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]+)?)%", value)) and float(found[1]) <= 100:
-        return float(found[1]) / 100
+def _parse_percentage(context: click.Context, parameter: click.Parameter, value: str) -> float:
+    if (matched := re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]+)?)%", value)) and float(matched[1]) <= 100:
+        return float(matched[1]) / 100
     raise click.BadParameter(f"{value!r} is not a percentage from 0% to 100%", context, parameter)
 
 
-def _delay_s(context: click.Context, parameter: click.Parameter, value: str) -> float:
-    if found := re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]+)?)(ms|s)", value):
-        return float(found[1]) / (1000 if found[2] == "ms" else 1)
+def _parse_delay_s(context: click.Context, parameter: click.Parameter, value: str) -> float:
+    if matched := re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]+)?)(ms|s)", value):
+        return float(matched[1]) / (1000 if matched[2] == "ms" else 1)
     raise click.BadParameter(f"{value!r} is not a duration such as 200ms or 2s", context, parameter)
 
 
@@ -61,14 +61,14 @@ def _delay_s(context: click.Context, parameter: click.Parameter, value: str) -> 
     "secrets",
     metavar="REF",
     multiple=True,
-    callback=_secrets,
+    callback=_read_secrets,
     help="Verify signatures with the secret in env:NAME or file:PATH, and return 401 if verification fails. "
     "Repeat the option to accept multiple secrets.",
 )
 @click.option(
     "--forward",
     metavar="URL",
-    callback=_url,
+    callback=_parse_url,
     help="Forward each request to URL and return the response. If URL has no path, the original path is used.",
 )
 @click.option("--refuse", metavar="TEXT", default="", help="Return 422 if the request body contains TEXT.")
@@ -76,7 +76,7 @@ def _delay_s(context: click.Context, parameter: click.Parameter, value: str) -> 
     "--fail",
     default="0%",
     metavar="PERCENT",
-    callback=_share,
+    callback=_parse_percentage,
     help="Return 500 for this percentage of requests, such as 30%.",
 )
 @click.option(
@@ -84,14 +84,14 @@ def _delay_s(context: click.Context, parameter: click.Parameter, value: str) -> 
     "delay_s",
     default="0s",
     metavar="TIME",
-    callback=_delay_s,
+    callback=_parse_delay_s,
     help="Delay each response by this duration, such as 2s.",
 )
 @click.option(
     "--duplicate",
     default="0%",
     metavar="PERCENT",
-    callback=_share,
+    callback=_parse_percentage,
     help="With --forward, send this percentage of requests twice to test idempotency.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per request.")
@@ -108,17 +108,17 @@ def listen(
     """
     if duplicate and forward is None:
         raise click.UsageError("--duplicate needs --forward: only forwarded requests can be duplicated")
-    # Not imported above: `relay run` needs none of it.
+    # Imported lazily, so that no other command loads the listener and its HTTP server.
     from relay.local.listen import Behavior, Listener  # noqa: PLC0415
     from relay.local.received import Received  # noqa: PLC0415
 
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: sys.exit(0))
+    for signum in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(signum, lambda *_: sys.exit(0))
     unblock_signals()
-    behaviour = Behavior(forward=forward, duplicate=duplicate, refuse=os.fsencode(refuse), **options)
+    behavior = Behavior(forward=forward, duplicate=duplicate, refuse=os.fsencode(refuse), **options)
     try:
-        with Listener(port, behaviour, Received.as_json if as_json else Received.as_text) as listener:
+        with Listener(port, behavior, Received.as_json if as_json else Received.as_text) as listener:
             click.echo(f"relay: listening on {listener.url}; press Ctrl-C to stop", err=True)
             listener.run()
     except RelayError as error:
-        end(error)
+        exit_with_error(error)

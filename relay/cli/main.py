@@ -1,4 +1,4 @@
-"""The command line: its commands and exit codes.
+"""The `relay` command group, its entry point and its exit codes.
 
 | Code | Meaning                                                                                                  |
 |------|----------------------------------------------------------------------------------------------------------|
@@ -27,28 +27,28 @@ from relay import __version__
 from relay.cli.commands import CONFIG_HELP, ENTRIES, SECTIONS, LazyCommands
 from relay.errors import RelayError, StoppedError
 
-# The version, the help and completion must be quick, so this module imports the rest of the relay only in functions.
+# --version, --help and shell completion must start quickly, so slow modules are imported only inside functions.
 
 
-class _Main(click.Group):
+class _MainGroup(click.Group):
     @functools.cached_property
-    def _stand_ins(self) -> Mapping[str, click.Command]:
+    def _stubs(self) -> Mapping[str, click.Command]:
         from relay.cli.completion_stubs import load_stubs  # noqa: PLC0415
 
         return load_stubs()
 
     def list_commands(self, _context: click.Context) -> list[str]:
-        """Returns the names in the order of the help."""
+        """Returns the command names in the order of `relay --help` rather than alphabetically."""
         return list(self.commands)
 
     def get_command(self, context: click.Context, name: str) -> click.Command | None:
-        """Imports a command. While the shell completes a line, returns its stand-in."""
+        """Imports and returns a command. During shell completion, returns a stub instead, to avoid the import."""
         if name not in ENTRIES:
             return None
-        return self._stand_ins[name] if context.resilient_parsing else self.commands[name]
+        return self._stubs[name] if context.resilient_parsing else self.commands[name]
 
     def format_commands(self, _context: click.Context, formatter: click.HelpFormatter) -> None:
-        """Lists the commands in their sections."""
+        """Writes the command list of `relay --help`, grouped under section headings."""
         width = max(map(len, ENTRIES))
         for heading, entries in SECTIONS.items():
             with formatter.section(heading):
@@ -57,19 +57,19 @@ class _Main(click.Group):
     def resolve_command(
         self, context: click.Context, arguments: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Names the group that has an unknown command, such as `relay job retry` for `relay retry`."""
+        """Resolves a command name. If it is only a subcommand, such as `retry`, suggests `relay job retry`."""
         try:
             return super().resolve_command(context, arguments)
         except click.UsageError as error:
-            groups = [name for name, each in self._stand_ins.items() if arguments[0] in getattr(each, "commands", ())]
+            groups = [name for name, stub in self._stubs.items() if arguments[0] in getattr(stub, "commands", ())]
             if not groups:
                 raise
-            meant = " or ".join(f"`relay {name} {arguments[0]}`" for name in groups)
-            raise click.UsageError(f"{error.message} Did you mean {meant}?", context) from error
+            suggestions = " or ".join(f"`relay {name} {arguments[0]}`" for name in groups)
+            raise click.UsageError(f"{error.message} Did you mean {suggestions}?", context) from error
 
 
 @click.group(
-    cls=_Main,
+    cls=_MainGroup,
     commands=LazyCommands(),
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
@@ -97,10 +97,10 @@ def main(context: click.Context, config: Path | None) -> None:
 
 
 def invoke() -> NoReturn:
-    """Runs the command that `sys.argv` names, and ends the process with its exit code."""
+    """Runs the command given in `sys.argv` and exits the process with the command's exit code."""
     try:
         sys.exit(main(prog_name="relay", standalone_mode=False))
-    except RelayError as error:  # from what click prints itself, such as help
+    except RelayError as error:  # a failed write of click's own output, such as --help
         _fail(error)
     except click.ClickException as error:
         _drop_unlikely_suggestions(error)
@@ -114,13 +114,13 @@ def invoke() -> NoReturn:
 
 
 def _drop_unlikely_suggestions(error: click.ClickException) -> None:
-    """Keeps click's suggestions only for typos and abbreviations. It would suggest `pause` for `unpause`."""
+    """Keeps click's suggestions only for typos and abbreviations, so that `unpause` does not suggest `pause`."""
     from relay.text.typos import is_typo  # noqa: PLC0415
 
     # Older versions of click suggest only options, and have no exception class for unknown commands.
-    given = getattr(error, "option_name", "") or getattr(error, "command_name", "")
+    typed = getattr(error, "option_name", "") or getattr(error, "command_name", "")
     if suggestions := getattr(error, "possibilities", None):
-        suggestions[:] = [each for each in suggestions if is_typo(given, each) or each.startswith(given)]
+        suggestions[:] = [name for name in suggestions if is_typo(typed, name) or name.startswith(typed)]
 
 
 def _fail(error: RelayError) -> NoReturn:

@@ -1,6 +1,7 @@
-"""Completes the names of destinations and databases for the shell.
+"""Shell completion for destination and database names.
 
-It reads only the keys of the configuration, since the imports of a validation would take a second at each Tab.
+The names are read from the configuration file without validating it, because importing the validation code would add a
+second to every Tab press.
 """
 
 import contextlib
@@ -15,44 +16,49 @@ from click.shell_completion import CompletionItem
 
 from relay.errors import ConfigError
 
-# Only keys of this form can be names. Any other key must not reach the shell.
-_NAME = re.compile(r"[\w.-]+", re.ASCII)
+# The form of a valid name. The configuration is not validated here, so other keys must not be passed to the shell.
+_NAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
 class NameCompleter:
-    """The keys of the mapping at `place`."""
+    """A click `shell_complete` callback that offers the keys of the configuration mapping at `key_path`."""
 
     key_path: tuple[str, ...]
 
     def __call__(self, context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        """Returns those that begin with `incomplete`; none if the mapping cannot be read."""
-        found = self._mapping(context)
-        names = filter(_NAME.fullmatch, found if isinstance(found, dict) else ())
+        """Returns the names that start with `incomplete`, or an empty list if the configuration cannot be read."""
+        mapping = self._read_mapping(context)
+        names = filter(_NAME_PATTERN.fullmatch, mapping if isinstance(mapping, dict) else ())
         return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
 
-    def _mapping(self, context: click.Context) -> object:
-        # Each key of a section has a variable, which replaces its whole value. The destinations have none.
+    def _read_mapping(self, context: click.Context) -> object:
+        # An environment variable such as RELAY_DATABASES_NAMED overrides the whole value of a setting within a section.
+        # The top-level `destinations` mapping has no such variable.
         if len(self.key_path) > 1 and (text := os.environ.get("_".join(("RELAY", *self.key_path)).upper())):
             with contextlib.suppress(ValueError, RecursionError):
                 return json.loads(text)
             return None
-        # The same file as in `relay.config.load`.
+        # This must select the same configuration file as `relay.config.load`.
         file = context.obj or context.find_root().params.get("config") or os.environ.get("RELAY_CONFIG") or "relay.yaml"
-        found = _content(Path(file))
+        node = _parse_file(Path(file))
         for key in self.key_path:
-            found = found.get(key) if isinstance(found, dict) else None
-        return found
+            node = node.get(key) if isinstance(node, dict) else None
+        return node
 
 
-def _content(file: Path) -> object:
-    """Returns what the file says, or None. Only the relay's own reader knows merge keys, and all of JSON."""
-    import yaml  # noqa: PLC0415 - no other completion needs it
+def _parse_file(file: Path) -> object:
+    """Returns the parsed configuration file, or None if it is unreadable or invalid.
+
+    Tries PyYAML's `BaseLoader` first, which is fast to import. Falls back to the relay's own parser for YAML merge keys
+    (`<<`) and for JSON that `BaseLoader` rejects.
+    """
+    import yaml  # noqa: PLC0415 - only name completion needs PyYAML
 
     with contextlib.suppress(OSError, yaml.YAMLError, RecursionError):
         if b"<<" not in (data := file.read_bytes()):
-            return yaml.load(data, yaml.BaseLoader)  # noqa: S506 - it builds only texts
-    from relay.config import yaml_file  # noqa: PLC0415 - it is slow to import
+            return yaml.load(data, yaml.BaseLoader)  # noqa: S506 - BaseLoader builds only strings, lists and dicts
+    from relay.config import yaml_file  # noqa: PLC0415 - slow to import
 
     with contextlib.suppress(ConfigError):
         return yaml_file.parse_mapping(str(file), yaml_file.read_text(file), ())[0]

@@ -1,4 +1,4 @@
-"""The commands that show the outbox as a whole and change nothing: `status`, `tail` and `operations`."""
+"""The read-only monitoring commands: `relay status`, `relay tail` and `relay operations`."""
 
 import asyncio
 import contextlib
@@ -39,8 +39,8 @@ from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.snapshot import Status
 from relay.tasks import run_until
 
-#: The exit code of `relay status --fail-on-findings`.
-_HAS_FINDINGS = 8
+#: The exit code of `relay status --fail-on-findings` if there is at least one finding.
+_EXIT_HAS_FINDINGS = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,61 +80,69 @@ async def status(
     if targets_all(context, settings):
         code, findings = await _print_all(context, settings, destination, details=details, as_json=as_json)
     else:
-        own = await select_database(context, settings)
-        code, findings = 0, await _print_one(own, destination, details=details, as_json=as_json)
-    return code or (_HAS_FINDINGS if fail_on_findings and findings else 0)
+        db_settings = await select_database(context, settings)
+        code, findings = 0, await _print_one(db_settings, destination, details=details, as_json=as_json)
+    return code or (_EXIT_HAS_FINDINGS if fail_on_findings and findings else 0)
 
 
 async def _print_one(settings: Settings, destination: str | None, *, details: bool, as_json: bool) -> list[Finding]:
     async with open_database(settings) as database:
-        found = await _status(database, settings, destination)
-    found = replace(found, findings=[each.in_database(settings.database.name) for each in found.findings])
+        snapshot = await _read_status(database, settings, destination)
+    snapshot = replace(
+        snapshot, findings=[finding.in_database(settings.database.name) for finding in snapshot.findings]
+    )
     if destination is None:
-        output.print_result(found, status_text(found, details=details), json=as_json)
-        return found.findings
-    own = settings.destinations.get(destination)
-    # Credentials that are missing on this machine are not shown anyway.
-    shown = None if own is None else describe_config(resolve_destination(destination, own, []))
-    view = _OneDestination(found.destinations[0], shown, found.findings)
-    output.print_result(view, destination_text(view, found.counted_at, found.findings), json=as_json)
-    return found.findings
+        output.print_result(snapshot, status_text(snapshot, details=details), json=as_json)
+        return snapshot.findings
+    section = settings.destinations.get(destination)
+    # Ignore errors about credentials that are missing on this machine, because the output never includes credentials.
+    configured = None if section is None else describe_config(resolve_destination(destination, section, []))
+    view = _OneDestination(snapshot.destinations[0], configured, snapshot.findings)
+    output.print_result(view, destination_text(view, snapshot.counted_at, snapshot.findings), json=as_json)
+    return snapshot.findings
 
 
 async def _print_all(
     context: click.Context, settings: Settings, destination: str | None, *, details: bool, as_json: bool
 ) -> tuple[int, list[Finding]]:
-    jobs: dict[str, frozenset[int]] = {}
+    job_hashes: dict[str, frozenset[int]] = {}
 
-    async def read(own: Settings) -> Status:
-        async with open_database(own) as database:
-            jobs[own.database.name] = await sample_job_hashes(database)
-            return await _status(database, own, destination)
+    async def read(db_settings: Settings) -> Status:
+        async with open_database(db_settings) as database:
+            job_hashes[db_settings.database.name] = await sample_job_hashes(database)
+            return await _read_status(database, db_settings, destination)
 
-    covered = await read_all(context, settings, read)
-    databases = build_overviews(covered.outcomes, copy_findings(jobs))
+    fan_out = await read_all(context, settings, read)
+    databases = build_overviews(fan_out.outcomes, copy_findings(job_hashes))
     if not as_json:
-        click.echo(overview_text(databases, covered.findings, details=details))
+        click.echo(overview_text(databases, fan_out.findings, details=details))
     else:
-        for each in databases:
-            click.echo(overview_json(each, covered.findings))
-    return covered.report_failures(), [*covered.findings, *(found for each in databases for found in each.findings)]
+        for overview in databases:
+            click.echo(overview_json(overview, fan_out.findings))
+    return fan_out.report_failures(), [
+        *fan_out.findings,
+        *(finding for overview in databases for finding in overview.findings),
+    ]
 
 
-async def _status(database: Database, settings: Settings, destination: str | None) -> Status:
-    """Returns the status of a database; with a `destination`, only what concerns that."""
+async def _read_status(database: Database, settings: Settings, destination: str | None) -> Status:
+    """Returns a database's status. If `destination` is given, keeps only the parts that concern that destination."""
     with ProgressDisplay() as progress:
-        found = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True, progress=progress)
+        snapshot = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True, progress=progress)
     if destination is None:
-        return found
-    known = {each.name: each for each in found.destinations}
-    # Among all databases, one that raises this is left out, which would hide that it lacks a configured destination.
+        return snapshot
+    known = {entry.name: entry for entry in snapshot.destinations}
+    # When the command runs on all databases, a database that raises this error is omitted from the output. Do not raise
+    # it for a configured destination, because that would hide that the destination is not registered there.
     if destination not in known and not (OUTPUT_CONTEXT.get().all_databases and destination in settings.destinations):
         raise UnknownDestinationError(unknown_destination_error(destination, known))
-    lanes = [each for each in found.lanes if each.destination == destination]
-    findings = [each for each in found.findings if each.destination == destination or each.code in OUTAGE_CODES]
-    own = [known[destination]] if destination in known else []
+    lanes = [lane for lane in snapshot.lanes if lane.destination == destination]
+    findings = [
+        finding for finding in snapshot.findings if finding.destination == destination or finding.code in OUTAGE_CODES
+    ]
+    selected = [known[destination]] if destination in known else []
     return replace(
-        found, destinations=own, lanes=lanes, unrouted=0, unrouted_more=False, endpoints=None, findings=findings
+        snapshot, destinations=selected, lanes=lanes, unrouted=0, unrouted_more=False, endpoints=None, findings=findings
     )
 
 
@@ -158,20 +166,22 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
     """
     settings, stop = load_settings(context), asyncio.Event()
 
-    async def work(own: Settings) -> None:
-        async with open_database(own) as database:
+    async def work(db_settings: Settings) -> None:
+        async with open_database(db_settings) as database:
             if destination is not None and destination != ALL_ENDPOINTS:
-                await Destinations(database).reject_unknown_filter(destination, own.destinations)
-            with contextlib.nullcontext() if several else stop_on_signal(stop):
-                async for each in follow(
+                await Destinations(database).reject_unknown_filter(destination, db_settings.destinations)
+            with contextlib.nullcontext() if is_multidb else stop_on_signal(stop):
+                async for attempt in follow(
                     database, stop, destination=destination, entity_key=entity_key, warn=print_notice
                 ):
-                    output.print_result(each, attempt_text(each), json=as_json)
+                    output.print_result(attempt, attempt_text(attempt), json=as_json)
 
-    several = targets_all(context, settings)
-    with stop_on_signal(stop) if several else contextlib.nullcontext():
-        covered = await run_per_database(context, settings, lambda own: run_until(stop, work(own)), streaming=True)
-    return covered.report_failures()
+    is_multidb = targets_all(context, settings)
+    with stop_on_signal(stop) if is_multidb else contextlib.nullcontext():
+        fan_out = await run_per_database(
+            context, settings, lambda db_settings: run_until(stop, work(db_settings)), streaming=True
+        )
+    return fan_out.report_failures()
 
 
 @click.command()
@@ -196,16 +206,16 @@ async def operations(
 
     counts = list[int]()
 
-    async def read(own: Settings) -> ListResult[Operation]:
-        async with open_database(own) as database:
+    async def read(db_settings: Settings) -> ListResult[Operation]:
+        async with open_database(db_settings) as database:
             entries = await audit_log(database, destination=destination, job_id=job_id, limit=min(limit + 1, MAX_ID))
         counts.append(len(entries))
         return ListResult(entries[:limit])
 
-    def newest(rows: list[tuple[str, Operation]]) -> list[tuple[str, Operation]]:
+    def newest_first(rows: list[tuple[str, Operation]]) -> list[tuple[str, Operation]]:
         return sorted(rows, key=lambda row: row[1].at, reverse=True)[:limit]
 
-    code = await print_list(context, settings, read, output.operations_text, as_json=as_json, merge=newest)
-    for sentence in limit_notices(limit, has_more=sum(counts) > limit):
-        print_notice(sentence)
+    code = await print_list(context, settings, read, output.operations_text, as_json=as_json, merge=newest_first)
+    for notice in limit_notices(limit, has_more=sum(counts) > limit):
+        print_notice(notice)
     return code

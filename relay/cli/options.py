@@ -17,14 +17,14 @@ from relay.text.times import parse_duration, parse_time
 Option = Callable[[Any], Any]
 
 
-class _Limit(click.IntRange):
-    """Any positive number. One beyond PostgreSQL's bigint is lowered, which selects the same rows."""
+class _LimitType(click.IntRange):
+    """The type of --limit: any positive integer, clamped to PostgreSQL's maximum bigint."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
         return min(int(super().convert(value, param, ctx)), MAX_ID)
 
 
-LIMIT = _Limit(min=1)
+LIMIT = _LimitType(min=1)
 JOB_ID = click.IntRange(1, MAX_ID)
 JOB_ID.name = "job id"
 
@@ -32,18 +32,20 @@ ids_argument = click.argument("ids", metavar="[ID]...", nargs=-1, type=JOB_ID)
 
 
 def add_options(*options: Option) -> Option:
-    """One decorator that adds these options to a command, in this order."""
-    return lambda command: functools.reduce(lambda done, option: option(done), reversed(options), command)
+    """Returns a single decorator that adds `options` to a command in the given order."""
+    return lambda command: functools.reduce(lambda decorated, option: option(decorated), reversed(options), command)
 
 
 def not_blank(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
-    """Raises BadParameter for blank text, such as a script's unset variable."""
+    """An option callback that rejects an empty or blank value, which usually comes from an unset shell variable."""
     if value is not None and not value.strip():
         raise click.BadParameter("must not be empty", context, parameter)
     return value
 
 
-def _time(context: click.Context, parameter: click.Parameter, value: str | None) -> datetime | timedelta | None:
+def _time_callback(
+    context: click.Context, parameter: click.Parameter, value: str | None
+) -> datetime | timedelta | None:
     try:
         return None if value is None else parse_time(value, end=parameter.name == "until")
     except ValueError as error:
@@ -51,18 +53,18 @@ def _time(context: click.Context, parameter: click.Parameter, value: str | None)
 
 
 def duration_callback(context: click.Context, parameter: click.Parameter, value: str | None) -> float | None:
-    """Returns a duration in seconds. Raises BadParameter."""
+    """An option callback that converts a duration such as `30m` to seconds. Raises BadParameter if it is invalid."""
     try:
         return None if value is None else parse_duration(value)
     except ValueError as error:
         raise click.BadParameter(str(error), context, parameter) from error
 
 
-def _choose_database(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
+def _store_database_name(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
     if name is None:
         return
     if not NAME_PATTERN.fullmatch(name):
-        # The value is not repeated: it may be a connection string with its password.
+        # The error omits the value, which could be a connection string that contains a password.
         raise click.BadParameter("expected a name from the databases section, such as north", context, parameter)
     context.meta[DATABASE_META_KEY] = name
 
@@ -72,7 +74,7 @@ database_option = click.option(
     "--database",
     metavar="NAME",
     expose_value=False,
-    callback=_choose_database,
+    callback=_store_database_name,
     shell_complete=NameCompleter(("databases", "named")),
     help="Database to use when multiple databases are configured.",
 )
@@ -107,23 +109,23 @@ why_option = click.option("--why", metavar="TEXT", help="Reason to record in the
 json_option = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 
 
-def discard_reason_option(reasons: tuple[DiscardReason, ...], effect: str) -> Option:
-    """The option --discard-reason; `effect` is its help."""
-    return click.option("--discard-reason", type=click.Choice(reasons), help=effect)
+def discard_reason_option(reasons: tuple[DiscardReason, ...], help_text: str) -> Option:
+    """Returns the --discard-reason option, with `reasons` as its choices and `help_text` as its help."""
+    return click.option("--discard-reason", type=click.Choice(reasons), help=help_text)
 
 
 def since_option(event: str) -> Option:
-    """The option --since, which bounds the time of `event`."""
+    """Returns the --since option. `event`, such as "inserted", names the filtered timestamp in the help text."""
     return click.option(
         "--since",
         metavar="TIME",
-        callback=_time,
+        callback=_time_callback,
         help=f"Select jobs {event} at or after TIME: an ISO 8601 timestamp (UTC by default) or an age such as 2h.",
     )
 
 
 def filter_options(event: str) -> tuple[Option, ...]:
-    """The options that select jobs; --since and --until bound the time of `event`, such as "inserted"."""
+    """Returns the options that filter jobs. `event`, such as "inserted", is used in the help of --since and --until."""
     return (
         destination_option,
         topic_option,
@@ -132,7 +134,7 @@ def filter_options(event: str) -> tuple[Option, ...]:
         click.option(
             "--until",
             metavar="TIME",
-            callback=_time,
+            callback=_time_callback,
             help=f"Select jobs {event} at or before TIME. A date includes the entire day.",
         ),
     )

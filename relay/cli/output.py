@@ -1,4 +1,4 @@
-"""Formats results: aligned tables and sentences for people, one JSON object per line for machines."""
+"""Formats command results as human-readable text and tables, or as one JSON object per line."""
 
 import dataclasses
 from collections.abc import Mapping, Sequence
@@ -21,16 +21,16 @@ from relay.text.times import TimeRange, format_time
 from relay.text.values import format_value
 
 if TYPE_CHECKING:
-    from relay.operator.trials.ping import Pinged  # imports HTTP; see relay.cli.serve.run
+    from relay.operator.trials.ping import Pinged  # avoids loading the HTTP client at startup
 
-_COLOURS = {"ok": "green", "warning": "yellow", "fault": "red"}
+_LEVEL_COLORS = {"ok": "green", "warning": "yellow", "fault": "red"}
 
 
 def as_json(value: Any, time_range: TimeRange | None = None, *, database: str = "") -> str:
     """Returns a dataclass as JSON on one line, with times in ISO 8601 (UTC) and durations in seconds.
 
-    The range that selected it, if any, is added as `range`. One of several databases is added as `database`; by default
-    that on which the task works.
+    `time_range`, if given, is added under the key `range`. With multiple databases, the key `database` is added too;
+    its value defaults to the database of the current output context.
     """
     fields = dataclasses.asdict(value)
     if time_range is not None:
@@ -40,49 +40,49 @@ def as_json(value: Any, time_range: TimeRange | None = None, *, database: str = 
 
 
 def json_line(fields: Mapping[str, object]) -> str:
-    """Returns these fields as `as_json` writes them."""
-    return printable_json(write_json(fields, default=_json_value, ensure_ascii=False))
+    """Serializes `fields` as one line of JSON, with times in ISO 8601 (UTC) and unprintable characters escaped."""
+    return printable_json(write_json(fields, default=_json_default, ensure_ascii=False))
 
 
 def print_result(value: Any, text: str, *, json: bool) -> None:
-    """Prints a dataclass as JSON, or else its text for people."""
+    """Prints the dataclass `value` as JSON if `json` is true. Otherwise prints `text`."""
     if json:
         click.echo(as_json(value))
     else:
         print_text(text)
 
 
-def _json_value(value: object) -> str:
+def _json_default(value: object) -> str:
     if isinstance(value, datetime):
         return value.astimezone(UTC).isoformat()
     raise TypeError(f"{type(value).__name__} cannot be written as JSON")
 
 
-def check_result_text(verdict: CheckResult) -> str:
-    """A line of `relay check`."""
-    level = click.style(f"{verdict.level:7}", fg=_COLOURS[verdict.level])
-    return f"{level} {verdict.subject}: {printable(verdict.sentence)}"
+def check_result_text(check_result: CheckResult) -> str:
+    """Formats one result of `relay check` as a line with a colored level."""
+    level = click.style(f"{check_result.level:7}", fg=_LEVEL_COLORS[check_result.level])
+    return f"{level} {check_result.subject}: {printable(check_result.sentence)}"
 
 
 def sync_text(synced: SyncResult) -> str:
-    """The changes of `relay sync`, and what an operator still has to decide."""
+    """Formats the result of `relay sync`: the changes made, and anything that needs the operator's attention."""
     lines = [
-        f"{word}: {', '.join(names) or 'no change'}"
-        for word, names in (("registered", synced.registered), ("retired", synced.retired))
+        f"{label}: {', '.join(names) or 'no change'}"
+        for label, names in (("registered", synced.registered), ("retired", synced.retired))
     ]
     lines += ["endpoints: updated the topic catalog and settings"] if synced.catalogue else []
-    lines += [_dropped_text(name, topics) for name, topics in synced.dropped.items()]
+    lines += [_dropped_topics_text(name, topics) for name, topics in synced.dropped.items()]
     lines += [f"{name} now has on_dead: {value}" for name, value in synced.on_dead.items()]
     lines += [
         f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"
         for name in synced.not_configured
     ]
-    lines += [each.message for each in synced.left]
-    lines += [each.message for each in synced.inherited]
+    lines += [remaining.message for remaining in synced.left]
+    lines += [inherited.message for inherited in synced.inherited]
     return scope_commands("\n".join(lines))
 
 
-def _dropped_text(name: str, topics: Sequence[str]) -> str:
+def _dropped_topics_text(name: str, topics: Sequence[str]) -> str:
     if name == ALL_ENDPOINTS:
         return (
             f"endpoints no longer receive {', '.join(topics)}; all services that use a database share one topic catalog"
@@ -94,7 +94,7 @@ def _dropped_text(name: str, topics: Sequence[str]) -> str:
 
 
 def paused_text(destination: str, paused: PauseResult) -> str:
-    """The pause that holds now, and the one that it replaced."""
+    """Formats the result of `relay pause`, including any earlier pause that the new pause replaced."""
     until = f" until {format_time(paused.until)}" if paused.until else ""
     parts = [f"{destination} {'is' if paused.changed else 'was already'} paused{until}"]
     if paused.backfilled:
@@ -105,12 +105,12 @@ def paused_text(destination: str, paused: PauseResult) -> str:
 
 
 def format_capped(number: int, cap: int | None) -> str:
-    """Returns a count, with a + if it has reached its cap."""
+    """Formats a count, with a trailing `+` if counting stopped at `cap` and the true count may be higher."""
     return f"{number}+" if cap is not None and number >= cap else str(number)
 
 
 def bulk_text(report: Report) -> str:
-    """The counts of a change of many jobs, or of its dry run."""
+    """Formats the job counts of a bulk operation or its dry run."""
     text = f"{report.matched} matched: {report.changed} {'would be ' if report.dry_run else ''}{report.past_tense}"
     if report.destinations:
         text += f" ({format_counts(report.destinations)})"
@@ -124,48 +124,52 @@ def bulk_text(report: Report) -> str:
 
 
 def routed_text(routed: Routed) -> str:
-    """The counts of `relay route`; for a dry run also a table of the topics."""
+    """Formats the job counts of `relay route`. A dry run also gets a table of topics and their subscribers."""
     text = f"{routed.routed} {'would be ' if routed.dry_run else ''}routed"
     if routed.destinations:
         text += f" ({format_counts(routed.destinations)})"
     text += f", {routed.unrouted} without a subscriber"
     if not routed.dry_run or not routed.topics:
         return text
-    by_jobs = sorted(routed.topics.items(), key=lambda each: (-each[1].jobs, each[0]))
-    rows = [(topic, str(each.jobs), ", ".join(each.destinations) or "none") for topic, each in by_jobs]
+    by_jobs = sorted(routed.topics.items(), key=lambda item: (-item[1].jobs, item[0]))
+    rows = [(topic, str(stats.jobs), ", ".join(stats.destinations) or "none") for topic, stats in by_jobs]
     return "\n".join([*table([("TOPIC", "JOBS", "SUBSCRIBED BY"), *rows]), text])
 
 
 def operations_text(operations: Sequence[Operation]) -> str:
-    """The table of `relay operations`."""
-    head = ("AT", "WHO", "VERB", "DESTINATION", "JOB", "DETAIL")
-    return "\n".join(table([head, *(_operation_row(each) for each in operations)])) if operations else "no operations"
+    """Formats audit log entries as the table that `relay operations` prints."""
+    header = ("AT", "WHO", "VERB", "DESTINATION", "JOB", "DETAIL")
+    return (
+        "\n".join(table([header, *(_operation_row(operation) for operation in operations)]))
+        if operations
+        else "no operations"
+    )
 
 
-def _operation_row(each: Operation) -> tuple[str, ...]:
+def _operation_row(operation: Operation) -> tuple[str, ...]:
     detail = ", ".join(
-        f"{name}: {format_value(value)}" for name, value in sorted(each.detail.items()) if value is not False
+        f"{name}: {format_value(value)}" for name, value in sorted(operation.detail.items()) if value is not False
     )
     return (
-        format_time(each.at),
-        printable(each.actor),
-        each.verb,
-        each.destination or "-",
-        "-" if each.job_id is None else str(each.job_id),
+        format_time(operation.at),
+        printable(operation.actor),
+        operation.verb,
+        operation.destination or "-",
+        "-" if operation.job_id is None else str(operation.job_id),
         printable(detail),
     )
 
 
 def ping_text(pinged: "Pinged") -> str:
-    """The outcome of a test delivery, what it means, and the start of the response."""
+    """Formats the result of `relay ping`: the outcome, an explanation, and the start of the response body."""
     method = "" if pinged.method == "POST" else f" {pinged.method}"
-    start = f"{pinged.destination},{method} after {pinged.duration_s:.3f} s"
+    prefix = f"{pinged.destination},{method} after {pinged.duration_s:.3f} s"
     if pinged.delivered:
         result = "reachable" if pinged.method == "OPTIONS" else "delivered"
-        outcome = click.style(f"{start}: {result}, status {pinged.status}", fg="green")
+        outcome = click.style(f"{prefix}: {result}, status {pinged.status}", fg="green")
     else:
         detail = printable(pinged.detail or "")
-        outcome = click.style(f"{start}: not delivered, {pinged.error_class}: {detail}", fg="red")
+        outcome = click.style(f"{prefix}: not delivered, {pinged.error_class}: {detail}", fg="red")
     response = [f"response: {printable(pinged.response)}"] if pinged.response else []
     return "\n".join([outcome, printable(pinged.advice), *response])
 

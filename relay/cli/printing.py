@@ -1,4 +1,7 @@
-"""Prints sentences, and knows which of several databases they are about."""
+"""Prints results and notices, labeled with their database when multiple databases are configured.
+
+A *notice* is a one-line message on standard error, such as a warning or a hint.
+"""
 
 import contextlib
 import contextvars
@@ -13,10 +16,11 @@ from relay.text.escaping import printable
 
 @dataclass(frozen=True, slots=True)
 class OutputContext:
-    """The database that a task's output is about. A single database has no name.
+    """Identifies the database that the current task's output refers to.
 
-    `all_databases` is true if the command works on all databases, and false if --database chose this one. If `held` is a
-    list, remarks are appended to it and not printed.
+    `database` is empty in a single-database configuration. `all_databases` is true if the command runs on all
+    databases, and false if --database selected one. If `notice_buffer` is a list, notices are appended to it instead of
+    being printed.
     """
 
     database: str = ""
@@ -24,13 +28,13 @@ class OutputContext:
     notice_buffer: list[str] | None = None
 
 
-_NO_SUBJECT = OutputContext()
-OUTPUT_CONTEXT = contextvars.ContextVar("subject", default=_NO_SUBJECT)
+_DEFAULT_CONTEXT = OutputContext()
+OUTPUT_CONTEXT = contextvars.ContextVar("subject", default=_DEFAULT_CONTEXT)
 
 
 @contextlib.contextmanager
 def database_context(database: str) -> Iterator[None]:
-    """A context in which output is about the database that --database chose. Tasks that start in it inherit that."""
+    """Attributes output within the block to `database`, the value of --database. New tasks inherit the setting."""
     token = OUTPUT_CONTEXT.set(OutputContext(database))
     try:
         yield
@@ -39,24 +43,24 @@ def database_context(database: str) -> Iterator[None]:
 
 
 def scope_commands(message: str) -> str:
-    """Returns a sentence of the relay with --database in the commands that it suggests, if they need it."""
-    subject = OUTPUT_CONTEXT.get()
-    return scope_to_database(message, subject.database, from_all_databases=subject.all_databases)
+    """Adds --database, where needed, to the `relay ...` commands that `message` suggests."""
+    context = OUTPUT_CONTEXT.get()
+    return scope_to_database(message, context.database, from_all_databases=context.all_databases)
 
 
 def print_text(text: str) -> None:
-    """Prints lines for people on standard output. In a command on all databases, each begins with its database."""
-    click.echo("\n".join(_named(line) for line in text.split("\n")))
+    """Prints text on standard output. If the command runs on all databases, prefixes each line with the database."""
+    click.echo("\n".join(_with_database_prefix(line) for line in text.split("\n")))
 
 
 def print_notice(message: str) -> None:
-    """Prints a sentence on standard error, as one line. It may contain foreign text."""
-    if (held := OUTPUT_CONTEXT.get().notice_buffer) is not None:
-        held.append(message)
+    """Prints `message` as one line on standard error. Control characters are escaped, so untrusted text is safe."""
+    if (buffer := OUTPUT_CONTEXT.get().notice_buffer) is not None:
+        buffer.append(message)
     else:
-        click.echo(f"relay: {printable(_named(scope_commands(message)))}", err=True)
+        click.echo(f"relay: {printable(_with_database_prefix(scope_commands(message)))}", err=True)
 
 
-def _named(line: str) -> str:
-    subject = OUTPUT_CONTEXT.get()
-    return f"{subject.database}: {line}" if subject.all_databases else line
+def _with_database_prefix(line: str) -> str:
+    context = OUTPUT_CONTEXT.get()
+    return f"{context.database}: {line}" if context.all_databases else line

@@ -1,4 +1,4 @@
-"""Shows on standard error how far a long command has come: a bar on a terminal, and otherwise a line now and then."""
+"""Shows the progress of a long command on standard error: a progress bar on a terminal, otherwise periodic lines."""
 
 import contextlib
 import itertools
@@ -12,23 +12,26 @@ import click
 from relay.cli.printing import OUTPUT_CONTEXT, print_notice
 from relay.text.times import format_duration
 
-# A command that ends sooner shows nothing.
-_BAR_AFTER_S = 1.0
-_LINE_EVERY_S = 5.0
+# The delay before the progress bar appears, and the interval between progress lines. Quick commands show no progress.
+_BAR_DELAY_S = 1.0
+_LINE_INTERVAL_S = 5.0
 
 
 class ProgressDisplay:
-    """A `Progress`, and a context manager that finishes its bar. Work on several databases prints lines instead."""
+    """A `ProgressCallback` that displays progress, and a context manager that closes the progress bar on exit.
+
+    A command that runs on all databases prints lines instead of a bar, even on a terminal.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._subject = OUTPUT_CONTEXT.get()
-        self._has_bar = sys.stderr.isatty() and not self._subject.all_databases
+        self._output_context = OUTPUT_CONTEXT.get()
+        self._uses_bar = sys.stderr.isatty() and not self._output_context.all_databases
         self._bar = contextlib.ExitStack()
         self._advance: Callable[[int], None] | None = None
-        self._what = ""
-        self._shown = 0
-        self._began_s = self._said_s = self._called_s = clock()
+        self._label = ""
+        self._bar_position = 0
+        self._phase_started_s = self._last_line_s = self._last_call_s = clock()
 
     def __enter__(self) -> Self:
         return self
@@ -36,44 +39,46 @@ class ProgressDisplay:
     def __exit__(self, *_: object) -> None:
         self._end_bar()
 
-    def __call__(self, what: str, done: int, total: int | None) -> None:
+    def __call__(self, label: str, done: int, total: int | None) -> None:
         now_s = self._clock()
-        if what != self._what:
+        if label != self._label:
             self._end_bar()
-            self._what, self._began_s = what, self._called_s
-        self._called_s = now_s
-        if self._has_bar and now_s - self._said_s >= _BAR_AFTER_S:
+            self._label, self._phase_started_s = label, self._last_call_s
+        self._last_call_s = now_s
+        if self._uses_bar and now_s - self._last_line_s >= _BAR_DELAY_S:
             self._draw(done, total)
-        elif not self._has_bar and now_s - self._said_s >= _LINE_EVERY_S:
-            self._said_s = now_s
-            database = f"{self._subject.database}: " if self._subject.all_databases else ""
-            click.echo(f"relay: {database}{_line(what, done, total, now_s - self._began_s)}", err=True)
+        elif not self._uses_bar and now_s - self._last_line_s >= _LINE_INTERVAL_S:
+            self._last_line_s = now_s
+            database = f"{self._output_context.database}: " if self._output_context.all_databases else ""
+            click.echo(
+                f"relay: {database}{_progress_line(label, done, total, now_s - self._phase_started_s)}", err=True
+            )
 
     def echo(self, text: str) -> None:
-        """Prints a part of the result on standard output, below the bar."""
+        """Closes the progress bar and prints `text` on standard output."""
         self._end_bar()
         click.echo(text)
 
-    def print_notice(self, sentence: str) -> None:
-        """Prints a remark on a line of its own."""
+    def print_notice(self, message: str) -> None:
+        """Closes the progress bar and prints `message` on standard error."""
         self._end_bar()
-        print_notice(sentence)
+        print_notice(message)
 
     def _end_bar(self) -> None:
         self._bar.close()
-        self._advance, self._shown = None, 0
+        self._advance, self._bar_position = None, 0
 
     def _draw(self, done: int, total: int | None) -> None:
         if self._advance is None:
-            # An endless iterable makes a bar without a length.
-            endless = itertools.count() if total is None else None
-            bar = click.progressbar(endless, total, label=self._what, show_pos=True, width=0, file=sys.stderr)
+            # If the total is unknown, an infinite iterable makes click draw an indeterminate progress bar.
+            infinite = itertools.count() if total is None else None
+            bar = click.progressbar(infinite, total, label=self._label, show_pos=True, width=0, file=sys.stderr)
             self._advance = self._bar.enter_context(bar).update
-        self._advance(done - self._shown)
-        self._shown = done
+        self._advance(done - self._bar_position)
+        self._bar_position = done
 
 
-def _line(what: str, done: int, total: int | None, passed_s: float) -> str:
+def _progress_line(label: str, done: int, total: int | None, elapsed_s: float) -> str:
     if total is None or not 0 < done <= total:
-        return f"{done:,} {what}"
-    return f"{done:,} of {total:,} {what}, about {format_duration(passed_s * (total - done) / done)} left"
+        return f"{done:,} {label}"
+    return f"{done:,} of {total:,} {label}, about {format_duration(elapsed_s * (total - done) / done)} left"

@@ -1,4 +1,4 @@
-"""Runs a coroutine as a command: its settings and database, its signals, and its exit code."""
+"""Runs coroutines as click commands: loads settings, opens the database, handles signals and sets the exit code."""
 
 import asyncio
 import contextlib
@@ -29,46 +29,50 @@ from relay.rules.grace_period import SIGNAL_DEBOUNCE_S
 from relay.text.messages import Message
 
 P = ParamSpec("P")
-#: The key of `click.Context.meta` that has the value of --database.
+#: The key under which `click.Context.meta` stores the value of --database.
 DATABASE_META_KEY = "relay.database"
-# Enough for any command; a replica needs one more for each request in flight.
-_FEWEST_FILES = 32
+# The lowest accepted limit on open files. It suffices for any command, but a replica also needs one file descriptor per
+# in-flight request.
+_MIN_OPEN_FILES = 32
 AsyncCommand = Callable[Concatenate[click.Context, P], Coroutine[Any, Any, int | None]]
 
 
 def async_command(function: AsyncCommand[P]) -> Callable[P, None]:
-    """Runs a coroutine as a command: its result is the exit code, and an error is printed as one sentence."""
-    # The kernel ignores a SIGTERM to the first process of a container unless that handles it.
-    return _command(function, {signal.SIGTERM: lambda *_: sys.exit(128 + signal.SIGTERM)})
+    """Wraps a coroutine function as a command. Its return value is the exit code, and `fail` reports its errors."""
+    # SIGTERM needs an explicit handler, because the kernel otherwise ignores it for PID 1 in a container.
+    return _wrap_command(function, {signal.SIGTERM: lambda *_: sys.exit(128 + signal.SIGTERM)})
 
 
 def async_service(function: AsyncCommand[P]) -> Callable[P, None]:
-    """Runs a coroutine as a command that runs until it is stopped.
+    """Wraps a coroutine function as a long-running command, such as `relay run`.
 
-    Until the coroutine sets its own handlers, SIGTERM and SIGINT end the process with code 0, and SIGHUP is ignored.
+    Until the coroutine installs its own handlers, SIGTERM and SIGINT exit the process with code 0, and SIGHUP is
+    ignored.
     """
-    # Python would ignore a SystemExit that is raised inside a finalizer, and a platform sends only one SIGTERM.
-    end = lambda *_: os._exit(0)  # noqa: E731
-    return _command(function, {signal.SIGTERM: end, signal.SIGINT: end, signal.SIGHUP: signal.SIG_IGN})
+    # Use os._exit, because Python ignores a SystemExit raised inside a finalizer, and a process manager sends SIGTERM
+    # only once.
+    exit_now = lambda *_: os._exit(0)  # noqa: E731
+    return _wrap_command(function, {signal.SIGTERM: exit_now, signal.SIGINT: exit_now, signal.SIGHUP: signal.SIG_IGN})
 
 
-def _command(
+def _wrap_command(
     function: AsyncCommand[P], handlers: Mapping[signal.Signals, Callable[..., object] | signal.Handlers]
 ) -> Callable[P, None]:
     @click.pass_context
     @functools.wraps(function)
     def command(context: click.Context, /, *args: P.args, **kwargs: P.kwargs) -> None:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
+        for signum, handler in handlers.items():
+            signal.signal(signum, handler)
         _require_utf8(kwargs.values())
-        # An event loop that lacks a file descriptor fails with a traceback.
-        if 0 <= (files := resource.getrlimit(resource.RLIMIT_NOFILE)[0]) < _FEWEST_FILES:
+        # Check the limit up front, because an event loop that runs out of file descriptors fails with a traceback.
+        if 0 <= (max_files := resource.getrlimit(resource.RLIMIT_NOFILE)[0]) < _MIN_OPEN_FILES:
             fail(
                 RelayError(
-                    f"this process may open only {files} files: raise the limit, for example with `ulimit -n 1024`"
+                    f"this process may open only {max_files} files: raise the limit, for example with `ulimit -n 1024`"
                 )
             )
-        # Without a handler, Python would print what libraries log. `relay run` configures its own log.
+        # Without a handler, Python prints libraries' log records on standard error. `relay run` sets up its own
+        # logging.
         logging.getLogger().addHandler(logging.NullHandler())
         with database_context(context.meta.get(DATABASE_META_KEY, "")):
             try:
@@ -82,12 +86,12 @@ def _command(
 
 
 def unblock_signals() -> None:
-    """Delivers the signals that `relay.__main__` blocked during the imports."""
+    """Unblocks the signals that `relay.__main__` blocked during imports. Any pending signal is delivered now."""
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 
 
 def _require_utf8(values: Iterable[object]) -> None:
-    """Raises UsageError for an argument that is not UTF-8; Python passes it on as text that cannot be encoded."""
+    """Raises UsageError if an argument is not valid UTF-8. Python decodes such bytes to unencodable surrogates."""
     for value in values:
         for text in value if isinstance(value, tuple) else (value,):
             if isinstance(text, str) and text != text.encode("utf-8", "replace").decode():
@@ -96,21 +100,26 @@ def _require_utf8(values: Iterable[object]) -> None:
 
 @contextlib.contextmanager
 def stop_on_signal(stop: asyncio.Event) -> Iterator[None]:
-    """Sets `stop` at the first SIGINT or SIGTERM inside the context; one a second later ends the process."""
+    """Sets `stop` on the first SIGINT or SIGTERM within the block.
+
+    After `SIGNAL_DEBOUNCE_S`, the default handlers are restored, so that another signal terminates the process.
+    """
     loop = asyncio.get_running_loop()
-    numbers = [each for each in (signal.SIGINT, signal.SIGTERM) if signal.getsignal(each) is not signal.SIG_IGN]
+    signums = [
+        candidate for candidate in (signal.SIGINT, signal.SIGTERM) if signal.getsignal(candidate) is not signal.SIG_IGN
+    ]
     timers: list[asyncio.TimerHandle] = []
 
     def remove_handlers() -> None:
-        for number in numbers:
-            loop.remove_signal_handler(number)
+        for signum in signums:
+            loop.remove_signal_handler(signum)
 
-    def handle() -> None:
+    def on_signal() -> None:
         stop.set()
         timers.append(loop.call_later(SIGNAL_DEBOUNCE_S, remove_handlers))
 
-    for number in numbers:
-        loop.add_signal_handler(number, handle)
+    for signum in signums:
+        loop.add_signal_handler(signum, on_signal)
     try:
         yield
     finally:
@@ -121,7 +130,7 @@ def stop_on_signal(stop: asyncio.Event) -> Iterator[None]:
 
 @contextlib.contextmanager
 def report_on_error(progress: Callable[[], str | None]) -> Iterator[None]:
-    """Prints what was done before an error or an interruption, and raises it again."""
+    """If the block raises an exception, prints the partial result that `progress` returns, if any, and re-raises."""
     try:
         yield
     except Exception:
@@ -131,7 +140,7 @@ def report_on_error(progress: Callable[[], str | None]) -> Iterator[None]:
 
 
 def require_confirmation(*, dry_run: bool, yes: bool) -> None:
-    """Raises click.UsageError if a change needs a confirmation and there is no terminal for it."""
+    """Raises UsageError if the command must prompt for confirmation but standard input is not a terminal."""
     if not (dry_run or yes or sys.stdin.isatty()):
         raise click.UsageError("cannot ask for confirmation without a terminal: pass --yes, or --dry-run to preview")
 
@@ -140,7 +149,7 @@ def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
-    # A `Message` is not split into lines, since the resulting plain strings would lose its parts.
+    # Do not split a `Message` into lines: plain strings would lose the record of which parts are inline code.
     for line in [str(error)] if isinstance(str(error), Message) else str(error).splitlines():
         print_notice(line)
     match error:
@@ -164,10 +173,13 @@ def load_settings(context: click.Context) -> Settings:
 
 @contextlib.asynccontextmanager
 async def open_database(settings: Settings, *, wake: bool = False) -> AsyncIterator[Database]:
-    """Opens up to two connections for one command. If that `changes` what replicas should do, it wakes the database.
+    """Opens a pool of up to two connections for a command.
 
-    Raises DatabaseUnavailableError at once, with the reason, where a pool would keep retrying; and SchemaError if
-    this version cannot use the schema.
+    Pass `wake=True` if the command makes changes that replicas must act on, so that a sleeping database is woken.
+
+    The schema version is checked first, on a direct connection. An unreachable database therefore raises
+    DatabaseUnavailableError immediately, whereas the pool would keep retrying. Raises SchemaError if the schema is
+    incompatible with this version.
     """
     comparison = await migrate.compare_schema_version(
         settings.database.current_dsn(), connect_timeout_s=settings.database.connect_timeout_s
@@ -188,7 +200,7 @@ async def open_database(settings: Settings, *, wake: bool = False) -> AsyncItera
 
 
 def current_actor() -> str:
-    """Returns USER@HOST of this process, as the operating system has it."""
+    """Returns USER@HOST for the audit log, from the operating system's user name and host name."""
     try:
         name = pwd.getpwuid(os.getuid()).pw_name
     except KeyError:  # a container may run under a user id without a name
@@ -197,7 +209,10 @@ def current_actor() -> str:
 
 
 def keep_awake(settings: Settings, *, enabled: bool) -> AbstractAsyncContextManager[None]:
-    """Returns a context that keeps a sleeping database awake while the command `changes` it; see `wake_during`."""
-    shared = click.get_current_context().meta
-    failures = shared.setdefault("relay.wake_failures", WakeFailures(warn=print_notice, declined=click.Abort))
+    """Returns a context manager that, if `enabled`, sends wake requests so that replicas see a command's changes.
+
+    Replicas do not poll a sleeping database. See `wake_during`.
+    """
+    meta = click.get_current_context().meta
+    failures = meta.setdefault("relay.wake_failures", WakeFailures(warn=print_notice, declined=click.Abort))
     return wake_during(settings, failures, changes=enabled)

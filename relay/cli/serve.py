@@ -1,4 +1,4 @@
-"""The commands that run until they are stopped: `run` and `portal`."""
+"""The long-running commands: `relay run` and `relay portal`."""
 
 import sys
 
@@ -43,7 +43,7 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
         raise click.UsageError(f"{'--json' if as_json else '--time-limit'} needs --until-idle")
     if time_limit_s is not None and not 0 < time_limit_s <= YEAR_S:
         raise click.UsageError("--time-limit must be more than 0s, and at most a year")
-    # `relay portal` and `relay run --help` need none of this.
+    # Imported lazily, because the runtime is slow to import and `relay portal` and `relay run --help` do not need it.
     from relay.cli.run_output import report_summary  # noqa: PLC0415
     from relay.runtime.run import run as run_replica  # noqa: PLC0415
 
@@ -71,7 +71,7 @@ async def portal(context: click.Context, *, host: str | None, port: int | None) 
     \b
     Example: relay portal --host 0.0.0.0 --port 8081
     """
-    from relay.runtime.portal import run as run_portal  # noqa: PLC0415 - as in `run`
+    from relay.runtime.portal import run as run_portal  # noqa: PLC0415 - slow to import
 
     settings = load_settings(context)
     configure_logging(settings.log.level, settings.log.format)

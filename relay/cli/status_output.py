@@ -23,25 +23,25 @@ from relay.text.times import exact_duration, format_duration, format_time
 
 _UNREGISTERED = "no destination is registered: run `relay sync` to register the configured destinations"
 _FAILING_ENDPOINTS = "run `relay endpoint list --state failing` to see the failing endpoints and their errors"
-#: The columns of `number_cells`.
+#: The headers of the cells that `number_cells` returns.
 NUMBER_COLUMNS = ("LAST DELIVERY", "RATE", "WAITING", "OLDEST", "DEAD")
-# The fields of a `Split`.
-_SPLIT = ("pending", "running", "retrying", "blocked", "scheduled")
-_COLOURS = {"bad": "red", "warn": "yellow", "good": "green"}
-_LONGEST_KEY = 40
-_OLD_COUNT_S = 120.0
+# Display labels for the fields of `JobBreakdown`, in the same order.
+_BREAKDOWN_LABELS = ("pending", "running", "retrying", "blocked", "scheduled")
+_TONE_COLORS = {"bad": "red", "warn": "yellow", "good": "green"}
+_MAX_KEY_LENGTH = 40
+_STALE_COUNT_AGE_S = 120.0
 
 
 def status_text(status: Status, *, details: bool = False) -> str:
-    """The findings, the table of destinations, the entities that are late, and the replicas."""
-    found = build_rows(status.destinations, status.endpoints, status.findings)
-    lines = destination_lines(found) or [scope_commands(_UNREGISTERED)]
-    if status.reaches_cap and (age_s := status.count_age_s or 0.0) > _OLD_COUNT_S:
+    """Formats `relay status`: the findings, the destination table, the longest-waiting entities and the replicas."""
+    rows = build_rows(status.destinations, status.endpoints, status.findings)
+    lines = destination_lines(rows) or [scope_commands(_UNREGISTERED)]
+    if status.reaches_cap and (age_s := status.count_age_s or 0.0) > _STALE_COUNT_AGE_S:
         lines.append(f"counts and delays for large backlogs were measured {format_duration(age_s)} ago")
     if status.endpoints and status.endpoints.counts.failing:
         lines.append(scope_commands(_FAILING_ENDPOINTS))
     lines += map(scope_commands, timer_lines([status]))
-    lanes = [_lane_row(each, status.cap) for each in status.lanes if details or (each.behind and each.age_s >= LATE_S)]
+    lanes = [_lane_row(lane, status.cap) for lane in status.lanes if details or (lane.behind and lane.age_s >= LATE_S)]
     return join_sections(
         findings_lines(status.findings),
         lines,
@@ -52,58 +52,72 @@ def status_text(status: Status, *, details: bool = False) -> str:
 
 
 def timer_lines(statuses: Sequence[Status]) -> list[str]:
-    """Says that timers wait in these databases, since no number of the tables includes them."""
-    times = [each.next_timer_at for each in statuses if each.next_timer_at]
+    """Returns a line with the next timer's due time, if there is a timer. The job counts do not include timers."""
+    times = [status.next_timer_at for status in statuses if status.next_timer_at]
     return [f"the next timer is due at {format_time(min(times))}; see `relay timer list`"] if times else []
 
 
 def join_sections(*parts: Sequence[str]) -> str:
-    """Joins those groups of lines that are not empty."""
+    """Joins sections of lines with a blank line between them, skipping empty sections."""
     return "\n\n".join("\n".join(lines) for lines in parts if lines)
 
 
-def table_if_rows(head: tuple[str, ...], body: Sequence[tuple[str, ...]]) -> list[str]:
-    """Returns the lines of a table; nothing without a row."""
-    return table([head, *body]) if body else []
+def table_if_rows(header: tuple[str, ...], body: Sequence[tuple[str, ...]]) -> list[str]:
+    """Returns the lines of a table, or an empty list if `body` has no rows."""
+    return table([header, *body]) if body else []
 
 
-def destination_lines(found: Sequence[DestinationRow]) -> list[str]:
-    """The table of destinations. A note has a line of its own, so that it widens nothing."""
+def destination_lines(rows: Sequence[DestinationRow]) -> list[str]:
+    """Formats the destination table. A row's note goes on a separate line, so that it does not widen a column."""
     body = [
         (printable(row.name), row.state, *number_cells(row), row.drain_eta.text if row.drain_eta else "-")
-        for row in found
+        for row in rows
     ]
-    head, *plain = table([("DESTINATION", "STATE", *NUMBER_COLUMNS, "BACKLOG ENDS"), *body])
-    lines, at = [head], head.index("STATE")
-    for line, row in zip(plain, found, strict=True):
-        lines.append(line[:at] + click.style(row.state, fg=_COLOURS.get(row.tone)) + line[at + len(row.state) :])
+    header, *uncolored = table([("DESTINATION", "STATE", *NUMBER_COLUMNS, "BACKLOG ENDS"), *body])
+    lines, state_offset = [header], header.index("STATE")
+    for line, row in zip(uncolored, rows, strict=True):
+        lines.append(
+            line[:state_offset]
+            + click.style(row.state, fg=_TONE_COLORS.get(row.tone))
+            + line[state_offset + len(row.state) :]
+        )
         lines += [f"  {printable(row.note)}"] if row.note else []
-    return lines if found else []
+    return lines if rows else []
 
 
 def number_cells(row: DestinationRow) -> tuple[str, ...]:
-    """Returns the cells of `NUMBER_COLUMNS`."""
+    """Returns a row's values for the columns in `NUMBER_COLUMNS`."""
     return row.delivered, row.rate, str(row.waiting), row.late or "-", str(row.dead)
 
 
 def detail_sections(status: Status) -> list[list[str]]:
-    """The sections of --details, some of which may be empty."""
-    all_of = status.destinations
-    states = [(each.name, *_split_cells(each)) for each in all_of if each.unfinished]
+    """Returns the additional sections that `relay status --details` prints. A section may be empty."""
+    destinations = status.destinations
+    states = [
+        (destination.name, *_breakdown_cells(destination)) for destination in destinations if destination.unfinished
+    ]
     errors = [
-        (each.name, format_time(error.at), error.trace_id or "-", printable(f"{error.error_class}: {error.detail}"))
-        for each in all_of
-        if (error := each.last_error)
+        (
+            destination.name,
+            format_time(error.at),
+            error.trace_id or "-",
+            printable(f"{error.error_class}: {error.detail}"),
+        )
+        for destination in destinations
+        if (error := destination.last_error)
     ]
     attempts = [
         (name, period, attempts_text(traffic))
-        for name, each in (*((each.name, each) for each in all_of), (ALL_ENDPOINTS, status.endpoints))
-        if each and each.last_hour
-        for period, traffic in (("last 5 minutes", each.last_5_min), ("last hour", each.last_hour))
+        for name, stats in (
+            *((destination.name, destination) for destination in destinations),
+            (ALL_ENDPOINTS, status.endpoints),
+        )
+        if stats and stats.last_hour
+        for period, traffic in (("last 5 minutes", stats.last_5_min), ("last hour", stats.last_hour))
     ]
-    discards = [_discards(each) for each in all_of if each.discarded_last_hour]
+    discards = [_discards_row(destination) for destination in destinations if destination.discarded_last_hour]
     return [
-        table_if_rows(("JOBS", *map(str.upper, _SPLIT)), states),
+        table_if_rows(("JOBS", *map(str.upper, _BREAKDOWN_LABELS)), states),
         [f"counted at {format_time(status.counted_at)}"] if status.counted_at and status.reaches_cap else [],
         table_if_rows(("LAST ERROR", "AT", "TRACE", "ERROR"), errors),
         table_if_rows(("ATTEMPTS", "PERIOD", "RESULT"), attempts),
@@ -111,13 +125,14 @@ def detail_sections(status: Status) -> list[list[str]]:
     ]
 
 
-def _split_cells(each: DestinationStatus) -> list[str]:
-    return ["not known" if number is None else str(number) for number in break_down_jobs(each)]
+def _breakdown_cells(status: DestinationStatus) -> list[str]:
+    return ["not known" if number is None else str(number) for number in break_down_jobs(status)]
 
 
 def _replicas_line(status: Status) -> str:
     replicas = [
-        f"{printable(each.name)} ({each.version}, {format_duration(each.connected_s)})" for each in status.replicas
+        f"{printable(replica.name)} ({replica.version}, {format_duration(replica.connected_s)})"
+        for replica in status.replicas
     ]
     return f"replicas: {', '.join(replicas) or 'none connected'}"
 
@@ -131,11 +146,11 @@ def _sleep_line(sleep: Asleep) -> str:
 
 
 def destination_text(view: DestinationView, counted_at: datetime | None, findings: Sequence[Finding]) -> str:
-    """The output of `relay status NAME`."""
+    """Formats one destination's findings, status and configuration for `relay status DESTINATION`."""
     status, configured = view.status, view.configured
     [row], error = build_rows([status], None, findings), status.last_error
-    *parts, scheduled = zip(_SPLIT, _split_cells(status), strict=True)
-    facts = [
+    *parts, scheduled = zip(_BREAKDOWN_LABELS, _breakdown_cells(status), strict=True)
+    fields = [
         ("state", row.note if row.note.startswith(row.state) else ", ".join(filter(None, (row.state, row.note)))),
         ("last delivery", row.delivered),
         ("rate", row.rate),
@@ -151,13 +166,13 @@ def destination_text(view: DestinationView, counted_at: datetime | None, finding
         ("last 5 minutes", attempts_text(status.last_5_min)),
         ("last hour", attempts_text(status.last_hour)),
         ("discarded in the last hour", format_counts(status.discarded_last_hour) or None),
-        *(_configuration(configured) if configured else [("configuration", "none on this machine")]),
+        *(_configuration_rows(configured) if configured else [("configuration", "none on this machine")]),
     ]
-    lines = table([(f"  {name}", printable(text)) for name, text in facts if text is not None])
+    lines = table([(f"  {name}", printable(text)) for name, text in fields if text is not None])
     return join_sections(findings_lines(findings), [status.name, *lines])
 
 
-def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
+def _configuration_rows(configured: Configured) -> list[tuple[str, str | None]]:
     retry, total = configured.retry, configured.max_in_flight_total
     in_flight = f"{configured.max_in_flight} per replica" + (f", {total} in total" if total else "")
     first, longest = exact_duration(retry.base_s), exact_duration(retry.cap_s)
@@ -167,10 +182,10 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("url", configured.url or None),
         ("deadline", exact_duration(configured.deadline_s)),
         ("max in flight", in_flight),
-        ("max per second", ", ".join(f"{exact_number(rate)} {whose}" for rate, whose in rates if rate) or "no limit"),
+        ("max per second", ", ".join(f"{exact_number(rate)} {scope}" for rate, scope in rates if rate) or "no limit"),
         ("attempts", str(retry.max_attempts)),
         ("retries", delays),
-        ("early tries", _why_no_early_tries(configured.early_off_by)),
+        ("early tries", _early_tries_text(configured.early_off_by)),
         ("success statuses", ", ".join(map(str, configured.success_statuses)) or None),
         ("success when", configured.success_when),
         ("store responses", "yes" if configured.store_responses else None),
@@ -180,39 +195,39 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("max age", None if configured.max_age_s is None else exact_duration(configured.max_age_s)),
         ("latest only", ", ".join(configured.latest_only) or None),
         ("filter", configured.filter),
-        *(row for each in configured.requests for row in _request_rows(each)),
+        *(row for template in configured.requests for row in _request_rows(template)),
     ]
 
 
-def _why_no_early_tries(keys: Sequence[str]) -> str | None:
+def _early_tries_text(keys: Sequence[str]) -> str | None:
     if "early" in keys:
         return "off, because retry.early is false"
     named = ", ".join(f"retry.{key}" for key in keys)
     return f"off, because the configuration sets {named}; `retry.early: true` turns them on" if keys else None
 
 
-def _request_rows(form: RequestForm) -> list[tuple[str, str | None]]:
+def _request_rows(request: RequestForm) -> list[tuple[str, str | None]]:
     return [
-        (f"request for {printable(form.topic)}", _request_text(form)),
-        ("  when", form.when),
-        ("  otherwise", _request_text(form.otherwise) if form.otherwise else None),
+        (f"request for {printable(request.topic)}", _request_text(request)),
+        ("  when", request.when),
+        ("  otherwise", _request_text(request.otherwise) if request.otherwise else None),
     ]
 
 
-def _request_text(form: RequestBranch) -> str:
-    also = f"; also delivered: {', '.join(map(str, form.also_delivered))}" if form.also_delivered else ""
-    also += f"; success when: {form.success_when}" if form.success_when else ""
-    content_type = f" as {form.content_type}" if form.content_type else ""
-    body = "" if form.body is None else f"; body: {form.body or 'none'}"
-    return f"{form.method} {form.path}".strip() + content_type + also + body
+def _request_text(request: RequestBranch) -> str:
+    success_rules = f"; also delivered: {', '.join(map(str, request.also_delivered))}" if request.also_delivered else ""
+    success_rules += f"; success when: {request.success_when}" if request.success_when else ""
+    content_type = f" as {request.content_type}" if request.content_type else ""
+    body = "" if request.body is None else f"; body: {request.body or 'none'}"
+    return f"{request.method} {request.path}".strip() + content_type + success_rules + body
 
 
-def _discards(each: DestinationStatus) -> tuple[str, ...]:
-    return (each.name, *(str(each.discarded_last_hour.get(reason, 0)) for reason in RULE_REASONS))
+def _discards_row(status: DestinationStatus) -> tuple[str, ...]:
+    return (status.name, *(str(status.discarded_last_hour.get(reason, 0)) for reason in RULE_REASONS))
 
 
 def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:
-    key, half = printable(lane.entity_key), _LONGEST_KEY // 2
-    name = f"{lane.destination} {key if len(key) <= _LONGEST_KEY else f'{key[:half]}…{key[1 - half :]}'}"
+    key, half = printable(lane.entity_key), _MAX_KEY_LENGTH // 2
+    name = f"{lane.destination} {key if len(key) <= _MAX_KEY_LENGTH else f'{key[:half]}…{key[1 - half :]}'}"
     why = RETRYING.text.lower() if lane.why == "backoff" else lane.why
     return (name, f"job {lane.holder}", why, format_capped(lane.behind, cap), format_duration(lane.age_s))

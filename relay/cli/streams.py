@@ -1,4 +1,4 @@
-"""Makes the standard streams usable if they are closed, full, without a reader, or not in UTF-8."""
+"""Sets up the standard streams to tolerate closed descriptors, full or broken pipes, and non-UTF-8 encodings."""
 
 import codecs
 import errno
@@ -12,11 +12,11 @@ from typing import TextIO
 from relay.errors import OutputError
 
 
-class _Patient(io.FileIO):
-    """A stream that waits for its reader, also if another process has made their common pipe non-blocking."""
+class _BlockingFile(io.FileIO):
+    """A file whose writes block while the pipe is full, even if another process has made the pipe non-blocking."""
 
     def write(self, data: object) -> int:
-        """Writes like a blocking FileIO."""
+        """Writes `data`, waiting until the descriptor is writable if necessary."""
         while True:
             written: int | None = super().write(data)  # type: ignore[arg-type]
             if written is not None:
@@ -24,25 +24,25 @@ class _Patient(io.FileIO):
             select.select([], [self], [])
 
 
-class _Output(_Patient):
-    """Standard output; a write error is a RelayError."""
+class _StdoutFile(_BlockingFile):
+    """Standard output, with write errors converted to OutputError."""
 
     def write(self, data: object) -> int:
-        """Writes like FileIO. Raises OutputError once, and then discards everything, including what is buffered."""
+        """Writes `data`. On the first error, raises OutputError and redirects all remaining output to /dev/null."""
         try:
             return super().write(data)
         except OSError as error:
-            with open(os.devnull, "wb") as null:  # noqa: PTH123 - a device
+            with open(os.devnull, "wb") as null:  # noqa: PTH123 - os.devnull is a device, so pathlib adds nothing
                 os.dup2(null.fileno(), self.fileno())
-            sentence = f"cannot write to standard output: {os.strerror(error.errno or 0)}"
-            raise OutputError(sentence, broken_pipe=error.errno == errno.EPIPE) from error
+            message = f"cannot write to standard output: {os.strerror(error.errno or 0)}"
+            raise OutputError(message, broken_pipe=error.errno == errno.EPIPE) from error
 
 
-class _Errors(_Patient):
+class _StderrFile(_BlockingFile):
     """Standard error; write errors are ignored, because there is nowhere to report them."""
 
     def write(self, data: object) -> int:
-        """Writes like FileIO, and discards what cannot be written."""
+        """Writes `data`, or discards it if the write fails."""
         try:
             return super().write(data)
         except OSError:
@@ -50,29 +50,31 @@ class _Errors(_Patient):
 
 
 def prepare() -> None:
-    """Replaces closed streams and sets how text is encoded.
+    """Replaces the standard streams with wrappers that handle write errors and encoding errors.
 
-    A closed stream is replaced by /dev/null: if a socket got its number, libuv would abort the process on closing it.
-    Characters that the encoding lacks are written as \\uXXXX, which is also valid in JSON.
+    A closed stream is reopened on /dev/null. Otherwise a socket could get descriptor 0, 1 or 2, and libuv would abort
+    the process when closing that socket.
+    Characters that the stream's encoding cannot represent are written as \\uXXXX, which is also valid in JSON.
     """
-    for number in (0, 1, 2):
+    for fd in (0, 1, 2):
         try:
-            os.fstat(number)
+            os.fstat(fd)
         except OSError:
-            # os.open returns the lowest free number: this one. A closed standard output stays unwritable.
-            os.open(os.devnull, os.O_RDWR if number == 2 else os.O_RDONLY)
-    codecs.register_error("relay", _escaped)
+            # os.open returns the lowest free descriptor, which is `fd`. Standard output is reopened read-only, so that
+            # writes to it still fail.
+            os.open(os.devnull, os.O_RDWR if fd == 2 else os.O_RDONLY)
+    codecs.register_error("relay", _escape_unencodable)
     sys.stdin = sys.stdin or io.TextIOWrapper(io.BufferedReader(io.FileIO(0, closefd=False)))
-    sys.stdout = _text(_Output(1, "w", closefd=False), sys.stdout)
-    sys.stderr = _text(_Errors(2, "w", closefd=False), sys.stderr)
+    sys.stdout = _text_stream(_StdoutFile(1, "w", closefd=False), sys.stdout)
+    sys.stderr = _text_stream(_StderrFile(2, "w", closefd=False), sys.stderr)
 
 
-def _text(raw: io.FileIO, original: TextIO | None) -> io.TextIOWrapper:
+def _text_stream(raw: io.FileIO, original: TextIO | None) -> io.TextIOWrapper:
     encoding = getattr(original, "encoding", None) or "utf-8"
     return io.TextIOWrapper(io.BufferedWriter(raw), encoding=encoding, errors="relay", line_buffering=True)
 
 
-def _escaped(error: UnicodeError) -> tuple[str, int]:
+def _escape_unencodable(error: UnicodeError) -> tuple[str, int]:
     if not isinstance(error, UnicodeEncodeError):
         raise error
     return json.dumps(error.object[error.start : error.end])[1:-1], error.end

@@ -1,4 +1,4 @@
-"""The commands for timers."""
+"""`relay timer`: commands that list and cancel timers (events scheduled for later)."""
 
 import asyncio
 from collections.abc import Sequence
@@ -38,7 +38,7 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable
 from relay.text.times import format_time
 
-_filters = add_options(
+_filter_options = add_options(
     topic_option,
     click.option("--name", metavar="NAME", callback=not_blank, help="Filter by timer name."),
     tenant_option,
@@ -59,7 +59,7 @@ def timer() -> None:
 
 
 @timer.command(name="list")
-@_filters
+@_filter_options
 @click.option(
     "--limit", default=50, show_default=True, type=click.IntRange(1, 1_000), help="Maximum number of results."
 )
@@ -75,8 +75,8 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **filte
     Example: relay timer list --topic order.reminder --name order-42
     """
 
-    async def read(own: Settings) -> ListResult[Timer]:
-        async with open_database(own) as database:
+    async def read(db_settings: Settings) -> ListResult[Timer]:
+        async with open_database(db_settings) as database:
             with ProgressDisplay() as progress:
                 found = await Timers(database, TimerSelection(**filters), progress).first(limit + 1)
         more = ["more timers match; pass a filter or a higher --limit"] if found[limit:] else []
@@ -86,7 +86,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **filte
 
 
 @timer.command()
-@add_options(_filters, dry_run_option, yes_option, why_option, json_option)
+@add_options(_filter_options, dry_run_option, yes_option, why_option, json_option)
 @async_command
 async def cancel(
     context: click.Context, /, *, dry_run: bool, yes: bool, why: str | None, as_json: bool, **filters: Any
@@ -104,7 +104,7 @@ async def cancel(
     if selection == TimerSelection():
         raise click.UsageError("nothing selected: pass a filter such as --name, or --topic '*' for all timers")
     require_confirmation(dry_run=dry_run, yes=yes)
-    text, stop = output.as_json if as_json else _cancelled_text, asyncio.Event()
+    format_report, stop = output.as_json if as_json else _cancelled_text, asyncio.Event()
     async with open_database(await select_database(context)) as database:
 
         async def delete(report: DeletedTimers, until: datetime | None = None) -> None:
@@ -115,15 +115,15 @@ async def cancel(
         counted_at = None
         if not (dry_run or yes):
             [(counted_at,)] = await database.fetch("now", {})
-            await delete(foreseen := DeletedTimers(dry_run=True))
-            if not foreseen.matched:
-                click.echo(text(foreseen))
+            await delete(preview := DeletedTimers(dry_run=True))
+            if not preview.matched:
+                click.echo(format_report(preview))
                 return 0
-            click.confirm(f"Cancel {pluralize(foreseen.matched, 'timer')}?", abort=True, err=True)
+            click.confirm(f"Cancel {pluralize(preview.matched, 'timer')}?", abort=True, err=True)
         report = DeletedTimers(dry_run)
-        with stop_on_signal(stop), report_on_error(lambda: text(report)):
+        with stop_on_signal(stop), report_on_error(lambda: format_report(report)):
             await delete(report, counted_at)
-    click.echo(text(report))
+    click.echo(format_report(report))
     for reason in report.reasons:
         print_notice(reason)
     return 5 if report.left else 0
@@ -134,11 +134,11 @@ def _cancelled_text(report: DeletedTimers) -> str:
 
 
 def _timers_text(timers: Sequence[Timer]) -> str:
-    head = ("RUN AT", "TOPIC", "NAME", "TENANT", "ENTITY", "STATE")
-    return "\n".join(output.table([head, *map(_row, timers)])) if timers else "no timers"
+    header = ("RUN AT", "TOPIC", "NAME", "TENANT", "ENTITY", "STATE")
+    return "\n".join(output.table([header, *map(_timer_row, timers)])) if timers else "no timers"
 
 
-def _row(each: Timer) -> tuple[str, ...]:
-    state = "waiting" if each.failed_at is None else f"set aside: {each.error}"
-    texts = (each.topic, each.name, each.tenant, each.entity_key, state)
-    return format_time(each.run_at), *(printable(text or "-") for text in texts)
+def _timer_row(entry: Timer) -> tuple[str, ...]:
+    state = "waiting" if entry.failed_at is None else f"set aside: {entry.error}"
+    cells = (entry.topic, entry.name, entry.tenant, entry.entity_key, state)
+    return format_time(entry.run_at), *(printable(text or "-") for text in cells)

@@ -1,4 +1,4 @@
-"""`relay try-filter`."""
+"""`relay try-filter`: tests a payload filter against recent jobs without changing them."""
 
 from datetime import datetime, timedelta
 
@@ -18,8 +18,8 @@ from relay.operator.trials.filter_trial import Trial, try_filter
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
-# How many ids of each result are shown.
-_EXAMPLES = 5
+# The maximum number of example job ids in each row of the result table.
+_MAX_EXAMPLE_IDS = 5
 
 
 @click.command(name="try-filter")
@@ -52,30 +52,30 @@ async def filter_trial(
     Example: relay try-filter billing --filter '{path: $.total, gte: 100}'
     """
     settings = load_settings(context)
-    own = settings.destinations.get(destination)
+    section = settings.destinations.get(destination)
     payload_filter = (
-        read_filter("--filter", written, print_notice) if written is not None else own.filter if own else None
+        read_filter("--filter", written, print_notice) if written is not None else section.filter if section else None
     )
 
-    async def work(chosen: Settings) -> None:
-        async with open_database(chosen) as database:
-            await Destinations(database).reject_unknown(destination, chosen.destinations)
+    async def work(db_settings: Settings) -> None:
+        async with open_database(db_settings) as database:
+            await Destinations(database).reject_unknown(destination, db_settings.destinations)
             if payload_filter is None:
                 raise click.UsageError(f"{destination} has no filter in this configuration; pass one with --filter")
-            asked = Selection(destination=destination, topic=topic, since=since)
-            selection, time_range = await resolve_and_print_range(database, asked, "inserted")
+            requested = Selection(destination=destination, topic=topic, since=since)
+            selection, time_range = await resolve_and_print_range(database, requested, "inserted")
             trial = await try_filter(database, payload_filter, selection, limit=limit)
         if as_json:
             click.echo(output.as_json(trial, time_range))
         else:
-            print_text(_text(trial))
+            print_text(_result_text(trial))
 
     return await run_on_all(context, settings, work, reject_empty_list=False)
 
 
-def _text(trial: Trial) -> str:
+def _result_text(trial: Trial) -> str:
     results = {"sent": trial.passed, "filtered": trial.filtered, "sent (unreadable body)": trial.unreadable}
-    rows = [(name, str(len(ids)), " ".join(map(str, ids[:_EXAMPLES])) or "-") for name, ids in results.items()]
-    tried = pluralize(sum(map(len, results.values())), "job")
-    head = f"{tried} for {trial.destination} tested with {printable(trial.filter)}"
-    return "\n".join([head, *output.table([("WOULD BE", "JOBS", "NEWEST"), *rows])])
+    rows = [(name, str(len(ids)), " ".join(map(str, ids[:_MAX_EXAMPLE_IDS])) or "-") for name, ids in results.items()]
+    job_count = pluralize(sum(map(len, results.values())), "job")
+    headline = f"{job_count} for {trial.destination} tested with {printable(trial.filter)}"
+    return "\n".join([headline, *output.table([("WOULD BE", "JOBS", "NEWEST"), *rows])])

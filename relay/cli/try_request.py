@@ -1,4 +1,4 @@
-"""`relay try-request`."""
+"""`relay try-request`: previews the HTTP requests for recent jobs without sending them."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -50,47 +50,48 @@ async def request_trial(
     Example: relay try-request slack --topic relay.job.dead
     """
     settings = load_settings(context)
-    own = settings.destinations_without_secrets().get(destination)
-    if own is None and destination in settings.destination_names():
+    configured = settings.destinations_without_secrets().get(destination)
+    if configured is None and destination in settings.destination_names():
         raise ConfigError(settings.describe_problems(destination))
-    if own is None:
+    if configured is None:
         raise UnknownDestinationError(unknown_destination_error(destination, settings.destinations))
 
-    # Jobs are printed as they are read, since 100 bodies can have 400 MiB. So the databases take turns.
-    turn = asyncio.Lock()
+    # Jobs are printed as they are read, because 100 bodies can total 400 MiB. The lock prevents the output of different
+    # databases from interleaving.
+    output_lock = asyncio.Lock()
 
-    async def work(chosen: Settings) -> None:
-        async with open_database(chosen) as database, turn:
-            asked = Selection(destination=destination, topic=topic, since=since)
-            selection, time_range = await resolve_and_print_range(database, asked, "inserted")
-            jobs = try_requests(database, own, selection, limit=limit, database_name=chosen.database.name)
+    async def work(db_settings: Settings) -> None:
+        async with open_database(db_settings) as database, output_lock:
+            requested = Selection(destination=destination, topic=topic, since=since)
+            selection, time_range = await resolve_and_print_range(database, requested, "inserted")
+            jobs = try_requests(database, configured, selection, limit=limit, database_name=db_settings.database.name)
             await (_print_json(destination, time_range, jobs) if as_json else _print_text(destination, jobs))
 
     return await run_on_all(context, settings, work, reject_empty_list=False)
 
 
 @dataclass(frozen=True, slots=True)
-class _Head:
+class _JsonHeader:
     destination: str
 
 
 async def _print_json(destination: str, time_range: TimeRange | None, jobs: AsyncIterator[JobRequestPreview]) -> None:
-    """Prints one object. After an error its line ends unfinished, so that nobody takes it for the whole result."""
+    """Streams the previews as one JSON object. After an error, the JSON stays unclosed to show it is incomplete."""
     first = await anext(jobs, None)
-    click.echo(output.as_json(_Head(destination), time_range).removesuffix("}") + ', "jobs": [', nl=False)
+    click.echo(output.as_json(_JsonHeader(destination), time_range).removesuffix("}") + ', "jobs": [', nl=False)
     try:
         click.echo(output.json_line(asdict(first)) if first else "", nl=False)
-        async for each in jobs:
-            click.echo(f", {output.json_line(asdict(each))}", nl=False)
+        async for preview in jobs:
+            click.echo(f", {output.json_line(asdict(preview))}", nl=False)
         click.echo("]}", nl=False)
     finally:
         click.echo()
 
 
 async def _print_text(destination: str, jobs: AsyncIterator[JobRequestPreview]) -> None:
-    tried = dead = 0
-    async for each in jobs:
-        tried, dead = tried + 1, dead + (each.request.fault is not None)
-        print_text(printable(f"job {each.id}, {each.topic}: {request_line(each.request)}"))
-        print_text(f"  {request_body_text(each.request) or 'the unmodified payload'}\n")
-    print_text(f"{pluralize(tried, 'job')} for {destination} tested; {dead} would be dead-lettered")
+    tested = dead = 0
+    async for preview in jobs:
+        tested, dead = tested + 1, dead + (preview.request.fault is not None)
+        print_text(printable(f"job {preview.id}, {preview.topic}: {request_line(preview.request)}"))
+        print_text(f"  {request_body_text(preview.request) or 'the unmodified payload'}\n")
+    print_text(f"{pluralize(tested, 'job')} for {destination} tested; {dead} would be dead-lettered")

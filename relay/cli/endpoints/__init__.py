@@ -1,4 +1,4 @@
-"""The commands of `relay endpoint`."""
+"""`relay endpoint`: commands that manage customers' webhook endpoints."""
 
 import click
 

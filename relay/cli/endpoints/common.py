@@ -1,4 +1,4 @@
-"""What the commands for endpoints share: their database and tenant, and options that may name a secret."""
+"""Helpers shared by the `relay endpoint` commands: common options, secret references and opening the database."""
 
 import contextlib
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ change_options = add_options(by_option, why_option, json_option)
 
 
 def resolve_secret(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
-    """Returns the text that `env:NAME` or `file:PATH` names. Raises BadParameter for anything else."""
+    """Reads the secret that an `env:NAME` or `file:PATH` value refers to. Raises BadParameter for other values."""
     try:
         return None if value is None else from_option(value).text()
     except ValueError as error:
@@ -29,7 +29,7 @@ def resolve_secret(context: click.Context, parameter: click.Parameter, value: st
 
 
 def resolve_text_or_secret(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
-    """Like `resolve_secret`, but any other text stands for itself."""
+    """Reads the secret if `value` starts with `env:` or `file:`. Returns any other value unchanged."""
     is_reference = value is not None and value.startswith(("env:", "file:"))
     return resolve_secret(context, parameter, value) if is_reference else value
 
@@ -43,7 +43,10 @@ secret_option = click.option(
 
 
 def require_policy(settings: Settings, *, needs_keys: bool = True) -> EndpointPolicy:
-    """Returns the section `endpoints`. Raises ConfigError if it is missing, or with `needs_keys` if its keys are."""
+    """Returns the settings of the `endpoints` configuration section.
+
+    Raises ConfigError if the section is missing, or if `needs_keys` is true and the encryption keys are unavailable.
+    """
     policy = settings.resolved_endpoints() if needs_keys else settings.endpoints_for_reading()
     if policy is None:
         raise ConfigError("endpoints: this section is missing; docs/produce/endpoints.md shows how to add it")
@@ -54,7 +57,7 @@ def require_policy(settings: Settings, *, needs_keys: bool = True) -> EndpointPo
 async def open_with_policy(
     context: click.Context, *, wake: bool, needs_keys: bool = True
 ) -> AsyncIterator[tuple[Database, EndpointPolicy]]:
-    """Opens the database, and yields it with the section `endpoints`. Raises ConfigError as `require_policy` does."""
+    """Opens the database and yields it with the `endpoints` settings. Raises ConfigError; see `require_policy`."""
     settings = await select_database(context)
     policy = require_policy(settings, needs_keys=needs_keys)
     async with open_database(settings, wake=wake) as database:
@@ -65,7 +68,7 @@ async def open_with_policy(
 async def open_for_tenant(
     context: click.Context, tenant: str, by: str, why: str | None, *, dry_run: bool = False
 ) -> AsyncIterator[TenantScope]:
-    """Opens the database for a change of one tenant."""
+    """Opens the database and yields a `TenantScope` for changing the data of `tenant`."""
     async with open_with_policy(context, wake=not dry_run) as (database, policy):
         yield TenantScope(database, policy, tenant, by, why)
 
@@ -74,6 +77,10 @@ async def open_for_tenant(
 async def open_for_endpoint(
     context: click.Context, name: str, by: str | None = None, why: str | None = None, *, needs_keys: bool = True
 ) -> AsyncIterator[TenantScope]:
-    """Opens the database for the tenant that owns an endpoint; only a change has `by`. Raises NotFoundError."""
+    """Opens the database and yields a `TenantScope` for the tenant that owns the endpoint `name`.
+
+    Only commands that make changes pass `by`, the actor for the audit log. Passing `by` also wakes a sleeping database.
+    Raises NotFoundError if the endpoint does not exist.
+    """
     async with open_with_policy(context, wake=by is not None, needs_keys=needs_keys) as (database, policy):
         yield TenantScope(database, policy, await find_tenant(database, name), by or current_actor(), why)

@@ -33,12 +33,12 @@ async def send_test(
     \b
     Example: relay endpoint test ep.3f9c0a51d2e47b8816aa --topic order.paid
     """
-    from relay.operator.endpoints import trial  # noqa: PLC0415 - see relay.cli.serve.run
+    from relay.operator.endpoints import trial  # noqa: PLC0415 - loads the HTTP client, which is slow
 
     async with open_for_endpoint(context, name, by, why) as scope:
-        tried = await trial.send_test(scope, name, topic)
-    click.echo(output.as_json(tried) if as_json else text.delivery_test_text(tried))
-    return 0 if tried.delivered else 1
+        result = await trial.send_test(scope, name, topic)
+    click.echo(output.as_json(result) if as_json else text.delivery_test_text(result))
+    return 0 if result.delivered else 1
 
 
 @click.command()
@@ -67,20 +67,20 @@ async def jobs(
     \b
     Example: relay endpoint jobs ep.3f9c0a51d2e47b8816aa --status dead --since 2h
     """
-    wanted = history.JobFilter(name, since=since, until=None, **filters)
-    found, cursor = list[history.EndpointJob](), None
+    job_filter = history.JobFilter(name, since=since, until=None, **filters)
+    listed, cursor = list[history.EndpointJob](), None
     async with open_for_endpoint(context, name, needs_keys=False) as scope:
         while True:
             page = await history.list_jobs(
-                scope, wanted, limit=min(history.MAX_PAGE_SIZE, limit - len(found)), cursor=cursor
+                scope, job_filter, limit=min(history.MAX_PAGE_SIZE, limit - len(listed)), cursor=cursor
             )
-            found, cursor = found + page.jobs, page.cursor
-            if cursor is None or len(found) == limit:
+            listed, cursor = listed + page.jobs, page.cursor
+            if cursor is None or len(listed) == limit:
                 break
-    for line in map(output.as_json, found) if as_json else [text.jobs_text(found)]:
+    for line in map(output.as_json, listed) if as_json else [text.jobs_text(listed)]:
         click.echo(line)
-    for sentence in limit_notices(limit, has_more=cursor is not None):
-        print_notice(sentence)
+    for notice in limit_notices(limit, has_more=cursor is not None):
+        print_notice(notice)
 
 
 @click.command()
@@ -104,7 +104,7 @@ async def retry(
             retried = await retrying.retry_endpoint(scope, name)
             click.echo(output.as_json(retried) if as_json else _retried_text(retried))
         else:
-            await _check_endpoint(scope, name, job_id)
+            await _require_job_of_endpoint(scope, name, job_id)
             job = await retrying.retry_job(scope, job_id)
             click.echo(
                 output.as_json(job) if as_json else f"job {job.id} will be sent in order, without a backoff delay"
@@ -160,21 +160,22 @@ async def resend(
 
 async def _resend_each(scope: TenantScope, name: str, ids: tuple[int, ...], counts: list[int]) -> None:
     for job_id in sorted(set(ids)):
-        await _check_endpoint(scope, name, job_id)
+        await _require_job_of_endpoint(scope, name, job_id)
         await resending.resend(scope, job_id)
         counts.append(1)
 
 
 async def _resend_all(scope: TenantScope, name: str, since: datetime | timedelta, counts: list[int]) -> None:
-    # An age would move forward between batches, and skip jobs near the start of the range.
+    # Convert a relative --since to a timestamp once. Otherwise the start of the range would advance between batches,
+    # and jobs near it would be skipped.
     cursor, since = None, await history.resolve_time(scope, since) or since
     while not counts or cursor is not None:
-        step = await resending.resend_dead(scope, name, since=since, cursor=cursor)
-        counts.append(step.resent)
-        cursor = step.cursor
+        batch = await resending.resend_dead(scope, name, since=since, cursor=cursor)
+        counts.append(batch.resent)
+        cursor = batch.cursor
 
 
-async def _check_endpoint(scope: TenantScope, name: str, job_id: int) -> None:
+async def _require_job_of_endpoint(scope: TenantScope, name: str, job_id: int) -> None:
     if (await history.find_job(scope, job_id)).endpoint != name:
         raise NotFoundError(f"job {job_id} does not belong to {name}")
 

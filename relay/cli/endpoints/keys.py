@@ -1,4 +1,4 @@
-"""The commands for the signing secrets of endpoints, and for the keys that encrypt them."""
+"""Commands that show and rotate endpoints' signing secrets, and re-encrypt their credentials with a new key."""
 
 import click
 
@@ -18,10 +18,10 @@ from relay.text.copy_advice import with_copy_warning
 from relay.text.counts import pluralize
 
 
-def _print(current: secret_rotation.CurrentSecret, *, as_json: bool) -> None:
+def _print_secret(current: secret_rotation.CurrentSecret, *, as_json: bool) -> None:
     click.echo(output.as_json(current) if as_json else current.secret)
-    if not as_json and (sentence := text.rotation_notice(current)):
-        print_notice(sentence)
+    if not as_json and (notice := text.rotation_notice(current)):
+        print_notice(notice)
 
 
 @click.command(name="secret")
@@ -35,7 +35,7 @@ async def show_secret(context: click.Context, *, name: str, as_json: bool) -> No
     Example: relay endpoint secret ep.3f9c0a51d2e47b8816aa
     """
     async with open_for_endpoint(context, name) as scope:
-        _print(await secret_rotation.show_secret(scope, name), as_json=as_json)
+        _print_secret(await secret_rotation.show_secret(scope, name), as_json=as_json)
 
 
 @click.command()
@@ -55,7 +55,9 @@ async def rotate(
     Example: relay endpoint rotate ep.3f9c0a51d2e47b8816aa
     """
     async with open_for_endpoint(context, name, by, why) as scope:
-        _print(await secret_rotation.rotate(scope, name, secret=secret, overlap_s=0 if now else None), as_json=as_json)
+        _print_secret(
+            await secret_rotation.rotate(scope, name, secret=secret, overlap_s=0 if now else None), as_json=as_json
+        )
 
 
 @click.command()
@@ -74,26 +76,30 @@ async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | No
     settings = load_settings(context)
     policy = require_policy(settings)
 
-    async def work(own: Settings) -> int:
-        async with open_database(own, wake=not dry_run) as database:
+    async def work(db_settings: Settings) -> int:
+        async with open_database(db_settings, wake=not dry_run) as database:
             with ProgressDisplay() as progress:
-                done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run, progress=progress)
-        return _report_rekey(done, dry_run=dry_run, as_json=as_json)
+                result = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run, progress=progress)
+        return _report_rekey(result, dry_run=dry_run, as_json=as_json)
 
     return await run_on_all(context, settings, work)
 
 
-def _report_rekey(done: RekeyResult, *, dry_run: bool, as_json: bool) -> int:
-    sentence = f"{pluralize(done.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {done.key_id}"
-    output.print_result(done, sentence, json=as_json)
-    if done.locked:
-        print_notice(f"{pluralize(done.locked, 'endpoint')} skipped: locked by another session; run the command again")
-    if done.unreadable:
+def _report_rekey(result: RekeyResult, *, dry_run: bool, as_json: bool) -> int:
+    message = (
+        f"{pluralize(result.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {result.key_id}"
+    )
+    output.print_result(result, message, json=as_json)
+    if result.locked:
         print_notice(
-            f"{pluralize(done.unreadable, 'endpoint')} skipped: no key in endpoints.keys decrypts them; "
+            f"{pluralize(result.locked, 'endpoint')} skipped: locked by another session; run the command again"
+        )
+    if result.unreadable:
+        print_notice(
+            f"{pluralize(result.unreadable, 'endpoint')} skipped: no key in endpoints.keys decrypts them; "
             + with_copy_warning("add the missing key")
         )
-    return 5 if done.locked or done.unreadable else 0
+    return 5 if result.locked or result.unreadable else 0
 
 
 COMMANDS = (show_secret, rotate, rekey)

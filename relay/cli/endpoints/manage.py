@@ -34,8 +34,10 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
 
-def _headers(context: click.Context, parameter: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:
-    pairs = [each.partition("=") for each in given]
+def _parse_headers(
+    context: click.Context, parameter: click.Parameter, values: tuple[str, ...]
+) -> dict[str, str] | None:
+    pairs = [header.partition("=") for header in values]
     if not all(equals for _, equals, _ in pairs):
         raise click.BadParameter("expected NAME=VALUE", context, parameter)
     return {name: resolve_text_or_secret(context, parameter, value) or "" for name, _, value in pairs} or None
@@ -56,7 +58,7 @@ _FIELD_OPTIONS = (
         "headers",
         metavar="NAME=VALUE",
         multiple=True,
-        callback=_headers,
+        callback=_parse_headers,
         help="Custom header to send with every request. VALUE can be env:NAME or file:PATH. Repeatable.",
     ),
     click.option(
@@ -70,13 +72,13 @@ _FIELD_OPTIONS = (
 )
 
 
-def _print(endpoint: Endpoint, *, as_json: bool) -> None:
+def _print_endpoint(endpoint: Endpoint, *, as_json: bool) -> None:
     click.echo(output.as_json(endpoint) if as_json else text.endpoint_text(endpoint))
 
 
 def _warn(warnings: list[EndpointWarning]) -> None:
-    for each in warnings:
-        print_notice(f"warning: {each.text}")
+    for warning in warnings:
+        print_notice(f"warning: {warning.text}")
 
 
 @click.command()
@@ -146,13 +148,13 @@ async def list_(
     settings = load_settings(context)
     require_policy(settings, needs_keys=False)
 
-    async def read(own: Settings) -> ListResult[administration.FoundEndpoint]:
+    async def read(db_settings: Settings) -> ListResult[administration.FoundEndpoint]:
         found, cursor = list[administration.FoundEndpoint](), None
-        async with open_database(own) as database:
+        async with open_database(db_settings) as database:
             while True:
-                most = limit - len(found)
+                remaining = limit - len(found)
                 page = await administration.find(
-                    database, sought, tenant=tenant, condition=state, limit=most, cursor=cursor
+                    database, sought, tenant=tenant, condition=state, limit=remaining, cursor=cursor
                 )
                 found, cursor = found + page.endpoints, page.cursor
                 if cursor is None or len(found) == limit:
@@ -174,7 +176,7 @@ async def show(context: click.Context, *, name: str, with_url: bool, as_json: bo
     Example: relay endpoint show ep.3f9c0a51d2e47b8816aa
     """
     async with open_for_endpoint(context, name, needs_keys=with_url) as scope:
-        _print(await viewing.show(scope, name, with_url=with_url), as_json=as_json)
+        _print_endpoint(await viewing.show(scope, name, with_url=with_url), as_json=as_json)
 
 
 @click.command()
@@ -202,17 +204,21 @@ async def change(
     async with open_for_endpoint(context, name, by, why) as scope:
         changed = await EndpointEditor().change(scope, name, EndpointFields(**fields))
     _warn(changed.warnings)
-    _print(viewing.redact(changed), as_json=as_json)
+    _print_endpoint(viewing.redact(changed), as_json=as_json)
 
 
-def _state_command(word: str, act: Callable[[TenantScope, str], Awaitable[Endpoint]], effect: str) -> click.Command:
-    @click.command(name=word, help=f"{effect}\n\n\b\nExample: relay endpoint {word} ep.3f9c0a51d2e47b8816aa")
+def _state_command(
+    command_name: str, action: Callable[[TenantScope, str], Awaitable[Endpoint]], help_text: str
+) -> click.Command:
+    @click.command(
+        name=command_name, help=f"{help_text}\n\n\b\nExample: relay endpoint {command_name} ep.3f9c0a51d2e47b8816aa"
+    )
     @name_argument
     @change_options
     @async_command
     async def command(context: click.Context, *, name: str, by: str, why: str | None, as_json: bool) -> None:
         async with open_for_endpoint(context, name, by, why) as scope:
-            changed = viewing.redact(await act(scope, name))
+            changed = viewing.redact(await action(scope, name))
         click.echo(output.as_json(changed) if as_json else printable(f"{name} is {changed.state}: {changed.why}"))
 
     return command

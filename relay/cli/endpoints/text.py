@@ -1,4 +1,4 @@
-"""Formats the results of `relay endpoint` for people."""
+"""Formats the results of the `relay endpoint` commands as human-readable text."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -17,19 +17,19 @@ from relay.text.escaping import printable
 from relay.text.times import format_time
 
 if TYPE_CHECKING:
-    from relay.operator.endpoints.trial import Trial  # imports HTTP; see relay.cli.serve.run
+    from relay.operator.endpoints.trial import Trial  # avoids loading the HTTP client at startup
 
 
 def endpoint_text(endpoint: Endpoint) -> str:
-    """Why the endpoint's deliveries wait, and its settings."""
+    """Formats an endpoint as a headline that explains its delivery state, followed by its settings and counts."""
     missed = endpoint.missed_from and f"{format_time(endpoint.missed_from)} to {format_time(endpoint.missed_until)}"
-    failing = endpoint.state == "active" and endpoint.failing_since
+    failing_since = endpoint.state == "active" and endpoint.failing_since
     state = (
-        f"failing since {format_time(failing)}"
-        if failing
+        f"failing since {format_time(failing_since)}"
+        if failing_since
         else f"{endpoint.state} since {format_time(endpoint.state_since)}"
     )
-    facts = [
+    fields = [
         ("tenant", endpoint.tenant),
         ("url", endpoint.url),
         ("origin", None if endpoint.url else endpoint.origin),
@@ -46,72 +46,74 @@ def endpoint_text(endpoint: Endpoint) -> str:
         ("blocked by job", endpoint.blocking_job),
         ("next try", endpoint.next_try_at and format_time(endpoint.next_try_at)),
     ]
-    head = click.style(printable(f"{endpoint.name}: {endpoint.why}"), bold=True)
-    return "\n".join([head, "", *table([(f"  {name}", printable(str(value))) for name, value in facts if value])])
+    headline = click.style(printable(f"{endpoint.name}: {endpoint.why}"), bold=True)
+    return "\n".join([headline, "", *table([(f"  {name}", printable(str(value))) for name, value in fields if value])])
 
 
 def endpoints_text(endpoints: Sequence[FoundEndpoint]) -> str:
-    """The table of `relay endpoint list`."""
+    """Formats endpoints as the table that `relay endpoint list` prints."""
     rows = [
         (
-            each.name,
-            printable(each.tenant),
-            each.condition,
-            format_time(each.failing_since) if each.failing_since else "-",
-            format_capped(each.waiting, each.cap),
-            format_capped(each.dead, each.cap),
-            printable(each.origin),
-            printable(", ".join(each.topics)),
-            printable(each.failing_why or "-"),
+            endpoint.name,
+            printable(endpoint.tenant),
+            endpoint.condition,
+            format_time(endpoint.failing_since) if endpoint.failing_since else "-",
+            format_capped(endpoint.waiting, endpoint.cap),
+            format_capped(endpoint.dead, endpoint.cap),
+            printable(endpoint.origin),
+            printable(", ".join(endpoint.topics)),
+            printable(endpoint.failing_why or "-"),
         )
-        for each in endpoints
+        for endpoint in endpoints
     ]
-    head = ("NAME", "TENANT", "STATE", "FAILING SINCE", "WAITING", "DEAD", "ORIGIN", "TOPICS", "LAST ERROR")
-    return "\n".join(table([head, *rows])) if rows else "no endpoint matches"
+    header = ("NAME", "TENANT", "STATE", "FAILING SINCE", "WAITING", "DEAD", "ORIGIN", "TOPICS", "LAST ERROR")
+    return "\n".join(table([header, *rows])) if rows else "no endpoint matches"
 
 
 def rotation_notice(current: CurrentSecret) -> str | None:
-    """Until when the earlier secrets sign, if any does."""
-    ends = current.previous_until
+    """Returns a notice that states when previous secrets stop being used for signing, or None if none is in use."""
+    expiries = current.previous_until
     return (
-        f"still signing with {pluralize(len(ends), 'previous secret')} until {format_time(max(ends))}" if ends else None
+        f"still signing with {pluralize(len(expiries), 'previous secret')} until {format_time(max(expiries))}"
+        if expiries
+        else None
     )
 
 
 def jobs_text(jobs: Sequence[EndpointJob]) -> str:
-    """The table of `relay endpoint jobs`."""
+    """Formats an endpoint's jobs as the table that `relay endpoint jobs` prints."""
     rows = [
         (
-            str(each.id),
-            f"discarded: {each.discard_reason}"
-            if each.discard_reason
-            else state_label(each.status, each.attempts).text.lower(),
-            each.topic,
-            printable(each.entity_key or "-"),
-            f"{each.attempts} of {each.max_attempts}",
-            format_time(each.created_at),
-            printable(each.error or "-"),
+            str(job.id),
+            f"discarded: {job.discard_reason}"
+            if job.discard_reason
+            else state_label(job.status, job.attempts).text.lower(),
+            job.topic,
+            printable(job.entity_key or "-"),
+            f"{job.attempts} of {job.max_attempts}",
+            format_time(job.created_at),
+            printable(job.error or "-"),
         )
-        for each in jobs
+        for job in jobs
     ]
-    head = ("ID", "STATUS", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "ERROR")
-    return "\n".join(table([head, *rows])) if rows else "no job matches"
+    header = ("ID", "STATUS", "TOPIC", "ENTITY", "ATTEMPTS", "CREATED", "ERROR")
+    return "\n".join(table([header, *rows])) if rows else "no job matches"
 
 
 def delivery_test_text(trial: "Trial") -> str:
-    """The outcome of a test event, the start of the response, and the headers of the request."""
-    start = f"{trial.endpoint}, {trial.topic}, after {trial.duration_s:.3f} s"
+    """Formats the result of `relay endpoint test`: the outcome, the start of the response and the request headers."""
+    prefix = f"{trial.endpoint}, {trial.topic}, after {trial.duration_s:.3f} s"
     if trial.delivered:
-        outcome = click.style(f"{start}: delivered, status {trial.status}", fg="green")
+        outcome = click.style(f"{prefix}: delivered, status {trial.status}", fg="green")
     else:
-        outcome = click.style(f"{start}: not delivered, {printable(trial.error or '')}", fg="red")
+        outcome = click.style(f"{prefix}: not delivered, {printable(trial.error or '')}", fg="red")
     response = [f"response: {printable(trial.response)}"] if trial.response else []
     headers = [printable(f"  {name}: {value}") for name, value in trial.request_headers.items()]
     return "\n".join([outcome, *response, "request headers:", *headers])
 
 
 def erasure_text(erased: ErasedTenant, *, dry_run: bool) -> str:
-    """The counts of an erasure, or of its dry run."""
+    """Formats the counts of `relay endpoint erase-tenant` or its dry run."""
     would = "would be " if dry_run else ""
     timers = f", {pluralize(erased.timers, 'timer')}" if erased.timers else ""
     return (

@@ -1,1 +1,1 @@
-"""What commands need with several databases, or with one that sleeps."""
+"""Multi-database support for commands: selecting the target databases, and the combined `relay status` overview."""

@@ -1,4 +1,4 @@
-"""Formats `relay status` for several databases: the troubled ones first, in a screen or two however many there are."""
+"""Formats `relay status` for multiple databases as a compact overview that lists databases with problems first."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -25,10 +25,10 @@ from relay.text.counts import join_names, pluralize
 from relay.text.escaping import printable
 from relay.text.times import format_duration
 
-#: How many databases get a row.
+#: The maximum number of databases in the overview table, which keeps the output short.
 MAX_ROWS = 20
 # The short text for a finding in a table row. A finding that is not listed here is shown by its code.
-_TROUBLES: Mapping[FindingCode, str] = {
+_PROBLEM_LABELS: Mapping[FindingCode, str] = {
     "no_replica": "no replica serves it",
     "answers_are_web_pages": "answers are web pages",
     "jobs_overdue": "jobs are late",
@@ -45,7 +45,11 @@ _TROUBLES: Mapping[FindingCode, str] = {
 
 @dataclass(frozen=True, slots=True)
 class DatabaseOverview:
-    """One database and its findings, which `troubles` has in a few words. Without a `status`, `error` says why."""
+    """One database's entry in the overview.
+
+    `problems` contains short labels for the `findings`. If the status could not be read, `status` is None and `error`
+    gives the reason.
+    """
 
     database: str
     findings: list[Finding]
@@ -55,94 +59,112 @@ class DatabaseOverview:
 
     @property
     def sort_key(self) -> tuple[bool, ...]:
-        """The sort key, by which databases that may deliver nothing come first."""
+        """Sorts unreadable databases first, then databases without a replica, then databases with other problems."""
         return self.status is not None, bool(self.status and self.status.is_served), not self.problems
 
 
 def build_overviews(outcomes: Mapping[str, Outcome[Status]], copies: Mapping[str, Finding]) -> list[DatabaseOverview]:
-    """Returns the databases, the troubled ones first."""
+    """Returns an overview per database, worst first. `copies` has a finding for each suspected copy of a database."""
     return sorted(
-        (_seen(name, each, copies.get(name)) for name, each in outcomes.items()), key=lambda each: each.sort_key
+        (_build_overview(name, overview, copies.get(name)) for name, overview in outcomes.items()),
+        key=lambda outcome: outcome.sort_key,
     )
 
 
-def _seen(name: str, outcome: Outcome[Status], copy: Finding | None) -> DatabaseOverview:
+def _build_overview(name: str, outcome: Outcome[Status], copy_finding: Finding | None) -> DatabaseOverview:
     if isinstance(outcome, Done):
         status = outcome.result
-        findings = sort_by_severity([*status.findings, *([copy] if copy else [])])
-        remarks = {each.name: each.delay_reason for each in status.destinations}
+        findings = sort_by_severity([*status.findings, *([copy_finding] if copy_finding else [])])
+        delay_reasons = {destination.name: destination.delay_reason for destination in status.destinations}
         return DatabaseOverview(
-            name, findings, list(dict.fromkeys(_trouble(each, remarks) for each in findings)), status
+            name, findings, list(dict.fromkeys(_problem_label(finding, delay_reasons) for finding in findings)), status
         )
     findings = [unreadable_finding(name, outcome)]
     if isinstance(outcome, Duplicate):
         return DatabaseOverview(name, findings, [f"the same database as {outcome.original}"], error=outcome.message)
-    unusable = "its schema cannot be used" if isinstance(outcome.error, SchemaError) else "cannot be read"
+    label = "its schema cannot be used" if isinstance(outcome.error, SchemaError) else "cannot be read"
     error = scope_to_database(str(outcome.error), name)
-    return DatabaseOverview(name, findings, ["did not answer" if outcome.unreachable else unusable], error=error)
+    return DatabaseOverview(name, findings, ["did not answer" if outcome.unreachable else label], error=error)
 
 
-def _trouble(found: Finding, remarks: Mapping[str, str | None]) -> str:
-    """Returns a finding in the few words of a table row. `remarks` has the remark of each destination."""
-    if found.code in _TROUBLES:
-        return _TROUBLES[found.code]
-    if found.code == "destination_unregistered" and not remarks:
+def _problem_label(finding: Finding, delay_reasons: Mapping[str, str | None]) -> str:
+    """Returns the short label for a finding in the table. `delay_reasons` is keyed by destination name."""
+    if finding.code in _PROBLEM_LABELS:
+        return _PROBLEM_LABELS[finding.code]
+    if finding.code == "destination_unregistered" and not delay_reasons:
         return "no destination is registered"
-    words = found.code.removeprefix("destination_").replace("_", " ")
-    return f"{found.subject}: {remarks.get(found.subject) or words}" if found.destination else words
+    code_text = finding.code.removeprefix("destination_").replace("_", " ")
+    return f"{finding.subject}: {delay_reasons.get(finding.subject) or code_text}" if finding.destination else code_text
 
 
-def overview_json(each: DatabaseOverview, list_findings: Sequence[Finding]) -> str:
-    """The line of a database without an error also has all keys of a single database's status.
+def overview_json(overview: DatabaseOverview, list_findings: Sequence[Finding]) -> str:
+    """Formats one database's overview as a JSON line, including all keys of its status if that could be read.
 
-    The findings about the list are in each line, since every line is that of a database.
+    `list_findings` are the findings about the database list itself. They are repeated in every line, because the output
+    has only per-database lines.
     """
-    own = {"database": each.database, "troubles": each.problems, "error": each.error}
+    summary = {"database": overview.database, "troubles": overview.problems, "error": overview.error}
     findings = [
-        asdict(found.in_database(each.database)) for found in sort_by_severity([*list_findings, *each.findings])
+        asdict(finding.in_database(overview.database))
+        for finding in sort_by_severity([*list_findings, *overview.findings])
     ]
-    return json_line(own | (asdict(replace(each.status, findings=[])) if each.status else {}) | {"findings": findings})
+    return json_line(
+        summary | (asdict(replace(overview.status, findings=[])) if overview.status else {}) | {"findings": findings}
+    )
 
 
 def overview_text(databases: Sequence[DatabaseOverview], list_findings: Sequence[Finding], *, details: bool) -> str:
-    """The findings, a table of the destinations in all databases together, and one of the first databases."""
-    findings = merged_findings_lines({"": list_findings, **{each.database: each.findings for each in databases}})
+    """Formats the findings, the totals per destination, and a table of the first `MAX_ROWS` databases."""
+    findings = merged_findings_lines(
+        {"": list_findings, **{overview.database: overview.findings for overview in databases}}
+    )
     if not databases:
         return join_sections(findings, ["no databases"])
     lines = table([("DATABASE", *NUMBER_COLUMNS, "REPLICAS", ""), *map(_database_row, databases[:MAX_ROWS])])
     hidden = databases[MAX_ROWS:]
-    for troubled, word in ((True, "with"), (False, "without")):
-        if names := [each.database for each in hidden if bool(each.problems) == troubled]:
+    for has_problems, word in ((True, "with"), (False, "without")):
+        if names := [overview.database for overview in hidden if bool(overview.problems) == has_problems]:
             lines.append(f"{len(names):,} more {word} problems: {join_names(names)}")
-    statuses = [each.status for each in databases if each.status]
-    troubled_count = sum(bool(each.problems) for each in databases)
-    total = f"{pluralize(len(databases), 'database')}, {troubled_count:,} with problems"
+    statuses = [overview.status for overview in databases if overview.status]
+    problem_count = sum(bool(overview.problems) for overview in databases)
+    total = f"{pluralize(len(databases), 'database')}, {problem_count:,} with problems"
     if ages_s := [status.asleep.seen_age_s for status in statuses if status.asleep]:
         total += f", {len(ages_s):,} asleep and seen within {format_duration(max(ages_s))}"
     total += "; for details, run `relay status --database NAME`"
-    destinations = destination_lines(merge_tables([_rows(status) for status in statuses]))
-    more = [_details(each.database, each.status) for each in databases[:MAX_ROWS] if details and each.status]
-    return join_sections(findings, destinations, lines, *more, [*_endpoints(statuses), *timer_lines(statuses), total])
+    destinations = destination_lines(merge_tables([_destination_rows(status) for status in statuses]))
+    detail_blocks = [
+        _detail_lines(overview.database, overview.status)
+        for overview in databases[:MAX_ROWS]
+        if details and overview.status
+    ]
+    return join_sections(
+        findings, destinations, lines, *detail_blocks, [*_endpoint_lines(statuses), *timer_lines(statuses), total]
+    )
 
 
-def _rows(status: Status) -> list[DestinationRow]:
+def _destination_rows(status: Status) -> list[DestinationRow]:
     return build_rows(status.destinations, status.endpoints, status.findings)
 
 
-def _details(database: str, status: Status) -> list[str]:
+def _detail_lines(database: str, status: Status) -> list[str]:
     return [f"{database}: {line}" for lines in detail_sections(status) for line in lines]
 
 
-def _database_row(each: DatabaseOverview) -> tuple[str, ...]:
-    status, remarks = each.status, [*each.problems[:3], *(["…"] if each.problems[3:] else [])]
+def _database_row(overview: DatabaseOverview) -> tuple[str, ...]:
+    status, notes = overview.status, [*overview.problems[:3], *(["…"] if overview.problems[3:] else [])]
     if status and status.asleep:
-        remarks.append(f"asleep, last seen {format_duration(status.asleep.seen_age_s)} ago")
-    remark = printable("; ".join(remarks))
+        notes.append(f"asleep, last seen {format_duration(status.asleep.seen_age_s)} ago")
+    note = printable("; ".join(notes))
     if status is None:
-        return (each.database, *("-" for _ in NUMBER_COLUMNS), "-", remark)
-    return (each.database, *number_cells(sum_rows(each.database, _rows(status))), str(len(status.replicas)), remark)
+        return (overview.database, *("-" for _ in NUMBER_COLUMNS), "-", note)
+    return (
+        overview.database,
+        *number_cells(sum_rows(overview.database, _destination_rows(status))),
+        str(len(status.replicas)),
+        note,
+    )
 
 
-def _endpoints(statuses: Sequence[Status]) -> list[str]:
-    counts = [each.endpoints.counts for each in statuses if each.endpoints]
+def _endpoint_lines(statuses: Sequence[Status]) -> list[str]:
+    counts = [status.endpoints.counts for status in statuses if status.endpoints]
     return [endpoint_counts.format_summary(endpoint_counts.sum_counts(counts), with_jobs=False)] if counts else []

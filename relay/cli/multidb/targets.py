@@ -1,4 +1,7 @@
-"""Which databases a command works on: the single one, the one that --database names, or all of several."""
+"""Selects the databases that a command runs on, and runs the command on each.
+
+With multiple databases configured, a command targets the database that --database names, or else all databases.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -22,61 +25,72 @@ from relay.text.messages import Message
 
 T = TypeVar("T")
 
-#: The exit code of a command that has not reached all databases.
+#: The exit code if a command failed on some databases, or if the database list has an error.
 EXIT_PARTIAL_FAILURE = 7
-_PROGRESS_S = 5.0
-# The most databases on which an endless command such as `relay tail` runs. More connections that stay open could leave
-# a server none for its applications.
-_MOST_FOLLOWED = 32
-# These errors mean that a filter names something that a database lacks, and that another one may have.
-_ABSENT = (NotFoundError, UnknownDestinationError)
-_NO_ROWS = "databases.listed: the query returns no databases"
-_STILL_SERVED = (
-    f"{_NO_ROWS}, so no listed database was changed, but running replicas may still be using the previous list; "
-    "restore the query's rows and run the command again, or select a named database with --database"
+_PROGRESS_INTERVAL_S = 5.0
+# The maximum number of databases for a streaming command such as `relay tail`. It keeps a connection open to each
+# database, so a higher limit could exhaust a server's connections and lock out applications.
+_MAX_STREAMING_DATABASES = 32
+# These errors mean that a job or destination is missing from one database. They do not count as failures, because
+# another database may contain it.
+_NOT_FOUND_ERRORS = (NotFoundError, UnknownDestinationError)
+_EMPTY_LIST_NOTICE = "databases.listed: the query returns no databases"
+_EMPTY_LIST_ERROR = (
+    f"{_EMPTY_LIST_NOTICE}, so no listed database was changed, but running replicas may still be using "
+    "the previous list; restore the query's rows and run the command again, or select a named database with --database"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class FanOutResult(Generic[T]):
-    """The outcome for each database by name, and the faults of their list. A single database has the name ""."""
+    """The outcome of a command on each database, by name, and any errors in the database list.
+
+    In a single-database configuration, the name is the empty string.
+    """
 
     outcomes: Mapping[str, Outcome[T]]
     list_errors: Sequence[str] = ()
-    #: The same faults as findings, and that the list is empty.
+    #: Findings about the database list: one per list error, or one that reports an empty list.
     findings: Sequence[Finding] = ()
 
     @property
     def results(self) -> dict[str, T]:
-        """What the work has returned."""
-        return {name: each.result for name, each in self.outcomes.items() if isinstance(each, Done)}
+        """The return value for each database on which the command succeeded."""
+        return {name: outcome.result for name, outcome in self.outcomes.items() if isinstance(outcome, Done)}
 
     @property
     def failures(self) -> dict[str, Failed]:
-        """The databases on which it has failed."""
-        return {name: each for name, each in self.outcomes.items() if isinstance(each, Failed)}
+        """The failure for each database on which the command failed."""
+        return {name: outcome for name, outcome in self.outcomes.items() if isinstance(outcome, Failed)}
 
     def report_failures(self, *, skip_unreachable: bool = False) -> int:
-        """Names what was missed on standard error. Returns MISSED if that is a failure, otherwise 0."""
-        for fault in self.list_errors:
-            print_notice(fault)
-        missed = self.failures
-        skipped = [name for name, each in missed.items() if skip_unreachable and each.unreachable]
-        failed = [name for name, each in missed.items() if not (skip_unreachable and each.unreachable)]
+        """Prints the database list's errors and the names of failed databases on standard error.
+
+        Returns `EXIT_PARTIAL_FAILURE` if there are any, otherwise 0. If `skip_unreachable` is true, unreachable
+        databases are reported as skipped and do not affect the exit code.
+        """
+        for error in self.list_errors:
+            print_notice(error)
+        failures = self.failures
+        skipped = [name for name, failure in failures.items() if skip_unreachable and failure.unreachable]
+        failed = [name for name, failure in failures.items() if not (skip_unreachable and failure.unreachable)]
         for verb, names in (("skipped", skipped), ("missed", failed)):
             if names:
-                share = f"{len(names):,} of {pluralize(len(self.outcomes), 'database')}"
-                print_notice(f"{verb} {share}: {join_names(names)}; fix the cause and run the command again")
+                count_text = f"{len(names):,} of {pluralize(len(self.outcomes), 'database')}"
+                print_notice(f"{verb} {count_text}: {join_names(names)}; fix the cause and run the command again")
         return EXIT_PARTIAL_FAILURE if failed or self.list_errors else 0
 
 
 def targets_all(context: click.Context, settings: Settings) -> bool:
-    """Whether there are several databases, and --database chooses none."""
+    """Whether the command runs on all databases: multiple databases are configured and --database was not given."""
     return settings.databases.is_present and DATABASE_META_KEY not in context.meta
 
 
 async def select_database(context: click.Context, settings: Settings | None = None) -> Settings:
-    """Returns the settings for a command that works on one database. Raises UsageError unless it is clear which."""
+    """Returns the settings for the one database that a command runs on.
+
+    Raises UsageError if --database is missing with multiple databases, or is given without a `databases` section.
+    """
     settings = settings or load_settings(context)
     if targets_all(context, settings):
         raise click.UsageError(
@@ -103,52 +117,59 @@ async def run_on_all(
     skip_unreachable: bool = False,
     reject_empty_list: bool = True,
 ) -> int:
-    """Runs `work`, which prints its own result, on each database. Returns MISSED, or else its highest exit code.
+    """Runs `work` on each selected database. `work` prints its own result and may return an exit code.
 
-    Work that only reads, or that comes before the first row as in a first deployment, passes `reject_empty_list=False`.
+    Returns `EXIT_PARTIAL_FAILURE` if a database failed, and otherwise the highest exit code. An empty database list is
+    an error by default. Pass `reject_empty_list=False` for read-only commands, and for commands such as `migrate` that
+    run before any database is listed in a first deployment.
     """
     if skip_unreachable and DATABASE_META_KEY in context.meta:
         raise click.UsageError("--skip-unreachable and --database cannot be combined")
-    covered = await run_per_database(context, settings, work, reject_empty_list=reject_empty_list)
-    codes = [code or 0 for code in covered.results.values()]
-    return covered.report_failures(skip_unreachable=skip_unreachable) or max(codes, default=0)
+    fan_out = await run_per_database(context, settings, work, reject_empty_list=reject_empty_list)
+    codes = [code or 0 for code in fan_out.results.values()]
+    return fan_out.report_failures(skip_unreachable=skip_unreachable) or max(codes, default=0)
 
 
 async def read_all(
     context: click.Context, settings: Settings, read: Callable[[Settings], Awaitable[T]]
 ) -> FanOutResult[T]:
-    """Runs `read` on each database. A remark or an error that several of them cause is printed once."""
+    """Runs `read` on each selected database. Identical notices and errors from multiple databases are printed once."""
     if not targets_all(context, settings):
         return await run_per_database(context, settings, read)
-    remarks: dict[str, list[str]] = {}
+    buffered: dict[str, list[str]] = {}
 
-    async def quietly(own: Settings) -> T:
+    async def read_buffered(db_settings: Settings) -> T:
         OUTPUT_CONTEXT.set(
             OutputContext(
-                own.database.name, all_databases=True, notice_buffer=remarks.setdefault(own.database.name, [])
+                db_settings.database.name,
+                all_databases=True,
+                notice_buffer=buffered.setdefault(db_settings.database.name, []),
             )
         )
-        return await read(own)
+        return await read(db_settings)
 
-    covered = await run_per_database(context, settings, quietly, quiet=True)
-    told = {name: remarks[name] if isinstance(each, Done) else _why(each) for name, each in covered.outcomes.items()}
-    print_merged_notices(told, multidb=True)
-    return covered
+    fan_out = await run_per_database(context, settings, read_buffered, quiet=True)
+    notices = {
+        name: buffered[name] if isinstance(outcome, Done) else _failure_messages(outcome)
+        for name, outcome in fan_out.outcomes.items()
+    }
+    print_merged_notices(notices, multidb=True)
+    return fan_out
 
 
 def print_merged_notices(notices: Mapping[str, Sequence[str]], *, multidb: bool) -> None:
-    """Prints the remarks of each database; of `several`, each sentence once, after the names of those that have it."""
-    for sentence, names in group_by_value(notices).items():
-        print_notice(Message(join_names(names), ": ", scope_to_databases(sentence, names)) if multidb else sentence)
+    """Prints each distinct notice once. If `multidb` is true, prefixes it with the databases that produced it."""
+    for message, names in group_by_value(notices).items():
+        print_notice(Message(join_names(names), ": ", scope_to_databases(message, names)) if multidb else message)
 
 
 def group_by_value(by_database: Mapping[str, Sequence[T]]) -> dict[T, list[str]]:
-    """Returns each value with the databases that have it."""
-    whose: dict[T, list[str]] = {}
+    """Inverts `by_database`: maps each value to the names of the databases in which it occurs."""
+    names_by_value: dict[T, list[str]] = {}
     for name, values in by_database.items():
-        for each in values:
-            whose.setdefault(each, []).append(name)
-    return whose
+        for value in values:
+            names_by_value.setdefault(value, []).append(name)
+    return names_by_value
 
 
 async def run_per_database(
@@ -160,70 +181,76 @@ async def run_per_database(
     quiet: bool = False,
     reject_empty_list: bool = False,
 ) -> FanOutResult[T]:
-    """Runs `work` on each database, and says on standard error which fail. With one database it raises the error.
+    """Runs `work` on each selected database and returns the outcomes.
 
-    Work that is `endless` runs on all databases at once. If `quiet`, the caller says which fail. If it `reject_empty_list`, an
-    empty list is a fault: replicas ignore such a list, so they may serve databases that the work does not reach.
+    Failures are printed on standard error unless `quiet` is true. If only one database is selected, its error is raised
+    instead. If `streaming` is true, `work` runs until it is stopped, so it starts on all databases concurrently.
+
+    If `reject_empty_list` is true, an empty database list is an error. Replicas ignore an empty list, so they may still
+    serve databases that this command would miss.
     """
     if not targets_all(context, settings):
-        own = await select_database(context, settings)
-        return FanOutResult({own.database.name: Done(await work(own))})
+        db_settings = await select_database(context, settings)
+        return FanOutResult({db_settings.database.name: Done(await work(db_settings))})
     directory = Directory(lambda: settings)
     await directory.refresh()
     if directory.is_list_empty and not (reject_empty_list or directory.members):
-        print_notice(_NO_ROWS)
+        print_notice(_EMPTY_LIST_NOTICE)
 
-    async def named(section: DatabaseSection) -> T:
+    async def run_one(section: DatabaseSection) -> T:
         OUTPUT_CONTEXT.set(OutputContext(section.name, all_databases=True))
         return await work(settings.for_database(section))
 
-    if streaming and len(directory.members) > _MOST_FOLLOWED:
+    if streaming and len(directory.members) > _MAX_STREAMING_DATABASES:
         raise click.UsageError(
-            f"this command keeps a connection open to each database, so it follows at most {_MOST_FOLLOWED}, but "
-            f"there are {len(directory.members):,}: pass --database NAME"
+            f"this command keeps a connection open to each database, so it follows at most "
+            f"{_MAX_STREAMING_DATABASES}, but there are {len(directory.members):,}: pass --database NAME"
         )
-    at_once = _MOST_FOLLOWED if streaming else MAX_CONCURRENT_DATABASES
-    fan_out = FanOut(directory.members, named, concurrency=at_once, on_outcome=None if quiet else _tell)
-    outcomes = await (fan_out.run() if streaming else _with_progress(fan_out))
-    absent = {name: each for name, each in outcomes.items() if _is_absent(each)}
-    present = {name: each for name, each in outcomes.items() if name not in absent}
-    covered = FanOutResult(present, directory.faults, list_findings(directory))
-    if absent and not (covered.results or covered.failures or covered.list_errors):
-        raise next(iter(FanOutResult(absent).failures.values())).error
-    return FanOutResult(covered.outcomes, [_STILL_SERVED]) if reject_empty_list and directory.is_list_empty else covered
+    concurrency = _MAX_STREAMING_DATABASES if streaming else MAX_CONCURRENT_DATABASES
+    fan_out = FanOut(directory.members, run_one, concurrency=concurrency, on_outcome=None if quiet else _print_failure)
+    outcomes = await (fan_out.run() if streaming else _run_with_progress(fan_out))
+    not_found = {name: outcome for name, outcome in outcomes.items() if _is_not_found(outcome)}
+    remaining = {name: outcome for name, outcome in outcomes.items() if name not in not_found}
+    result = FanOutResult(remaining, directory.faults, list_findings(directory))
+    if not_found and not (result.results or result.failures or result.list_errors):
+        raise next(iter(FanOutResult(not_found).failures.values())).error
+    return (
+        FanOutResult(result.outcomes, [_EMPTY_LIST_ERROR]) if reject_empty_list and directory.is_list_empty else result
+    )
 
 
-def _is_absent(outcome: Outcome[T]) -> bool:
-    return isinstance(outcome, Failed) and isinstance(outcome.error, _ABSENT)
+def _is_not_found(outcome: Outcome[T]) -> bool:
+    return isinstance(outcome, Failed) and isinstance(outcome.error, _NOT_FOUND_ERRORS)
 
 
-def _why(outcome: Outcome[T]) -> list[str]:
-    """Why the work was not done."""
+def _failure_messages(outcome: Outcome[T]) -> list[str]:
+    """Returns the messages that explain why a database failed or was skipped as a duplicate."""
     if isinstance(outcome, Duplicate):
         return [outcome.message]
-    return str(outcome.error).splitlines() if isinstance(outcome, Failed) and not _is_absent(outcome) else []
+    return str(outcome.error).splitlines() if isinstance(outcome, Failed) and not _is_not_found(outcome) else []
 
 
-def _tell(name: str, outcome: Outcome[T]) -> None:
-    print_merged_notices({name: _why(outcome)}, multidb=True)
+def _print_failure(name: str, outcome: Outcome[T]) -> None:
+    print_merged_notices({name: _failure_messages(outcome)}, multidb=True)
 
 
-async def _with_progress(fan_out: FanOut[T]) -> dict[str, Outcome[T]]:
+async def _run_with_progress(fan_out: FanOut[T]) -> dict[str, Outcome[T]]:
     total = len(fan_out.unfinished)
 
     async def report() -> None:
         while True:
-            await asyncio.sleep(_PROGRESS_S)
-            left = fan_out.unfinished
+            await asyncio.sleep(_PROGRESS_INTERVAL_S)
+            unfinished = fan_out.unfinished
             print_notice(
-                f"{total - len(left):,} of {pluralize(total, 'database')} finished; waiting for {join_names(left)}"
+                f"{total - len(unfinished):,} of {pluralize(total, 'database')} finished; "
+                f"waiting for {join_names(unfinished)}"
             )
 
-    reporting = asyncio.create_task(report())
+    reporter = asyncio.create_task(report())
     try:
         return await fan_out.run()
     except asyncio.CancelledError:
         print_notice(f"not finished: {join_names(fan_out.unfinished)}; run the command again")
         raise
     finally:
-        reporting.cancel()
+        reporter.cancel()

@@ -1,1 +1,1 @@
-"""`relay replay` and `relay backfill`."""
+"""The commands that send past jobs again: `relay replay` and `relay backfill`."""

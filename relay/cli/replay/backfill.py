@@ -1,4 +1,4 @@
-"""`relay backfill`."""
+"""`relay backfill`: copies past jobs from an existing destination to a new destination."""
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -23,9 +23,11 @@ from relay.text.times import TimeRange
 
 @dataclass(frozen=True, slots=True)
 class _Copied:
-    """The result of a backfill. `late` copies are out of order; with `paused_why` the destination stays paused.
+    """The result of a backfill.
 
-    `lacking` jobs were not copied, since a rule had discarded them at the source.
+    `late` counts the copies that will be sent out of order. `lacking` counts the jobs that were not copied because the
+    source destination had discarded them as expired, superseded or filtered. If `paused_why` is set, the destination
+    stays paused for that reason.
     """
 
     destination: str
@@ -35,7 +37,7 @@ class _Copied:
     lacking: int
 
     def text(self, source: str) -> str:
-        """The result as a sentence."""
+        """Formats the result as a message. `source` is the destination that the jobs were copied from."""
         name = self.destination
         text = f"{name} is registered and will first receive {pluralize(self.copied, 'past job')} from {source}"
         if self.late:
@@ -48,7 +50,7 @@ class _Copied:
 
 @dataclass(frozen=True, slots=True)
 class _Removed:
-    """The result of an abort."""
+    """The result of `relay backfill --abort`. `removed` is the number of jobs that were deleted."""
 
     destination: str
     removed: int
@@ -95,7 +97,7 @@ async def backfill(
     if source is None:
         await _abort(settings, new, why=why, as_json=as_json)
         return
-    configured = {each.name: each for each in settings.resolved_destinations()}
+    configured = {destination.name: destination for destination in settings.resolved_destinations()}
     if new not in configured:
         raise RelayError(unknown_destination_error(new, configured))
     if not (done_s := settings.retention.done_s):
@@ -104,7 +106,7 @@ async def backfill(
         progress = ProgressDisplay()
         backfiller = Backfiller(database, actor=current_actor(), report=progress.print_notice, progress=progress)
         with progress, stop_on_signal(backfiller.stop):
-            ended = await backfiller.run(
+            result = await backfiller.run(
                 configured[new],
                 Selection(destination=source, topic=topic, since=since),
                 generation=settings.registry.generation,
@@ -112,8 +114,8 @@ async def backfill(
                 force=force,
                 retention_s=min(done_s, configured[new].retention.done_s or done_s),
             )
-    copied = _Copied(new, ended.copied, ended.late, ended.pause_why, ended.lacking)
-    time_range = TimeRange(ended.since, None) if ended.since else None
+    copied = _Copied(new, result.copied, result.late, result.pause_why, result.lacking)
+    time_range = TimeRange(result.since, None) if result.since else None
     click.echo(output.as_json(copied, time_range) if as_json else copied.text(source))
     if copied.lacking:
         print_notice(

@@ -1,4 +1,4 @@
-"""The commands that send delivered jobs again."""
+"""`relay replay`: commands that start, list, inspect and stop replays of delivered jobs."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import DEFAULT_RATE_PER_S, LIST_LIMIT, Replay, Replays
 from relay.text.counts import pluralize
 
-_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, MAX_ID))
+_replay_id_argument = click.argument("replay_id", metavar="ID", type=click.IntRange(1, MAX_ID))
 
 
 @click.group(cls=SuggestingGroup, invoke_without_command=True)
@@ -83,19 +83,19 @@ async def _start(
     by: str,
     why: str | None,
     as_json: bool,
-    **selected: Any,
+    **filters: Any,
 ) -> int:
-    if selected["destination"] is None:
+    if filters["destination"] is None:
         raise click.UsageError("pass --destination to select the destination whose jobs to replay")
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = await select_database(context)
     async with open_database(settings, wake=not dry_run) as database:
-        selection, time_range = await resolve_and_print_range(database, Selection(**selected), "delivered")
+        selection, time_range = await resolve_and_print_range(database, Selection(**filters), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
         with ProgressDisplay() as progress:
             plan = await replays.plan(selection, progress)
-        for sentence in plan.remarks:
-            print_notice(sentence)
+        for notice in plan.remarks:
+            print_notice(notice)
         if dry_run:
             click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s))
             return 5 if plan.refused else 0
@@ -128,7 +128,7 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
 
 
 @replay.command()
-@_ID
+@_replay_id_argument
 @json_option
 @async_command
 async def show(context: click.Context, *, replay_id: int, as_json: bool) -> None:
@@ -143,7 +143,7 @@ async def show(context: click.Context, *, replay_id: int, as_json: bool) -> None
 
 
 @replay.command()
-@_ID
+@_replay_id_argument
 @add_options(dry_run_option, by_option, why_option, json_option)
 @async_command
 async def stop(
