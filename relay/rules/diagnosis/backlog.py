@@ -124,9 +124,10 @@ class Outlook:
     The remaining fields exclude scheduled and stuck jobs:
 
     - `overdue_s`: how late the oldest job is.
-    - `change_per_s`: the change in the number of jobs per second over about the last minute, or None until the jobs have
-      been counted twice.
-    - `ends_in_s`: the estimated drain time, never earlier than the last retry, or None if the backlog is not shrinking.
+    - `change_per_s`: the change in the number of jobs per second over about the last minute, or None until the jobs
+      have been counted twice.
+    - `ends_in_s`: the estimated drain time, never earlier than the last retry. It is None if the backlog is not
+      shrinking.
     - `busy_entities`: if not 0, the number of entities that determine the drain time, because each entity's jobs are
       sent one at a time.
     """
