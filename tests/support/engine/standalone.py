@@ -20,7 +20,7 @@ class StandaloneHost:
     async def list_unfinished(self, older_than_s):
         if self._sampler is None:
             return None
-        return await list_unfinished_since(self._database, self._sampler.mark, older_than_s=older_than_s)
+        return await list_unfinished_since(self._database, self._sampler.watermark, older_than_s=older_than_s)
 
     def rules_out_stranded(self):
         return self._sampler is not None and self._sampler.shared.rules_out_stranded()
@@ -39,7 +39,7 @@ class SweepRecorder:
         self.woken = []
         self.reclaimed = []
 
-    def prefixes(self):
+    def prefix_templates(self):
         return []
 
     def wake(self, name):
