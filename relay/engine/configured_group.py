@@ -127,7 +127,7 @@ class ConfiguredGroup:
         self._policy.wake(name)
 
     def on_notify(self, name: str) -> None:
-        """Triggers a claim for the destination, immediately unless another replica leads the rotation."""
+        """Triggers a claim for the destination, or schedules a later check if another replica should claim first."""
         self._policy.on_notify(name)
 
     def poll_in(self, wait_s: float) -> None:  # noqa: ARG002

@@ -16,13 +16,14 @@ class Host(Protocol):
         """Returns the number of dead tuples that vacuum cannot remove, or None if it has not been measured yet."""
 
     async def list_unfinished(self, older_than_s: float) -> UnfinishedListing | None:
-        """Lists unfinished jobs without reading dead index entries. Returns None unless vacuum is blocked.
+        """Lists unfinished jobs without reading dead index entries.
 
+        Returns None if vacuum is not blocked or no listing is available, for example because there are too many jobs.
         Jobs committed in the last `older_than_s` seconds may be missing.
         """
 
     def rules_out_stranded(self) -> bool:
-        """Whether the latest backlog count found no stranded lane (first job blocked, but no job running)."""
+        """Whether the latest full count found no stranded lane (first job blocked, but no job running)."""
 
     def heartbeat_state(self) -> Mapping[str, object]:
         """Returns additional entries for `outbox.replica.state`, under keys that cannot be destination names."""

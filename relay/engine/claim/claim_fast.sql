@@ -10,8 +10,8 @@
 -- behind its lane's holder stays pending, as it does in claim.sql when another session has locked the holder, so the
 -- lane protocol described there still applies.
 --
--- locks   Due rows, FOR UPDATE SKIP LOCKED. These include every holder that can start. Like claim.sql, the statement
---         can wait only on the unique index job_running.
+-- locks   Due rows, FOR UPDATE SKIP LOCKED. A holder starts only if it is one of these rows. Like claim.sql, the
+--         statement can wait only on the unique index job_running.
 -- index   job_due, once per range. job_running and job_lane to find holders. job_pkey, through an array of ids.
 -- order   None, because every eligible job starts.
 -- commit  Synchronous if a job was started. See claim.sql.

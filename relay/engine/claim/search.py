@@ -65,7 +65,7 @@ _FAIRNESS_INTERVAL = 8
 # destination that is constrained by a rate limit rather than by concurrency.
 _RETRIES_FIRST_INTERVAL = 3
 # While vacuum is blocked, a claim skips dead index entries by starting shortly before the last row previously read.
-# This often, a claim starts further back, to catch transactions that committed late.
+# At this interval, a claim uses the long overlap instead, to catch transactions that committed late.
 _LONG_OVERLAP_EVERY_S = 0.25
 # During a backlog, claims start at the first due row found by the poller, but only if they run at most this far apart.
 # Less frequent claims would save little, and a job that they missed would wait a long time for the next claim.
@@ -77,7 +77,7 @@ _MIN_RESTART_S, _MAX_RESTART_S = 1.0, 30.0
 
 
 def restart_after_s(unremovable_rows: float | None) -> float:
-    """Returns how long claims may skip the start of a range before rescanning it. More dead tuples mean longer."""
+    """Returns the seconds between rescans from the start of a range, which grow with the number of dead tuples."""
     if unremovable_rows is None:
         return _MAX_RESTART_S
     return min(_MIN_RESTART_S + unremovable_rows / _DEAD_TUPLES_PER_RESTART_S, _MAX_RESTART_S)

@@ -95,7 +95,7 @@ class ClaimStore:
             tries += 1
 
     async def first_due(self, known: Sequence[str] = ()) -> PollResult:
-        """Returns each index range's first due row, except for paused destinations and the destinations in `known`."""
+        """Returns each index range's first due row. Omits endpoints, paused destinations and those in `known`."""
         [rows] = await self._database.transact(("first_due", {"known": list(known)}))
         return _parse_poll(rows)
 

@@ -8,7 +8,7 @@
 --         row for the first time. Compatibility: replicas before schema 45 use an advisory lock instead, so this
 --         statement takes the advisory lock too.
 -- index   mutex_pkey.
--- order   New rows are inserted by name, so that two claims cannot deadlock.
+-- order   New rows are inserted in name order, so that two claims cannot deadlock.
 -- commit  Asynchronous, unless claim.sql starts a job later in the transaction.
 WITH named AS MATERIALIZED (
     SELECT d.name, set_config('synchronous_commit', 'off', true) FROM unnest(%(names)s::text[]) AS d (name)

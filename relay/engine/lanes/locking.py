@@ -21,8 +21,9 @@ async def lock(
 ) -> AsyncIterator[Transaction]:
     """Opens a transaction in which the caller can safely change any job in `lanes`.
 
-    The transaction locks every lane first, and unblocks each lane's next job before it commits. If `wait_for_locks` is
-    true, it uses the long lock timeout. Raises `LaneContentionError` if the lanes change too quickly to be locked.
+    The transaction locks every lane first, and unblocks each lane's next job before it commits. `wait_for_locks`
+    selects the long lock timeout of `Database.transaction`. Raises `LaneContentionError` if the lanes change too
+    quickly to be locked.
 
     After the commit, a second, otherwise empty transaction locks and unblocks the lanes again. It handles this race: a
     job with a lower id commits after the lane was locked, and a claim starts that job because its row is unlocked. The

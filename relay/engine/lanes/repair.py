@@ -71,8 +71,8 @@ async def report_blocked(
 ) -> tuple[str, int]:
     """Writes `relay.entity.blocked` events for dead jobs that have blocked their lane for `blocked_after_s`.
 
-    Scans at most `limit` dead jobs after the cursor `after`, and returns the cursor for the next call. The cursor ("",
-    0) starts from the beginning.
+    Scans at most `limit` dead jobs after the cursor `after`, and returns the cursor for the next call. The cursor
+    ("", 0) starts from the beginning.
     """
     after_destination, after_id = after
     parameters = {

@@ -37,8 +37,8 @@ class LeaseStore:
     ) -> tuple[list[FencingToken], float]:
         """Returns the fencing tokens of expired leases, up to `limit` per destination. Locked rows are skipped.
 
-        Also returns the seconds that the caller can wait before checking again: a third of the lease duration if no job
-        is running, and otherwise 0.
+        Also returns the seconds during which no lease can expire, so that the caller need not check: a third of the
+        lease duration if no job is running, and otherwise 0.
         """
         parameters = {"destinations": [destination.name for destination in destinations], "limit": limit}
         [rows] = await self.database.transact(("expired_leases", parameters))

@@ -51,8 +51,7 @@ class Sweeper:
     step rereads `destinations` and `retention`, because a reload can change them.
 
     While vacuum is blocked, the steps get the unfinished jobs from `host` to avoid reading dead index entries. The lane
-    scan is skipped if the latest backlog count, which checks every lane on behalf of all replicas, found no stranded
-    lane.
+    scan is skipped if the latest full count, which checks every lane on behalf of all replicas, found none stranded.
     """
 
     def __init__(
@@ -134,7 +133,7 @@ class Sweeper:
         """Counts and logs repaired lanes, and triggers a claim for each lane's destination."""
         self.repaired_count += len(stranded)
         for destination, entity_key in stranded:
-            # Logged as an error because claims and settles should never strand a lane, so this indicates a bug.
+            # Logged as an error because claims and settles should never strand a lane, so this suggests a bug.
             event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
             self._engine.wake(destination)
 

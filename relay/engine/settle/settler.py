@@ -28,7 +28,7 @@ _MAX_QUEUED_PAYLOAD_BYTES = 4_096
 
 
 class Settler:
-    """Queues settlements (delivery outcomes) and writes them in batches. The next batch collects during each write.
+    """Queues settlements (delivery outcomes) and writes them in batches, one batch at a time.
 
     `on_settled` is called with each committed batch, its result and the monotonic time when it was sent.
     `warns_on_dead_letter` returns whether a destination's dead letters are logged as warnings.
@@ -52,7 +52,7 @@ class Settler:
         # (retry time, settlement) for each settlement whose job row was locked by another session.
         self._postponed: deque[tuple[float, Settlement]] = deque()
         self._tried_postponed = False
-        # (release time, `locked_by`) for each claim whose result could not be read, and whose jobs must be released.
+        # (release time, `locked_by`) for each claim or settle whose result was not read. Its jobs must be released.
         self._unacked_claims: deque[tuple[float, str]] = deque()
         # The batch size for retrying postponed settlements. It doubles on success, and resets to 1 on a lock conflict.
         self._retry_batch_size = 1
@@ -164,7 +164,7 @@ class Settler:
                 self._unacked_claims.popleft()
 
     def _next_batch(self) -> tuple[list[Settlement], bool]:
-        """Returns the next batch, and whether to write it with the long lock timeout."""
+        """Returns the next batch, and the `wait_for_locks` argument for `SettleStore.settle`."""
         # Postponed settlements are retried in separate batches, so that their locked rows do not delay other outcomes.
         # While other outcomes are queued, the two kinds of batch alternate.
         due = bool(self._postponed) and self._postponed[0][0] <= time.monotonic()

@@ -1,5 +1,5 @@
--- Returns the jobs started by claims whose result this replica could not read because it ran out of memory. The jobs
--- were never sent, and the caller releases them with settle.sql, so only the columns needed for that are returned.
+-- Returns the jobs started by a claim or chained by a settle whose result this replica ran out of memory reading. The
+-- jobs were never sent, and the caller releases them with settle.sql, so only the columns needed for that are returned.
 --
 -- locks   None.
 -- index   A full scan of job_running, which contains only the jobs in flight.
