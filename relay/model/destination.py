@@ -257,8 +257,8 @@ class Destination:
     topics: tuple[str, ...] = ()
     secrets: tuple[bytes | PrivateKey, ...] = field(default=(), repr=False)
     signatures: tuple[Signature, ...] = ()
-    #: The configured headers, in sending order. They may contain credentials. If `auth` is set, they include an empty
-    #: `Authorization` header, which the sender fills in.
+    #: The configured headers, in sending order. They may contain credentials. If `auth` supplies credentials and no
+    #: `Authorization` header is configured, they include an empty one, which the sender replaces.
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     #: Represents both the `auth` and the `httpx` setting.
     auth: Auth | None = None

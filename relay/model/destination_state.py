@@ -55,7 +55,7 @@ class DestinationState:
     #: releases fails on an unknown `limit` value.
     short_of: LimitKind | None = None
     error: PublishedError | None = None
-    #: Saved only when a run ends, so that the next run can restore them; see `relay.model.flow.FlowState`.
+    #: Saved only when an `--until-idle` run ends, for the next run to restore; see `relay.model.flow.FlowState`.
     probes: int = 0
     window: int | None = None
 

@@ -82,7 +82,7 @@ class StoredEndpoint(NamedTuple):
     probing: bool = False
     has_probe: bool = False
     sifts: bool = False
-    #: The number of failing endpoints that allowed first attempts between probes when this row was loaded.
+    #: How many endpoints had `sifts` set when this row was loaded, up to 100. Always 0 if this row's `sifts` is false.
     sifting: int = 0
     #: Whether all of the endpoint's pending jobs are first attempts at the default priority.
     default_range_only: bool = False

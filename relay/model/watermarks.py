@@ -30,7 +30,7 @@ class Watermark:
     era: str | None
     #: A `run_at` as a Unix timestamp, or a job id. Transactions that begin later write only after this position.
     position: float
-    #: Maps each transaction that was already open to a position from before it began, or to None if there is none.
+    #: Maps each transaction that was already open to a position from before it began, or to None if that is unknown.
     open: Mapping[str, float | None]
     #: The ids of the jobs that were unfinished, if the scan tracks them.
     ids: Sequence[int] | None = None

@@ -62,7 +62,7 @@ class Fingerprints:
             self.combined, self.by_destination, self._salt, self._outdated = None, {}, salt, True
 
     async def update(self, to_compare: Collection[str], now_epoch_s: float, *, alone: bool) -> None:
-        """Computes the missing fingerprints for the destinations in `to_compare`, and drops all other destinations."""
+        """Computes the missing fingerprints for `to_compare`, and drops the fingerprints of all other destinations."""
         until_s, loop = time.monotonic() + _TIME_LIMIT_S, asyncio.get_running_loop()
         self._keep_only(set(to_compare))
         # A lone replica needs no `combined`, but a value that was already published must be kept up to date.

@@ -14,8 +14,8 @@ the same way before and after another job from its database was delivered. The f
 
 When an outage recurs, all jobs that failed in the earlier outage look like poison jobs. A new job would reveal the
 outage by failing too, but it may be blocked behind a poison job in its lane (the ordered jobs of one entity), and a
-quiet destination may have no other new jobs. Blocked jobs therefore count as evidence. Two are required, because a
-single new job is normal on a quiet destination whose entities get jobs in turn.
+quiet destination may have no other new jobs. New jobs in that lane therefore count as evidence. Two are required,
+because a single new job is normal on a quiet destination whose entities get jobs in turn.
 
 A response body that fails `success_when` can mean either a rejected job or an outage. New jobs in the lane cannot
 distinguish the two, because an entity keeps producing jobs after one is rejected. A second failing job is required.

@@ -5,9 +5,9 @@
 -- - Ends timed pauses (pause_set.sql) that have expired, and returns their destinations as `unpaused`.
 -- - Refreshes the idle flag (idle.sql) if the parameter `idle` is true.
 -- - Stores the parameter `fingerprints`, unless it is null, which means unchanged.
--- - Resets any `seen_at` that is in the future because the clock was set back, so that a killed replica expires on time
---   for every reader, including outbox.longest_wait_s() and earlier releases. Such replicas still count as live here.
---   Otherwise, the replicas' shares of a rate limit could add up to more than the limit.
+-- - Resets any `seen_at` that is more than `alive` in the future because the clock was set back, so that a killed
+--   replica expires on time for every reader, including outbox.longest_wait_s() and earlier releases. Such replicas
+--   still count as live here, or the replicas' shares of a rate limit could add up to more than the limit.
 --
 -- Columns that describe each replica:
 -- - `has_seen_us`: whether that replica has read this replica's row. See relay/engine/flow/fleet_rate_limit.py.

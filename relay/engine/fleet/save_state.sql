@@ -2,8 +2,8 @@
 -- breaker states and failures of an --until-idle run for the next run (failing_destinations_state.sql). Runs instead of
 -- leave.sql if there is such a hold, and also after the replica's last outcome is written.
 --
--- `seen_at` is backdated so that the row does not count as a live replica. join.sql deletes the row after a minute, or
--- after its last Retry-After ends, whichever is later.
+-- `seen_at` is backdated so that the row does not count as a live replica. join.sql deletes the row once `seen_at` is
+-- a minute old and the row's last Retry-After has ended.
 --
 -- locks   the row.
 -- index   replica_pkey.

@@ -72,7 +72,7 @@ def add_early_try(
         wait_s = min(wait_s, _MAX_OUTAGE_DELAY_S)
     wait_s = max(wait_s, retry.not_before_s)
     retry_after_s = failure.retry_after_s or 0.0
-    # Skip the early try unless it fits before the planned attempt, even if it gets the same Retry-After again.
+    # The early try could get the same Retry-After again. Skip it if that would postpone the planned attempt.
     if wait_s + retry_after_s >= settlement.next_request_in_s(now_s):
         return settlement
     delays_other_jobs = retry_after_s > 0 and since_delivery_s < failing_s

@@ -54,8 +54,8 @@ def advance_watermark(watermark: Watermark | None, snapshot: TransactionSnapshot
 class FullScanSchedule:
     """Schedules full scans, which ignore the watermark in order to find rows that were changed manually.
 
-    The interval is 200 times the duration of a scan, and at least a minute. Full scans therefore take at most 0.5% of
-    the time, however many dead tuples there are. `now_s` is monotonic time in seconds.
+    The interval is 200 times the shorter of the last two scan durations, and at least a minute. This limits full scans
+    to about 0.5% of the time, however many dead tuples there are. `now_s` is monotonic time in seconds.
     """
 
     def __init__(self) -> None:
