@@ -1,7 +1,7 @@
-"""Tokens, roles, browser sessions, and a limit on wrong tokens.
+"""Authentication: bearer tokens, roles, browser sessions, and a rate limit on invalid tokens.
 
-A session is stored only in its cookie: role, name, expiry and a nonce, signed with a key derived from the tokens. So
-every replica with the same tokens accepts it, and changing a token ends every session.
+A session is stored only in its cookie: role, name, expiry and a nonce, signed with a key derived from the tokens. Every
+replica with the same tokens therefore accepts the session, and changing the admin or viewer token ends all sessions.
 """
 
 import base64
@@ -18,18 +18,18 @@ from relay.model.destination import Role
 from relay.rules.access.egress import in_networks
 
 SESSION_TTL_S = 8 * 3600
-# How many wrong tokens an address may send in a minute, and how many addresses are remembered.
+# A client address is locked out for the rest of the window after sending this many invalid tokens.
 MAX_AUTH_FAILURES = 10
 AUTH_FAILURE_WINDOW_S = 60.0
-_ADDRESSES = 1_000
-_NAME_LENGTH = 80
+_MAX_TRACKED_ADDRESSES = 1_000
+_MAX_NAME_LENGTH = 80
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """A browser session. `role` is None before the login; `name` is the name given at the login, unverified.
+    """A browser session. `role` is None before login. `name` is the unverified name entered in the login form.
 
-    `user` is the name from a trusted proxy, which takes precedence. It is not in the cookie.
+    `user` is the user name from a trusted proxy's header. It takes precedence over `name`, and is not in the cookie.
     """
 
     role: Role | None
@@ -46,15 +46,15 @@ class Session:
 
 @dataclass(frozen=True, slots=True)
 class ProxyAuth:
-    """Proxies with single sign-on: the header in which they name the user, if they do, and their networks."""
+    """Single sign-on through a reverse proxy: the header with the user name, and the networks of trusted proxies."""
 
     header: str | None = None
     proxies: tuple[str, ...] = ()
 
     def user(self, address: str, values: Sequence[str]) -> str | None:
-        """Returns the name in the header's `values`; None if the request does not come from such a proxy.
+        """Returns the user name from the header's `values`, or None if it is missing or the proxy is not trusted.
 
-        Raises ValueError for several values: the client may have sent one of them.
+        Raises ValueError if the header is repeated, because the client may have forged one of the values.
         """
         if not values or not in_networks(address, self.proxies):
             return None
@@ -65,63 +65,64 @@ class ProxyAuth:
 
 def sanitize_name(text: str) -> str:
     """Returns a name on one line, without control characters, for the audit log."""
-    return "".join(each for each in " ".join(text.split()) if each.isprintable())[:_NAME_LENGTH]
+    return "".join(char for char in " ".join(text.split()) if char.isprintable())[:_MAX_NAME_LENGTH]
 
 
 def format_actor(role: Role | None, name: str, user: str | None = None) -> str:
-    """Returns the name for the audit log, and the token used.
+    """Formats the actor for the audit log: the person's name and the role of the token.
 
-    `name` was given by a person, and is not verified. `user` comes from a trusted proxy, and is marked as such.
+    `name` is supplied by the client and is not verified. `user` comes from a trusted proxy, and is labeled as such.
     """
     if user is not None:
         return f"{user} ({role} token, named by the proxy)"
     return f"{name} ({role} token)" if name else f"{role} token"
 
 
-def has_role(role: Role | None, wanted: Role) -> bool:
-    """Whether `role` includes `wanted`. The admin role includes the others."""
-    return role in ("admin", wanted)
+def has_role(role: Role | None, required: Role) -> bool:
+    """Whether `role` grants the permissions of `required`. The admin role includes all other roles."""
+    return role in ("admin", required)
 
 
 class Authenticator:
-    """Checks tokens, and signs sessions and forms. `tokens` has at least one token, by role.
+    """Checks bearer tokens, and signs session cookies and CSRF tokens. `tokens` must not be empty.
 
-    `now_s` returns Unix time, so that an expiry means the same on every replica.
+    `now_s` returns Unix time, so that session expiry is consistent across replicas.
     """
 
     def __init__(self, tokens: Mapping[Role, str], now_s: Callable[[], float] = time.time) -> None:
         self._tokens = {role: token.encode() for role, token in tokens.items()}
-        # The token for endpoints starts no session, so changing it ends none.
-        self._with_sessions = {role: token for role, token in tokens.items() if role != "endpoints"}
-        text = json.dumps(sorted(self._with_sessions.items())).encode()
+        # The endpoints token cannot log in. It is excluded from the signing key, so changing it ends no sessions.
+        self._session_tokens = {role: token for role, token in tokens.items() if role != "endpoints"}
+        text = json.dumps(sorted(self._session_tokens.items())).encode()
         self._key = hmac.digest(text, b"outbox-relay session", hashlib.sha256)
         self._now_s = now_s
 
     def token_role(self, token: str) -> Role | None:
         """Returns the role of a token, or None. Compares with every token in constant time."""
         offered = token.encode()
-        found = [role for role, known in self._tokens.items() if hmac.compare_digest(offered, known)]
-        return found[0] if found else None
+        roles = [role for role, known in self._tokens.items() if hmac.compare_digest(offered, known)]
+        return roles[0] if roles else None
 
     def start_session(self, role: Role | None, name: str = "") -> tuple[Session, str]:
         """Returns a new session, with a new nonce, and its cookie."""
         session = Session(role, name, int(self._now_s()) + SESSION_TTL_S, secrets.token_urlsafe(16))
         content = json.dumps([role, name, session.expires_s, session.nonce]).encode()
-        return session, f"{_text(content)}.{_text(self._sign(b'cookie', content))}"
+        return session, f"{_base64_encode(content)}.{_base64_encode(self._sign(b'cookie', content))}"
 
     def read_session(self, cookie: str) -> Session | None:
         """Returns the session of a cookie; None if the signature is wrong or the session has expired."""
-        content, signature = (_bytes(part) for part in (*cookie.split("."), "", "")[:2])
-        if not self._with_sessions or not hmac.compare_digest(self._sign(b"cookie", content), signature):
+        content, signature = (_base64_decode(part) for part in (*cookie.split("."), "", "")[:2])
+        if not self._session_tokens or not hmac.compare_digest(self._sign(b"cookie", content), signature):
             return None
         session = Session(*json.loads(content))
-        # Whoever has all tokens can compute the key, and must not get a role that has no token.
-        is_possible = session.role is None or session.role in self._with_sessions
-        return session if is_possible and session.expires_s > self._now_s() else None
+        # Anyone who holds every configured token can derive the key and forge a cookie, so reject roles that have no
+        # token.
+        is_valid_role = session.role is None or session.role in self._session_tokens
+        return session if is_valid_role and session.expires_s > self._now_s() else None
 
     def form_token(self, session: Session) -> str:
         """Returns the CSRF token of the session's forms. Other sites can neither read nor compute it."""
-        return _text(self._sign(b"form", session.nonce.encode()))
+        return _base64_encode(self._sign(b"form", session.nonce.encode()))
 
     def is_valid_form_token(self, session: Session, token: str) -> bool:
         """Whether `token` is the CSRF token of this session."""
@@ -132,34 +133,34 @@ class Authenticator:
 
 
 class AuthLimiter:
-    """Counts wrong tokens by client address, on this replica. All clients of one proxy share an address."""
+    """Rate-limits invalid tokens per client address, on this replica only. Clients behind a proxy share an address."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._clock_s = clock_s
         self._wrong: dict[str, tuple[float, int]] = {}
 
     def wait_s(self, address: str) -> float:
-        """Returns for how many seconds tokens from this address are still refused; 0 if they are accepted."""
-        since_s, wrong = self._wrong.get(address, (0.0, 0))
-        left_s = since_s + AUTH_FAILURE_WINDOW_S - self._clock_s()
-        return left_s if wrong >= MAX_AUTH_FAILURES and left_s > 0 else 0.0
+        """Returns the seconds until this address's lockout ends, or 0 if the address is not locked out."""
+        window_start_s, failures = self._wrong.get(address, (0.0, 0))
+        remaining_s = window_start_s + AUTH_FAILURE_WINDOW_S - self._clock_s()
+        return remaining_s if failures >= MAX_AUTH_FAILURES and remaining_s > 0 else 0.0
 
     def record_failure(self, address: str) -> None:
-        """Counts a wrong token from this address."""
+        """Records that this address sent an invalid token."""
         now_s = self._clock_s()
-        since_s, wrong = self._wrong.pop(address, (now_s, 0))
-        if now_s - since_s >= AUTH_FAILURE_WINDOW_S:
-            since_s, wrong = now_s, 0
-        while len(self._wrong) >= _ADDRESSES:
+        window_start_s, failures = self._wrong.pop(address, (now_s, 0))
+        if now_s - window_start_s >= AUTH_FAILURE_WINDOW_S:
+            window_start_s, failures = now_s, 0
+        while len(self._wrong) >= _MAX_TRACKED_ADDRESSES:
             del self._wrong[next(iter(self._wrong))]
-        self._wrong[address] = since_s, wrong + 1
+        self._wrong[address] = window_start_s, failures + 1
 
 
-def _text(data: bytes) -> str:
+def _base64_encode(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode()
 
 
-def _bytes(text: str) -> bytes:
+def _base64_decode(text: str) -> bytes:
     try:
         return base64.urlsafe_b64decode(text)
     except (binascii.Error, ValueError):

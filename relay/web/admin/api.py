@@ -1,4 +1,4 @@
-"""The routes of the JSON API for the state of the outbox and its jobs. `operation.py` says how one is declared."""
+"""The JSON API routes for outbox status and jobs. See `operation.py` for how routes are declared."""
 
 from dataclasses import asdict, dataclass
 from typing import Annotated, Any
@@ -22,21 +22,21 @@ from relay.web.admin.params import JOB_FILTERS, format_position, get_filters, pa
 from relay.web.admin.service import BULK_ACTIONS, MAX_AUDIT_ENTRIES, MAX_BULK_JOBS, BulkActionName, JobView, Overview
 
 _DEAD = {"status": "dead"}
-_SELECTION = (
+_BULK_DESCRIPTION = (
     "Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while "
     "`more` is true. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids."
 )
 
 
 @dataclass(frozen=True)
-class _Steps(InlineSchema):
+class _Traffic(InlineSchema):
     steps: Annotated[list[Step], schema_doc(minItems=24, maxItems=168)]
     replica: deprecated.Replica
     minutes: deprecated.Minutes
 
 
 @dataclass(frozen=True)
-class _Letters(InlineSchema):
+class _DeadLetterList(InlineSchema):
     letters: list[JobSummary]
     after: Annotated[str | None, schema_doc("The position of the next page; null after the last one.")]
     range: TimeRange | None
@@ -49,14 +49,14 @@ class _AuditLog(InlineSchema):
 
 
 @dataclass(frozen=True)
-class _More(InlineSchema):
+class _MoreKey(InlineSchema):
     more: Annotated[
         bool, schema_doc("The request has stopped at 1,000 jobs of its destination, so its numbers are lower bounds.")
     ]
 
 
-#: For the OpenAPI document: the keys that responses have in addition to the fields of each type.
-ADDED_KEYS: dict[type, type] = {Report: _More, **deprecated.ADDED_KEYS}
+#: Maps a response type to the extra keys that handlers add to its JSON, so that the OpenAPI document lists them.
+ADDED_KEYS: dict[type, type] = {Report: _MoreKey, **deprecated.ADDED_KEYS}
 
 
 class Api(DatabaseHandlers):
@@ -68,7 +68,7 @@ class Api(DatabaseHandlers):
         return deprecated.status(self._service, await self._service.overview())
 
     @get("/v1/traffic", "traffic")
-    async def traffic(self, parameters: inputs.TrafficParams) -> _Steps:
+    async def traffic(self, parameters: inputs.TrafficParams) -> _Traffic:
         """What all replicas delivered over time.
 
         The minutes or hours, oldest first; the last one has just begun. `failed` includes attempts that were retried.
@@ -77,18 +77,18 @@ class Api(DatabaseHandlers):
         params.get_choice(vars(parameters), "period", PERIODS)
         destination = params.get_text(vars(parameters), "destination")
         steps = await self._service.traffic(parameters.period, destination)
-        return _Steps(steps, self._service.replica, self._service.local.minutes(destination))
+        return _Traffic(steps, self._service.replica, self._service.local.minutes(destination))
 
     @get("/v1/dead", "listDead", implied_filters=_DEAD)
-    async def dead(self, parameters: inputs.DeadLetterParams) -> _Letters:
+    async def dead(self, parameters: inputs.DeadLetterParams) -> _DeadLetterList:
         """Dead letters, by destination and id.
 
         Continue until `after` is null; the last page can be empty.
         The dead jobs of endpoints are listed only with `tenant` or `destination`.
         """
-        selected, after = parse_selection(get_filters(vars(parameters))), parse_position(vars(parameters))
-        page = await self._service.dead_letters(selected, after=after, limit=parameters.limit, to_end=True)
-        return _Letters(page.jobs, format_position(page.after), page.range)
+        selection, after = parse_selection(get_filters(vars(parameters))), parse_position(vars(parameters))
+        page = await self._service.dead_letters(selection, after=after, limit=parameters.limit, to_end=True)
+        return _DeadLetterList(page.jobs, format_position(page.after), page.range)
 
     @get("/v1/dead/groups", "listDeadGroups", implied_filters=_DEAD)
     async def dead_groups(self, parameters: inputs.DeadGroupParams) -> DeadGroups:
@@ -99,15 +99,15 @@ class Api(DatabaseHandlers):
         """
         return await self._service.dead_groups(parse_selection(get_filters(vars(parameters))), limit=parameters.limit)
 
-    @post("/v1/dead/redrive", "redrive", returns=Report, description=_SELECTION)
+    @post("/v1/dead/redrive", "redrive", returns=Report, description=_BULK_DESCRIPTION)
     async def redrive(self, body: inputs.RedriveBody, caller: Caller) -> dict[str, Any]:
         """Redrive dead letters, or by `ids` jobs that a rule has discarded."""
-        return await self._change("redrive", body, caller)
+        return await self._run_bulk_action("redrive", body, caller)
 
-    @post("/v1/dead/discard", "discard", returns=Report, description=_SELECTION)
+    @post("/v1/dead/discard", "discard", returns=Report, description=_BULK_DESCRIPTION)
     async def discard(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
         """Discard dead letters."""
-        return await self._change("discard", body, caller)
+        return await self._run_bulk_action("discard", body, caller)
 
     @get("/v1/jobs", "listJobs", returns=JobPage)
     async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> JobPage | dict[str, Any]:
@@ -140,15 +140,15 @@ class Api(DatabaseHandlers):
         """
         return await deprecated.job(self._service, await self._service.job(parameters.id, caller.role))
 
-    @post("/v1/jobs/retry", "retry", returns=Report, description=_SELECTION)
+    @post("/v1/jobs/retry", "retry", returns=Report, description=_BULK_DESCRIPTION)
     async def retry(self, body: inputs.RetryBody, caller: Caller) -> dict[str, Any]:
         """Make jobs due now that wait for a retry; each keeps its place in its entity's order."""
-        return await self._change("retry", body, caller)
+        return await self._run_bulk_action("retry", body, caller)
 
-    @post("/v1/jobs/cancel", "cancelMany", returns=Report, description=_SELECTION)
+    @post("/v1/jobs/cancel", "cancelMany", returns=Report, description=_BULK_DESCRIPTION)
     async def cancel_many(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
         """Cancel pending, blocked or unrouted jobs; they are kept as discarded."""
-        return await self._change("cancel", body, caller)
+        return await self._run_bulk_action("cancel", body, caller)
 
     @post("/v1/jobs/erase", "erase", returns=Report)
     async def erase(self, body: inputs.EraseBody, caller: Caller) -> dict[str, Any]:
@@ -157,7 +157,7 @@ class Api(DatabaseHandlers):
         This cannot be undone, and the jobs cannot be sent again. Needs `ids`, which `GET /v1/jobs` with `entity` finds,
         and `why` unless it is a dry run.
         """
-        return await self._change("erase", body, caller)
+        return await self._run_bulk_action("erase", body, caller)
 
     @post("/v1/jobs/{id}/cancel", "cancel")
     async def cancel(self, parameters: IdParams, body: ChangeBody, caller: Caller) -> Cancelled:
@@ -183,7 +183,7 @@ class Api(DatabaseHandlers):
         """The captured tables, their subscribers and snapshots, and what is wrong with them."""
         return await self._service.captures(caller.role)
 
-    async def _change(self, verb: BulkActionName, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
+    async def _run_bulk_action(self, verb: BulkActionName, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
         options = {name: getattr(body, name) for name in BULK_ACTIONS[verb].options}
         report = await self._service.run_bulk_action(
             verb, body.ids or body.destination, actor=caller.actor, dry_run=body.dry_run, why=caller.why, **options

@@ -1,4 +1,4 @@
-"""The parameters and bodies of the routes in api.py. `params.py` reads the filters, since the pages have them too."""
+"""Input models for the routes in api.py. Filter values are parsed in `params.py`, which the dashboard shares."""
 
 from typing import Annotated, Any
 
@@ -60,7 +60,8 @@ class _Status(Input):
     """`waiting` means pending or blocked."""
 
 
-# The fields of the last base come first, and generated clients take their arguments in that order.
+# Pydantic lists the fields of the last base class first. Keep the base order: generated clients take their arguments in
+# field order.
 class JobListParams(_Filters, _Status):
     since: inputs.Since = ""
     until: inputs.Until = ""
@@ -86,7 +87,7 @@ class JobListParams(_Filters, _Status):
 
 
 class BulkBody(Input):
-    """The body of a change of many jobs."""
+    """The request body of a bulk action."""
 
     ids: Omissible[_Ids] = None
     destination: Text = ""
@@ -96,23 +97,23 @@ class BulkBody(Input):
 
     @model_validator(mode="before")
     @classmethod
-    def _has_one_selection(cls, given: dict[str, Any]) -> dict[str, Any]:
-        if ("ids" in given) == bool(given.get("destination")):
+    def _validate_selection(cls, data: dict[str, Any]) -> dict[str, Any]:
+        if ("ids" in data) == bool(data.get("destination")):
             raise HTTPException(400, "expected either ids or a destination")
-        # If they were ignored, jobs outside of them would be changed.
-        if filters := sorted(name for name in ("topic", "entity", "since", "until", "limit") if given.get(name)):
+        # Silently ignoring these filters would change jobs that the client meant to exclude.
+        if filters := sorted(name for name in ("topic", "entity", "since", "until", "limit") if data.get(name)):
             raise HTTPException(
                 400, f"{', '.join(filters)}: not a field of this route; list the jobs, and pass their ids"
             )
-        return given
+        return data
 
 
 class RedriveBody(BulkBody):
     force: bool = False
-    """Also redrive jobs that later jobs of their entity may have overtaken. They are sent with `Relay-RedriveBody:
+    """Also redrive jobs that later jobs of their entity may have overtaken. They are sent with `Relay-Redrive:
     true`."""
     delivered: bool = False
-    """Also redrive delivered jobs among `ids`. They are sent with `Relay-RedriveBody: true`."""
+    """Also redrive delivered jobs among `ids`. They are sent with `Relay-Redrive: true`."""
 
 
 class RetryBody(BulkBody):

@@ -31,49 +31,49 @@ from relay.web.ui.environment import static_files
 def routes(
     served: AdminService | DatabaseServices,
     tokens: Mapping[Role, str],
-    sign_on: ProxyAuth,
+    proxy_auth: ProxyAuth,
     base: str,
     trace_url: str | None = None,
 ) -> list[BaseRoute]:
-    """Returns everything below /admin and below `base`, the path that browsers see."""
-    return mount_at_both_paths(mount(served, tokens, sign_on, base, trace_url).app, base)
+    """Returns routes that serve the dashboard and the API both at /admin and at `base`, the path that browsers see."""
+    return mount_at_both_paths(mount(served, tokens, proxy_auth, base, trace_url).app, base)
 
 
 def mount(
     served: AdminService | DatabaseServices,
     tokens: Mapping[Role, str],
-    sign_on: ProxyAuth,
+    proxy_auth: ProxyAuth,
     base: str = ADMIN_PATH,
     trace_url: str | None = None,
 ) -> Mount:
-    """Returns everything below `base`, for one database or for several. `tokens` has at least one token, by role."""
-    access = Authenticator(tokens)
-    several, sleeper = (served.multidb, served.sleep_view) if isinstance(served, DatabaseServices) else (False, None)
+    """Builds the dashboard and API application, mounted at `base`. `tokens` must not be empty."""
+    authenticator = Authenticator(tokens)
+    multidb, sleep_view = (served.multidb, served.sleep_view) if isinstance(served, DatabaseServices) else (False, None)
     templating = Templating(
-        access,
+        authenticator,
         served.replica,
         base,
         has_endpoints=served.has_endpoints,
-        multidb=several,
-        sleep_view=sleeper,
+        multidb=multidb,
+        sleep_view=sleep_view,
         trace_url=trace_url,
     )
-    guesses = AuthLimiter()
-    guard = Guard(access, templating.render_error, guesses, sign_on, base)
-    api_guard = Guard(access, render_error, guesses, sign_on, base)
+    auth_limiter = AuthLimiter()
+    guard = Guard(authenticator, templating.render_error, auth_limiter, proxy_auth, base)
+    api_guard = Guard(authenticator, render_error, auth_limiter, proxy_auth, base)
 
-    async def choose(request: Request) -> AdminService:
+    async def get_service(request: Request) -> AdminService:
         return await served.for_request(base, request) if isinstance(served, DatabaseServices) else served
 
-    async def refused(request: Request, refusal: Exception) -> Response:
-        side = api_guard if request.url.path.startswith(f"{base}/api/") else guard
-        return side.error_response(request, cast("HTTPException", refusal))
+    async def on_http_error(request: Request, error: Exception) -> Response:
+        responder = api_guard if request.url.path.startswith(f"{base}/api/") else guard
+        return responder.error_response(request, cast("HTTPException", error))
 
-    wake = sleeper.wake if sleeper else None
-    api_routes = _api_routes(api_guard.with_database(choose, wake))
-    page_routes = _page_routes(guard.with_database(choose, wake), templating)
-    if isinstance(served, DatabaseServices) and several:
-        # The paths without a database stay, to answer with the right form.
+    wake = sleep_view.wake if sleep_view else None
+    api_routes = _api_routes(api_guard.with_database(get_service, wake))
+    page_routes = _page_routes(guard.with_database(get_service, wake), templating)
+    if isinstance(served, DatabaseServices) and multidb:
+        # Keep the routes without a database name too: they return a 400 error that shows the correct path.
         api_routes = [*ApiRouter(DatabasesApi(served)).routes(api_guard), *per_database_routes(api_routes), *api_routes]
         page_routes = [
             *databases.page_routes(served, guard, templating),
@@ -83,12 +83,12 @@ def mount(
     application = Starlette(
         routes=[
             Mount("/static", static_files("relay.web.admin")),
-            Mount("/api", routes=[openapi.route(api_guard, multidb=several), *api_routes]),
+            Mount("/api", routes=[openapi.route(api_guard, multidb=multidb), *api_routes]),
             *login.routes(guard, templating),
             *page_routes,
         ],
         middleware=[Middleware(SecurityHeaders), Middleware(PublicPath, base)],
-        exception_handlers={HTTPException: refused},
+        exception_handlers={HTTPException: on_http_error},
     )
     return Mount(base, application)
 
@@ -104,7 +104,7 @@ def _api_routes(guard: Guard) -> list[Route]:
 
 def _page_routes(guard: Guard, templating: Templating) -> list[Route]:
     return [
-        # Before the pages, since "/jobs/{id}" matches "/jobs/retry" too.
+        # These must precede `pages.routes`, because "/jobs/{id}" also matches "/jobs/retry".
         *bulk_actions.page_routes(guard, templating),
         *pages.routes(guard, templating),
         *entity.page_routes(guard, templating),

@@ -14,11 +14,11 @@ from relay.web.admin.links import dead_path
 
 Filters = Mapping[str, str]
 
-# `since` and `until` are missing because the job list applies them to the creation time, and the dead-letter list to
-# the time of the final failure.
+# The job list filters that carry over to the dead-letter list. `since` and `until` do not: the job list applies them to
+# the creation time, and the dead-letter list to the time of the final failure.
 _DEAD_LETTER_FILTERS = {"destination", "tenant", "topic", "entity", "error", "exact_error"}
 _COMMON_OPTIONS = {"destination", "tenant", "topic", "entity", "since", "until"}
-# The filters for which each command has an option with the same name and meaning.
+# For each CLI command, the filters that it supports as options with the same name and meaning.
 _COMMAND_OPTIONS = {
     "dead redrive": {*_COMMON_OPTIONS, "error", "exact_error"},
     "dead discard": {*_COMMON_OPTIONS, "error", "exact_error"},
@@ -26,53 +26,54 @@ _COMMAND_OPTIONS = {
     "job cancel": _COMMON_OPTIONS,
     "route": {"topic"},
 }
-# The values of the `status` filter that include every job that the command can change.
+# For each command, the `status` filter values that can safely be dropped, because they already cover every job that the
+# command can change.
 _COMMAND_STATUSES = {"job retry": {"waiting", "pending"}, "job cancel": {"waiting"}}
 
 
 def with_absolute_times(filters: Filters, time_range: TimeRange | None) -> dict[str, str]:
-    """Returns the filters with the range that the list used, because an age such as `1h` moves with the clock."""
+    """Sets `since` and `until` to the absolute times in `time_range`, because a relative age such as `1h` drifts."""
     bounds = {"since": time_range.since, "until": time_range.until} if time_range else {}
     return {**filters, **{name: at.isoformat() for name, at in bounds.items() if at is not None}}
 
 
 def dead_letters_link(job_filters: Filters) -> str | None:
-    """Returns the path of the dead-letter list that matches a job list, or None if that list lacks a filter."""
-    filters = _remaining(job_filters, {"dead"})
+    """Returns the dead-letter list's path with a job list's filters, or None if a filter is unsupported there."""
+    filters = _required_filters(job_filters, {"dead"})
     return dead_path(**filters) if filters.keys() <= _DEAD_LETTER_FILTERS else None
 
 
 def route_link(job_filters: Filters) -> str | None:
-    """Returns the path that routes the unrouted jobs of a job list, or None if routing lacks a filter."""
-    filters = _remaining(job_filters, {"unrouted"})
+    """Returns the routing page's path with a job list's filters, or None if a filter is unsupported there."""
+    filters = _required_filters(job_filters, {"unrouted"})
     return f"/route?{urlencode(filters)}".removesuffix("?") if filters.keys() <= _COMMAND_OPTIONS["route"] else None
 
 
 def group_filters(filters: Filters, group: DeadGroup) -> dict[str, str] | None:
-    """Returns the filters that select exactly one group of dead letters, or None if no filters can."""
-    own = {"destination": group.destination, "topic": group.topic, "exact_error": group.error}
+    """Returns the filters that select exactly this group of dead letters, or None if filters cannot express it."""
+    exact = {"destination": group.destination, "topic": group.topic, "exact_error": group.error}
     # A topic that ends in `*` would be read as a pattern, and the dashboard trims filters and ignores empty ones.
-    if group.topic.endswith("*") or any(not value or value != value.strip() for value in own.values()):
+    if group.topic.endswith("*") or any(not value or value != value.strip() for value in exact.values()):
         return None
-    return {**filters, **own}
+    return {**filters, **exact}
 
 
 def bulk_command(command: str, list_filters: Filters) -> str | None:
-    """Returns a CLI command, such as `relay job retry`, with these filters; None if it lacks an option for one."""
-    filters, flags = _remaining(list_filters, _COMMAND_STATUSES.get(command, set())), []
+    """Returns a CLI command, such as `relay job retry`, with the filters as options. None if an option is missing."""
+    filters, flags = _required_filters(list_filters, _COMMAND_STATUSES.get(command, set())), []
     if command == "job cancel" and filters.get("status") == "unrouted" and "destination" not in filters:
         del filters["status"]
         flags = ["--unrouted"]
     if command not in _COMMAND_OPTIONS or not filters.keys() <= _COMMAND_OPTIONS[command]:
         return None
     flags += [f"--{name.replace('_', '-')} {shell_quote(value)}" for name, value in filters.items()]
-    if not flags and command == "job cancel":  # it requires a filter
+    if not flags and command == "job cancel":  # `relay job cancel` requires at least one filter
         return None
     return " ".join(["relay", command, *(flags or ([] if command == "route" else ["--all"]))])
 
 
-def _remaining(filters: Filters, implied_statuses: set[str]) -> dict[str, str]:
-    """Returns the filters that the target must apply: all but the sort order, and a status that it implies."""
+def _required_filters(filters: Filters, implied_statuses: set[str]) -> dict[str, str]:
+    """Returns the filters without `sort`, and without `status` if its value is in `implied_statuses`."""
     return {
         name: value
         for name, value in filters.items()

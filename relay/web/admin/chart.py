@@ -1,4 +1,7 @@
-"""Computes the coordinates of the charts of outbox.traffic. Templates draw them as inline SVG."""
+"""Computes the coordinates of the traffic charts, which templates draw as inline SVG.
+
+The data comes from the table outbox.traffic. A *step* is one time bucket of a chart: a minute or an hour.
+"""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -15,7 +18,7 @@ _TICKS = {"1h": (15, "%H:%M"), "24h": (360, "%H:%M"), "7d": (1_440, "%a")}
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """One part of stacked bars, with a value for each step. `style` is its CSS class."""
+    """One series of a stacked bar chart, with one value per time step. `style` is its CSS class."""
 
     style: str
     name: str
@@ -23,13 +26,13 @@ class Series:
 
     @property
     def legend_entry(self) -> tuple[str, str]:
-        """Its entry in the key of a chart."""
+        """The CSS class and label for the chart's legend."""
         return self.style, self.name
 
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """The value of one series in one step, in SVG units."""
+    """One segment of a stacked bar, in SVG units."""
 
     style: str
     x: float
@@ -40,7 +43,10 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """`top` is the value at the upper edge. Each of the `lines` has the points of its polylines, one for each gap."""
+    """The geometry of a chart. `top` is the maximum of the y-axis.
+
+    `lines` maps a CSS class to SVG polyline point lists. A gap in the data starts a new polyline.
+    """
 
     top: float
     bars: Sequence[Bar] = ()
@@ -48,83 +54,83 @@ class Chart:
 
     @property
     def count_labels(self) -> list[str]:
-        """The labels of the top, the middle and the bottom, for a chart of counts. Half a job gets none."""
+        """The top, middle and bottom y-axis labels of a chart of counts. A fractional value gets an empty label."""
         return [f"{value:,.0f}" if value % 1 == 0 else "" for value in (self.top, self.top / 2, 0)]
 
     @property
     def duration_labels(self) -> list[str]:
-        """The labels of the top, the middle and the bottom, for a chart of durations."""
+        """The top, middle and bottom y-axis labels of a chart of durations."""
         return [*(f"{value:g} s" if value >= 1 else f"{value * 1000:g} ms" for value in (self.top, self.top / 2)), "0"]
 
 
 def attempts(steps: Sequence[Step]) -> Chart:
-    """Returns a chart of the attempts in each step."""
-    top = _round_up(max((each.delivered + each.failed for each in steps), default=0))
-    delivered = Series("delivered", "delivered", [each.delivered for each in steps])
-    return Chart(top, _bars([delivered, Series("failed", "failed", [each.failed for each in steps])], top))
+    """Returns a stacked bar chart of the delivered and failed attempts per time step."""
+    top = _round_up(max((step.delivered + step.failed for step in steps), default=0))
+    delivered = Series("delivered", "delivered", [step.delivered for step in steps])
+    return Chart(top, _bars([delivered, Series("failed", "failed", [step.failed for step in steps])], top))
 
 
 def durations(steps: Sequence[Step]) -> Chart:
-    """Returns a chart of the percentiles of attempt durations in each step, in seconds."""
-    top = _round_up(max((each.p99_s or 0.0 for each in steps), default=0.0), smallest=0.001)
+    """Returns a line chart of the attempt duration percentiles per time step, in seconds."""
+    top = _round_up(max((step.p99_s or 0.0 for step in steps), default=0.0), smallest=0.001)
     percentiles: dict[str, Callable[[Step], float | None]] = {
-        "p99": lambda each: each.p99_s,
-        "p95": lambda each: each.p95_s,
-        "p50": lambda each: each.p50_s,
+        "p99": lambda step: step.p99_s,
+        "p95": lambda step: step.p95_s,
+        "p50": lambda step: step.p50_s,
     }
     return Chart(top, lines={name: _lines(steps, value, top) for name, value in percentiles.items()})
 
 
 def backlog_series(history: TrafficHistory) -> list[Series]:
-    """Splits the waiting jobs into those of the largest destinations, and the rest."""
+    """Splits the backlog into one series for each of the largest destinations, and one series for the remainder."""
     parts = [
         Series(
             f"share-{rank}",
             "all endpoints" if name == ALL_ENDPOINTS else name,
-            [backlogs.get(each.at, 0) for each in history.steps],
+            [backlogs.get(step.at, 0) for step in history.steps],
         )
         for rank, (name, backlogs) in enumerate(history.largest.items())
     ]
-    rest = [each.backlog - sum(part.values[place] for part in parts) for place, each in enumerate(history.steps)]
+    rest = [step.backlog - sum(part.values[index] for part in parts) for index, step in enumerate(history.steps)]
     if not parts:
         return [Series("share-0", "waiting", rest)]
     return [*parts, Series("others", "others", rest)] if any(rest) else parts
 
 
 def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:
-    """Returns a chart of the backlog, in its `parts`, and of the dead letters in each step that has a sample.
+    """Returns a chart of the backlog and dead-letter counts over time, with `parts` drawn as stacked bars.
 
-    The lower bounds of a count that was cut short get lines of their own, so that they do not look like a change.
+    Capped counts are only lower bounds. They are drawn as separate lines, so that they do not look like a real drop.
     """
-    top = _round_up(max((max(each.backlog, each.dead) for each in steps), default=0))
+    top = _round_up(max((max(step.backlog, step.dead) for step in steps), default=0))
     numbers: dict[str, Callable[[Step], float | None]] = {
-        "backlog": lambda each: each.backlog if each.sampled and not each.capped else None,
-        "backlog capped": lambda each: each.backlog if each.capped else None,
+        "backlog": lambda step: step.backlog if step.sampled and not step.capped else None,
+        "backlog capped": lambda step: step.backlog if step.capped else None,
     }
-    if any(each.dead for each in steps):
-        numbers["dead"] = lambda each: each.dead if each.sampled and not each.capped else None
-        numbers["dead capped"] = lambda each: each.dead if each.capped else None
-    # The smallest part is at the bottom, where its growth shows against a flat line.
+    if any(step.dead for step in steps):
+        numbers["dead"] = lambda step: step.dead if step.sampled and not step.capped else None
+        numbers["dead capped"] = lambda step: step.dead if step.capped else None
+    # Stack the smallest series at the bottom, where its growth is visible against a flat baseline.
     return Chart(top, _bars(parts[::-1], top), {name: _lines(steps, value, top) for name, value in numbers.items()})
 
 
 def ticks(history: TrafficHistory) -> list[tuple[float, str]]:
-    """Returns the round times of the period in UTC, each with its distance from the left edge in percent."""
+    """Returns the time axis ticks, as pairs of the offset from the left edge in percent and a UTC label."""
     minutes, pattern = _TICKS[history.period]
     return [
-        (round(100 * place / len(history.steps), 1), each.at.astimezone(UTC).strftime(pattern))
-        for place, each in enumerate(history.steps)
-        if each.at.timestamp() % (60 * minutes) == 0
+        (round(100 * index / len(history.steps), 1), step.at.astimezone(UTC).strftime(pattern))
+        for index, step in enumerate(history.steps)
+        if step.at.timestamp() % (60 * minutes) == 0
     ]
 
 
 def _bars(stack: Sequence[Series], top: float) -> list[Bar]:
     """Stacks the series, the first at the bottom. A value of 0 gets no bar."""
     bars = []
-    for place, values in enumerate(zip(*(each.values for each in stack), strict=True)):
+    for index, values in enumerate(zip(*(series.values for series in stack), strict=True)):
         width, y = WIDTH / len(stack[0].values), float(HEIGHT)
         gap = min(2.0, width / 8)
-        x = round(place * width + gap / 2, 1)
+        x = round(index * width + gap / 2, 1)
         for series, value in zip(stack, values, strict=True):
             if height := value * HEIGHT / top:
                 y -= height
@@ -133,16 +139,16 @@ def _bars(stack: Sequence[Series], top: float) -> list[Bar]:
 
 
 def _lines(steps: Sequence[Step], value: Callable[[Step], float | None], top: float) -> list[str]:
-    """Interrupts the line where a step has no value. A single step becomes a short horizontal line."""
+    """Returns SVG polyline point lists, split at steps without a value. Each step is a short horizontal segment."""
     lines: list[list[str]] = [[]]
     width = WIDTH / len(steps)
-    for place, each in enumerate(steps):
-        found = value(each)
-        if found is None:
+    for index, step in enumerate(steps):
+        number = value(step)
+        if number is None:
             lines.append([])
             continue
-        y = round(HEIGHT - found / top * HEIGHT, 1)
-        lines[-1] += [f"{round(place * width, 1)},{y}", f"{round((place + 1) * width, 1)},{y}"]
+        y = round(HEIGHT - number / top * HEIGHT, 1)
+        lines[-1] += [f"{round(index * width, 1)},{y}", f"{round((index + 1) * width, 1)},{y}"]
     return [" ".join(points) for points in lines if points]
 
 

@@ -1,4 +1,4 @@
-"""The database that a request is about. One set of handlers serves all databases, and each handler asks here."""
+"""Tracks the current request's database in a context variable, so that one set of handlers serves all databases."""
 
 import contextlib
 from collections.abc import Iterator
@@ -12,33 +12,36 @@ _SERVICE = ContextVar[AdminService | None]("service", default=None)
 
 @contextlib.contextmanager
 def request_scope() -> Iterator[None]:
-    """Begins a request without a database. Its task may have inherited that of the connection's previous request."""
-    service, name = _SERVICE.set(None), CURRENT_DATABASE.set("")
+    """Clears the current database for a new request.
+
+    The request's task may have inherited the context of the previous request on the same HTTP connection.
+    """
+    service_token, name_token = _SERVICE.set(None), CURRENT_DATABASE.set("")
     try:
         yield
     finally:
-        CURRENT_DATABASE.reset(name)
-        _SERVICE.reset(service)
+        CURRENT_DATABASE.reset(name_token)
+        _SERVICE.reset(service_token)
 
 
 def set_service(service: AdminService) -> None:
-    """Chooses the database for the rest of the request."""
+    """Sets the current database's service for the rest of the request."""
     _SERVICE.set(service)
     CURRENT_DATABASE.set(service.name)
 
 
 def database_name() -> str:
-    """Returns the name of the request's database; "" for a single database, and outside of any."""
+    """Returns the name of the request's database, or "" in single-database mode or if no database is set."""
     return service.name if (service := _SERVICE.get()) else ""
 
 
 def is_configured(destination: str) -> bool:
-    """Whether this replica has the destination in the request's database."""
+    """Whether the destination is configured on this replica for the request's database."""
     return (service := _SERVICE.get()) is not None and service.is_configured(destination)
 
 
 class DatabaseHandlers:
-    """The base of all handlers that read or change one database."""
+    """Base class for handlers that use one database. `_service` is the service of the current request's database."""
 
     @property
     def _service(self) -> AdminService:

@@ -1,4 +1,4 @@
-"""Adds the deprecated keys to the API's responses. Programs rely on them, so they stay; the dashboard uses none."""
+"""Adds deprecated keys to API responses for backward compatibility. The dashboard does not use these keys."""
 
 from dataclasses import asdict, dataclass, replace
 from typing import Annotated, Any, Literal
@@ -11,7 +11,7 @@ from relay.web.admin.local import Minute
 from relay.web.admin.operation import InlineSchema
 from relay.web.admin.service import AdminService, JobView, Overview
 
-_OF_SUMMARY = ("holds_lane", "redrive", "behind")
+_SUMMARY_KEYS = ("holds_lane", "redrive", "behind")
 
 
 def _deprecated(description: str, **keywords: Any) -> Any:
@@ -32,9 +32,9 @@ _BY_KEY = _deprecated("Only in a search by `key`. Use the key of the same name i
 
 
 @dataclass
-class _OfDestination(InlineSchema):
+class _DestinationKeys(InlineSchema):
     breaker: Annotated[
-        Literal["closed", "open", "held", "half_open", None],  # noqa: PYI061 - one enum in the document
+        Literal["closed", "open", "held", "half_open", None],  # noqa: PYI061 - yields a single OpenAPI enum
         _deprecated(
             "The circuit breaker of the answering replica; null if that does not send to the destination. Use "
             "`status.condition.breaker`, which covers all replicas."
@@ -52,51 +52,52 @@ class _OfDestination(InlineSchema):
 
 
 @dataclass
-class _OfJob(InlineSchema):
+class _JobKeys(InlineSchema):
     history: Annotated[
         list[Operation], _deprecated("The newest 100 operations on the job, newest first. Use `shown.timeline`.")
     ]
 
 
 @dataclass
-class _OfListedJob(InlineSchema):
+class _ListedJobKeys(InlineSchema):
     holds_lane: Annotated[Omissible[bool], _BY_KEY] = None
     redrive: Annotated[Omissible[bool], _BY_KEY] = None
     behind: Annotated[int | None, _BY_KEY] = None
 
 
 #: For the OpenAPI document: the keys that the functions below add to each type.
-ADDED_KEYS: dict[type, type] = {DestinationView: _OfDestination, JobView: _OfJob, ListedJob: _OfListedJob}
+ADDED_KEYS: dict[type, type] = {DestinationView: _DestinationKeys, JobView: _JobKeys, ListedJob: _ListedJobKeys}
 
 
 def status(service: AdminService, overview: Overview) -> dict[str, Any]:
-    """Returns the overview, with `breaker` and `success_ratio` of this replica for each destination."""
+    """Returns the overview as a dict, adding this replica's `breaker` and `success_ratio` to each destination."""
     breakers, ratios = service.local.breakers(), service.local.success_ratios()
-    found = asdict(overview)
-    for each in found["destinations"]:
-        name = each["status"]["name"]
-        each.update(breaker=breakers.get(name), success_ratio=ratios.get(name))
-    return found
+    content = asdict(overview)
+    for destination in content["destinations"]:
+        name = destination["status"]["name"]
+        destination.update(breaker=breakers.get(name), success_ratio=ratios.get(name))
+    return content
 
 
 async def job(service: AdminService, view: JobView) -> dict[str, Any]:
-    """Returns the job with its `history`."""
+    """Returns the job as a dict, adding its audit log entries as `history`."""
     return {**asdict(view), "history": await service.audit_entries(job_id=view.shown.job.id)}
 
 
 async def jobs(service: AdminService, page: JobPage) -> dict[str, Any]:
-    """Returns the result of a search by key, with `holds_lane`, `redrive` and `behind` for each job.
+    """Returns the result of a search by idempotency key, adding `holds_lane`, `redrive` and `behind` to each job.
 
-    Other lists are longer, and counting the jobs behind each would double their cost.
+    Other job lists omit these keys: they are longer, and counting the jobs blocked behind each job would double their
+    cost.
     """
-    summaries = {each.id: asdict(each) for each in await service.summaries([job.id for job in page.jobs])}
+    summaries = {summary.id: asdict(summary) for summary in await service.summaries([job.id for job in page.jobs])}
     # Retention may have deleted a job since the search.
-    found = asdict(replace(page, jobs=[job for job in page.jobs if job.id in summaries]))
-    for each in found["jobs"]:
-        each.update({name: summaries[each["id"]][name] for name in _OF_SUMMARY})
-    return found
+    content = asdict(replace(page, jobs=[job for job in page.jobs if job.id in summaries]))
+    for item in content["jobs"]:
+        item.update({name: summaries[item["id"]][name] for name in _SUMMARY_KEYS})
+    return content
 
 
 async def fall_back_to_id(service: AdminService, page: JobPage, key: str) -> JobPage:
-    """Returns the result of a search by key or, if that is empty, the job that has `key` as its id."""
+    """Returns `page` unchanged if the search by key found jobs. Otherwise treats `key` as a job id and looks it up."""
     return page if page.jobs else replace(page, jobs=await service.find_by_id(key))

@@ -1,4 +1,4 @@
-"""Pauses, resumes and tests a destination, in the API and on the dashboard, where a dry run comes first."""
+"""API routes and dashboard pages that pause, resume and test a destination. The pages first show a preview."""
 
 from dataclasses import dataclass
 from functools import partial
@@ -37,11 +37,11 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     ]
 
 
-class _ByName(Input):
+class _NameParams(Input):
     name: str
 
 
-class _Pause(Input):
+class _PauseBody(Input):
     rejected_fields = SELECTION_FIELDS
 
     duration: Annotated[Text, Field(alias="for")] = ""
@@ -51,7 +51,7 @@ class _Pause(Input):
     by: By = ""
 
 
-class _Resume(Input):
+class _ResumeBody(Input):
     rejected_fields = (*SELECTION_FIELDS, "for")
 
     now: bool = False
@@ -73,7 +73,7 @@ class DestinationApi(DatabaseHandlers):
     """The API's routes that pause, resume and test a destination."""
 
     @post("/v1/destinations/{name}/pause", "pause")
-    async def pause(self, parameters: _ByName, body: _Pause, caller: Caller) -> _PauseState | Forecast:
+    async def pause(self, parameters: _NameParams, body: _PauseBody, caller: Caller) -> _PauseState | Forecast:
         """Stop every replica from sending to a destination; its jobs wait.
 
         This replaces the reason and the end of an earlier pause.
@@ -86,7 +86,7 @@ class DestinationApi(DatabaseHandlers):
         return _PauseState(name, paused=True, changed=paused.changed)
 
     @post("/v1/destinations/{name}/resume", "resume")
-    async def resume(self, parameters: _ByName, body: _Resume, caller: Caller) -> _PauseState | Forecast:
+    async def resume(self, parameters: _NameParams, body: _ResumeBody, caller: Caller) -> _PauseState | Forecast:
         """Let every replica send to a destination again."""
         name = parameters.name
         registry = await self._service.registry(name, actor=caller.actor)
@@ -95,7 +95,7 @@ class DestinationApi(DatabaseHandlers):
         return _PauseState(name, paused=False, changed=await registry.resume(name, now=body.now, why=caller.why))
 
     @post("/v1/destinations/{name}/ping", "ping")
-    async def ping(self, parameters: _ByName, body: ChangeBody, caller: Caller) -> Pinged | PingRequest:
+    async def ping(self, parameters: _NameParams, body: ChangeBody, caller: Caller) -> Pinged | PingRequest:
         """Send one signed test delivery from the answering replica, even if the destination is paused."""
         if body.dry_run:
             return self._service.ping_request(parameters.name)
@@ -106,7 +106,7 @@ class DestinationPages(Pages):
     """The dashboard's pages that pause, resume and test a destination."""
 
     async def preview(self, verb: PauseAction, request: Request, session: Session) -> Response:
-        """Shows what a pause or resumption would do, with the form that does it."""
+        """Shows the effect of pausing or resuming the destination, with a confirmation form."""
         name, now = request.path_params["name"], request.query_params.get("now") == "1"
         registry = await self._service.registry(name, actor=session.actor)
         outcome = await registry.forecast(name, verb, now=now, may_count=False)
@@ -115,31 +115,31 @@ class DestinationPages(Pages):
     async def pause(self, request: Request, session: Session) -> Response:
         """Stops every replica from sending to a destination."""
         name = request.path_params["name"]
-        given = await self._guard.read_form(request, session)
+        form = await self._guard.read_form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
-        await registry.pause(name, given.get("why") or DEFAULT_PAUSE_REASON, for_s=get_duration_s(given, "for"))
-        return self._back(name)
+        await registry.pause(name, form.get("why") or DEFAULT_PAUSE_REASON, for_s=get_duration_s(form, "for"))
+        return self._redirect_to_destination(name)
 
     async def resume(self, request: Request, session: Session) -> Response:
         """Lets every replica send to a destination again."""
         name = request.path_params["name"]
-        given = await self._guard.read_form(request, session)
+        form = await self._guard.read_form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
-        await registry.resume(name, now=given.get("now") == "1", why=given.get("why") or None)
-        return self._back(name)
+        await registry.resume(name, now=form.get("now") == "1", why=form.get("why") or None)
+        return self._redirect_to_destination(name)
 
     async def preview_ping(self, request: Request, session: Session) -> Response:
-        """Shows what a test delivery would send, with the form that sends it."""
+        """Shows the request that a test delivery would send, with a confirmation form."""
         return self._templating.page(
             session, "ping.html", request=self._service.ping_request(request.path_params["name"]), pinged=None
         )
 
     async def ping(self, request: Request, session: Session) -> Response:
-        """Sends a test delivery, and explains the outcome."""
-        given = await self._guard.read_form(request, session)
+        """Sends a test delivery and shows the result."""
+        form = await self._guard.read_form(request, session)
         name = request.path_params["name"]
-        pinged = await self._service.ping(name, actor=session.actor, why=given.get("why") or None)
+        pinged = await self._service.ping(name, actor=session.actor, why=form.get("why") or None)
         return self._templating.page(session, "ping.html", request=self._service.ping_request(name), pinged=pinged)
 
-    def _back(self, name: str) -> Response:
+    def _redirect_to_destination(self, name: str) -> Response:
         return self._guard.redirect(f"/destinations/{quote(name, safe='')}")

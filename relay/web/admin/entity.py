@@ -1,4 +1,4 @@
-"""The page of an entity: its jobs at every destination on one timeline, and its timers."""
+"""The entity page: a timeline of one entity's jobs at all destinations, and the entity's timers."""
 
 import base64
 from dataclasses import dataclass, replace
@@ -23,27 +23,27 @@ from relay.web.admin.params import get_cursor, get_filters, get_text, parse_int
 from relay.web.admin.templating import Pages, Templating
 from relay.web.admin.timeline_layout import layout_timeline
 
-#: How many of its newest jobs the page has. Older ones that are not finished come in addition.
+#: The page shows at most this many of the entity's newest jobs, plus any older unfinished or dead jobs.
 MAX_JOBS = 300
-# The first request takes one step of each search, so that it comes at once. Each further one takes so many.
+# Batches scanned per request when the user continues a search. The first request scans only one, to load quickly.
 _STEPS = 20
 
 _Id = Annotated[int, Field(ge=1, le=MAX_ID)]
 
 
 @dataclass(frozen=True, slots=True)
-class _Search:
-    """What the searches have found so far, and where they go on. The link that continues them carries it."""
+class _SearchState:
+    """The progress of the searches for jobs and timers. It is serialized into the link that continues them."""
 
     ids: Annotated[list[_Id], Field(max_length=MAX_JOBS)]
-    #: That of the list of jobs; None once it has ended.
+    #: The pagination cursor of the job search, or None if that search is complete.
     cursor: str | None
     timers: TimerSearch
-    #: The unfinished and dead jobs that the list has not reached.
+    #: The ids of unfinished and dead jobs that are older than the job search has reached.
     open_ids: Annotated[list[_Id], Field(max_length=MAX_OPEN_JOBS)]
 
 
-_SEARCH = TypeAdapter(_Search)
+_SEARCH_ADAPTER = TypeAdapter(_SearchState)
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -52,84 +52,88 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class EntityPage(Pages):
-    """Shows an entity. The parameter `job` names one of its jobs, which may be older than the first search reaches."""
+    """The entity page. The query parameter `job` adds that job and its neighbors, even if they are very old."""
 
     async def show(self, request: Request, session: Session) -> Response:
-        """Shows the timeline, and the same facts as a table."""
+        """Shows the entity's timeline, both as a chart and as a table."""
         query = request.query_params
-        # An entity key may begin or end with a blank.
+        # Do not use `get_text`, which strips whitespace: an entity key may begin or end with a space.
         if not (key := query.get("key")) or "\0" in key:
             raise HTTPException(400, "key: give an entity key, without a NUL character")
-        tenant, given = get_text(query, "tenant"), get_text(query, "search")
+        tenant, encoded = get_text(query, "tenant"), get_text(query, "search")
         job_id = parse_int(query["job"], "job") if "job" in query else None
         entity = EntityReader(self._service.database, key, tenant)
         filters = {"entity": key, **get_filters(query, ("tenant",))}
-        search = await self._continued(entity, filters, _decoded(given) if given else None, session)
+        search = await self._advance_search(entity, filters, _decode_search(encoded) if encoded else None, session)
         ids = {*search.ids, *search.open_ids}
-        is_near = job_id is not None and job_id not in ids
-        told = await entity.timelines([*ids, *(await entity.nearby_ids(job_id) if job_id and is_near else ())])
+        needs_nearby_jobs = job_id is not None and job_id not in ids
+        timelines = await entity.timelines(
+            [*ids, *(await entity.nearby_ids(job_id) if job_id and needs_nearby_jobs else ())]
+        )
         timers = await entity.timers(search.timers.found)
-        holding = await self._service.summaries(
-            [each.job.id for each in find_delay_causes(told) if each.job.holds_lane]
+        lane_holders = await self._service.summaries(
+            [timeline.job.id for timeline in find_delay_causes(timelines) if timeline.job.holds_lane]
         )
         is_full = len(search.ids) >= MAX_JOBS
 
-        def path(following: _Search) -> str:
-            return entity_path(key, tenant=tenant, job=job_id, search=_encoded(following))
+        def path(state: _SearchState) -> str:
+            return entity_path(key, tenant=tenant, job=job_id, search=_encode_search(state))
 
-        goes_on = (search.cursor and not is_full) or not search.timers.complete
+        can_continue = (search.cursor and not is_full) or not search.timers.complete
         return self._templating.page(
             session,
             "entity.html",
             key=key,
             tenant=tenant,
             chosen=job_id,
-            is_near=is_near,
+            is_near=needs_nearby_jobs,
             has_more_open=len(search.open_ids) >= MAX_OPEN_JOBS,
-            layout=layout_timeline(told, timers),
-            results=await self._service.results([each.job.id for each in told if each.story.requests], session.role),
-            totals=format_totals(told),
-            highlights=highlights(told, {each.id: each.behind for each in holding}, BEHIND_CAP),
-            searched_back_to=await _reached(entity, search),
+            layout=layout_timeline(timelines, timers),
+            results=await self._service.results(
+                [timeline.job.id for timeline in timelines if timeline.story.requests], session.role
+            ),
+            totals=format_totals(timelines),
+            highlights=highlights(timelines, {holder.id: holder.behind for holder in lane_holders}, BEHIND_CAP),
+            searched_back_to=await _searched_back_to(entity, search),
             timer_search=search.timers,
             max_timers=MAX_TIMERS,
-            further=path(search) if goes_on else None,
+            further=path(search) if can_continue else None,
             earlier=path(replace(search, ids=[])) if search.cursor and is_full else None,
         )
 
-    async def _continued(
-        self, entity: EntityReader, filters: dict[str, str], before: _Search | None, session: Session
-    ) -> _Search:
-        """Returns the search after this request."""
-        steps = _STEPS if before else 1
-        search = before or _Search([], None, TimerSearch(), [])
-        timers = await entity.search_timers(search.timers, max_batches=steps)
-        if before and (before.cursor is None or len(before.ids) >= MAX_JOBS):
-            return replace(before, timers=timers)
-        after, most = get_cursor({"cursor": search.cursor or ""}), MAX_JOBS - len(search.ids)
-        page = await self._service.jobs(filters, session.role, cursor=after, limit=most, max_batches=steps)
+    async def _advance_search(
+        self, entity: EntityReader, filters: dict[str, str], previous: _SearchState | None, session: Session
+    ) -> _SearchState:
+        """Scans more batches of jobs and timers, starting from `previous` if given, and returns the new state."""
+        max_batches = _STEPS if previous else 1
+        search = previous or _SearchState([], None, TimerSearch(), [])
+        timers = await entity.search_timers(search.timers, max_batches=max_batches)
+        if previous and (previous.cursor is None or len(previous.ids) >= MAX_JOBS):
+            return replace(previous, timers=timers)
+        after, limit = get_cursor({"cursor": search.cursor or ""}), MAX_JOBS - len(search.ids)
+        page = await self._service.jobs(filters, session.role, cursor=after, limit=limit, max_batches=max_batches)
         page = await self._service.add_open_jobs(page, filters)
-        ids = [*search.ids, *(each.id for each in page.jobs)]
-        return _Search(ids, page.cursor, timers, [each.id for each in page.open_jobs])
+        ids = [*search.ids, *(job.id for job in page.jobs)]
+        return _SearchState(ids, page.cursor, timers, [job.id for job in page.open_jobs])
 
 
-async def _reached(entity: EntityReader, search: _Search) -> datetime | None:
-    """Returns how far back the search for jobs has looked; None if it has ended."""
+async def _searched_back_to(entity: EntityReader, search: _SearchState) -> datetime | None:
+    """Returns the insertion time that the backward job search has reached, or None if the search is complete."""
     after = get_cursor({"cursor": search.cursor or ""})
     return await entity.inserted_at(after.position.id) if after else None
 
 
-def _encoded(search: _Search) -> str:
-    return base64.urlsafe_b64encode(_SEARCH.dump_json(search)).decode().rstrip("=")
+def _encode_search(search: _SearchState) -> str:
+    return base64.urlsafe_b64encode(_SEARCH_ADAPTER.dump_json(search)).decode().rstrip("=")
 
 
-def _decoded(given: str) -> _Search:
-    refusal = HTTPException(400, "search: this does not continue a search; open the entity's page without it")
+def _decode_search(encoded: str) -> _SearchState:
+    error = HTTPException(400, "search: this does not continue a search; open the entity's page without it")
     try:
-        search = _SEARCH.validate_json(base64.urlsafe_b64decode(given + "=" * (-len(given) % 4)))
+        search = _SEARCH_ADAPTER.validate_json(base64.urlsafe_b64decode(encoded + "=" * (-len(encoded) % 4)))
     except ValueError:
-        raise refusal from None
+        raise error from None
     keys = [*search.timers.found, search.timers.after or ()]
     if len(search.timers.found) > MAX_TIMERS or any("\0" in part for key in keys for part in key):
-        raise refusal
+        raise error
     return search

@@ -1,4 +1,4 @@
-"""Which findings a page collapses, and the page and example job of each finding."""
+"""Presents findings (diagnosed problems) on the dashboard: which to collapse, their links and their example jobs."""
 
 import re
 from collections import Counter
@@ -10,61 +10,61 @@ from relay.model.finding import Finding, FindingCode
 from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.links import ENDPOINT_COUNT_PATHS, dead_path, jobs_path
 
-# These end when a receiver is repaired, and the table of destinations shows them too.
-_OF_RECEIVERS: frozenset[FindingCode] = frozenset({"destination_failing", "jobs_failing"})
+# These findings may be collapsed: they clear when the receiver recovers, and the destination table shows them too.
+_RECEIVER_CODES: frozenset[FindingCode] = frozenset({"destination_failing", "jobs_failing"})
 _ALWAYS_SHOWN = 3
-# One mistake can give a thousand destinations the same finding.
-_MOST_OF_A_CODE = 20
-_MOST_EXAMPLES = 100
-# A cause names its job before it quotes the error.
+# Keeps the list short when one mistake causes the same finding for a thousand destinations.
+_MAX_SHOWN_PER_CODE = 20
+_MAX_EXAMPLES = 100
+# Extracts the job id from a finding's cause. Use the first match: the quoted error that follows could also match.
 _NAMED_JOB = re.compile(r"(?:^|; see |\()job ([0-9]+)")
 
 
 def split_collapsed(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
-    """Divides the findings, to leave room for the table. Those that need a person to act on the relay are shown."""
-    shown, folded, seen = list[Finding](), list[Finding](), Counter[FindingCode]()
-    for place, each in enumerate(findings):
-        seen[each.code] += 1
-        needs_person = each.code not in _OF_RECEIVERS and seen[each.code] <= _MOST_OF_A_CODE
-        (shown if place < _ALWAYS_SHOWN or needs_person else folded).append(each)
-    return shown, folded
+    """Splits findings into shown and collapsed. The first few, and findings that need operator action, are shown."""
+    shown, collapsed, seen = list[Finding](), list[Finding](), Counter[FindingCode]()
+    for index, finding in enumerate(findings):
+        seen[finding.code] += 1
+        needs_operator = finding.code not in _RECEIVER_CODES and seen[finding.code] <= _MAX_SHOWN_PER_CODE
+        (shown if index < _ALWAYS_SHOWN or needs_operator else collapsed).append(finding)
+    return shown, collapsed
 
 
 def example_jobs(findings: Sequence[Finding], statuses: Mapping[str, DestinationStatus]) -> dict[Finding, int]:
-    """Returns the id of the job whose response illustrates each finding about failed deliveries."""
+    """Maps each finding about failed deliveries to the id of a job whose response serves as an example."""
     examples = dict[Finding, int]()
-    shown, folded = split_collapsed(findings)
-    for each in [*shown, *folded][:_MOST_EXAMPLES]:
-        if each.code == "destination_failing" and (error := statuses[each.subject].last_error) and error.job_id:
-            examples[each] = error.job_id
-        elif each.code in {"jobs_failing", "dead_letters"} and (named := _NAMED_JOB.search(each.cause)):
-            examples[each] = int(named[1])
+    shown, collapsed = split_collapsed(findings)
+    for finding in [*shown, *collapsed][:_MAX_EXAMPLES]:
+        if finding.code == "destination_failing" and (error := statuses[finding.subject].last_error) and error.job_id:
+            examples[finding] = error.job_id
+        elif finding.code in {"jobs_failing", "dead_letters"} and (match := _NAMED_JOB.search(finding.cause)):
+            examples[finding] = int(match[1])
     return examples
 
 
-def finding_detail(found: Finding) -> str:
-    """Returns the cause without what the headline already says. It is empty if nothing remains."""
-    if found.code == "jobs_unrouted":
-        topic = found.cause.partition(" with the topic ")[2]
+def finding_detail(finding: Finding) -> str:
+    """Returns the finding's cause without the text that repeats its headline. The result may be empty."""
+    if finding.code == "jobs_unrouted":
+        topic = finding.cause.partition(" with the topic ")[2]
         return topic and f"first topic: {topic}"
-    if found.code == "capture_truncated":
-        return re.sub(r"^.* was truncated at [^,]+, which", "TRUNCATE", found.cause)
-    return found.cause
+    if finding.code == "capture_truncated":
+        return re.sub(r"^.* was truncated at [^,]+, which", "TRUNCATE", finding.cause)
+    return finding.cause
 
 
-def finding_path(found: Finding) -> str | None:
-    """Returns the path of what a finding is about, below the dashboard's own; None if no page has it."""
-    match found.code:
+def finding_path(finding: Finding) -> str | None:
+    """Returns the dashboard-relative path of the page for a finding's subject, or None if there is no such page."""
+    match finding.code:
         case "dead_letters":
-            return dead_path(destination=found.subject)
+            return dead_path(destination=finding.subject)
         case "jobs_expired":
-            return jobs_path(destination=found.subject, discard_reason="expired")
+            return jobs_path(destination=finding.subject, discard_reason="expired")
         case "destination_failing" | "jobs_failing" | "jobs_overdue" | "jobs_orphaned":
-            return jobs_path(destination=found.subject, status="waiting")
+            return jobs_path(destination=finding.subject, status="waiting")
     # An unregistered destination has no page.
-    if found.destination and found.code != "destination_unregistered":
-        return f"/destinations/{quote(found.subject, safe='')}"
-    return _PATHS.get(found.code)
+    if finding.destination and finding.code != "destination_unregistered":
+        return f"/destinations/{quote(finding.subject, safe='')}"
+    return _PATHS.get(finding.code)
 
 
 _PATHS: dict[FindingCode, str] = {

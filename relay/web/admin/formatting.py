@@ -38,7 +38,7 @@ def strip_status(error: str, status: int | None) -> str:
 
 
 def backlog_trend(estimate: str) -> str:
-    """Rewords a value of the "Backlog ends" column to stand alone below the backlog's size."""
+    """Rewords an estimate from the "Backlog ends" column so that it makes sense without the column header."""
     if estimate.startswith(("in ", "within ")):
         return f"clears {estimate}"
     if estimate.startswith("with a retry in "):
@@ -47,7 +47,7 @@ def backlog_trend(estimate: str) -> str:
 
 
 def timestamp(at: datetime | None, same_day_as: datetime | None = None) -> str:
-    """Returns a <time> element such as `2 Jan, 08:51:39` in UTC, without the date if it is that of `same_day_as`."""
+    """Returns a <time> element such as `2 Jan, 08:51:39` in UTC. Omits the date if `same_day_as` has the same date."""
     if at is None or at in {times.EARLIEST, times.LATEST}:
         return utc_time(at)
     utc = at.astimezone(UTC)
@@ -58,7 +58,7 @@ def timestamp(at: datetime | None, same_day_as: datetime | None = None) -> str:
 
 
 def message_html(text: str) -> Markup:
-    """Escapes a message that was written for the terminal, and shows its code and times in the dashboard's style."""
+    """Converts a terminal message to escaped HTML, with code spans as <code> and timestamps as <time> elements."""
     if isinstance(text, Markup):
         return text
     if isinstance(text, Message):
@@ -67,11 +67,11 @@ def message_html(text: str) -> Markup:
             for part in text.parts
         )
     parts = _CODE_OR_TIME.split(display_text(text))
-    return Markup().join(_styled(part) if index % 2 else part for index, part in enumerate(parts))
+    return Markup().join(_style_code_or_time(part) if index % 2 else part for index, part in enumerate(parts))
 
 
-def _styled(part: str) -> str:
-    # Plain text may quote a user, so only a single name becomes code, never a command.
+def _style_code_or_time(part: str) -> str:
+    # Plain text may contain user input, so only a single identifier is styled as code, never a whole command.
     if part.strip("`").isidentifier():
         return _CODE.format(part.strip("`"))
     with suppress(ValueError):
@@ -82,13 +82,13 @@ def _styled(part: str) -> str:
 def audit_details(detail: Mapping[str, object]) -> str:
     """Returns the details of an audit log entry, with the reason first and without unset options."""
     return " · ".join(
-        (_AUDIT_LABELS.get(name) or label(name)) + ("" if value is True else f": {_plain(value)}")
+        (_AUDIT_LABELS.get(name) or label(name)) + ("" if value is True else f": {_format_detail(value)}")
         for name, value in sorted(detail.items(), key=lambda item: (item[0] != "why", item[0]))
         if value is not None and value is not False
     )
 
 
-def _plain(value: object) -> str:
+def _format_detail(value: object) -> str:
     return ", ".join(map(format_value, value)) if isinstance(value, list) and value else format_value(value)
 
 

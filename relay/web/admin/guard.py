@@ -1,4 +1,4 @@
-"""Authentication, authorisation and CSRF checks, and the responses to errors."""
+"""Wraps request handlers with authentication, authorization, CSRF checks and error handling."""
 
 import contextlib
 import copy
@@ -26,114 +26,127 @@ from relay.web.admin.unknown_params import reject_misspelled
 from relay.web.multidb.paths import database_path
 
 COOKIE = "relay_session"
-FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
-_LARGEST_BODY = 65_536
-_MOST_FIELDS = 100
-_STATUSES: dict[type[RelayError], int] = {InvalidFieldError: 400, NotFoundError: 404, ProxyDownError: 503}
-_FORBIDDEN = {
+FORM_TOKEN = "form_token"  # noqa: S105 - a form field name, not a secret
+_MAX_BODY_BYTES = 65_536
+_MAX_FORM_FIELDS = 100
+_ERROR_STATUSES: dict[type[RelayError], int] = {InvalidFieldError: 400, NotFoundError: 404, ProxyDownError: 503}
+_FORBIDDEN_MESSAGES = {
     "viewer": "the viewer token is read-only",
     "endpoints": "the token for endpoints opens only /v1/tenants and /v1/topics",
 }
 
-# A browser that follows a link from another site, such as a chat, omits the SameSite=Strict cookie. A reload sends it.
-_RELOAD = '<!doctype html><html lang="en"><meta http-equiv="refresh" content="0"><title>Relay</title><p>One moment…'
+# Browsers omit the SameSite=Strict session cookie when following a link from another site, such as a chat. This page
+# reloads itself, and the reload includes the cookie.
+_RELOAD_PAGE = (
+    '<!doctype html><html lang="en"><meta http-equiv="refresh" content="0"><title>Relay</title><p>One moment…'
+)
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 PageHandler = Callable[[Request, Session], Awaitable[Response]]
 ApiHandler = Callable[[Request, Role], Awaitable[Response]]
-Explain = Callable[[Request, int, str], Response]
-Choose = Callable[[Request], Awaitable[AdminService]]
+ErrorRenderer = Callable[[Request, int, str], Response]
+ServiceGetter = Callable[[Request], Awaitable[AdminService]]
 Wake = Callable[[str], object]
 
 
 class Guard:
-    """Wraps handlers with checks. `explain` turns a status and an error message into a page or JSON.
+    """Wraps handlers with access checks and error handling.
 
-    `base` is the path of the dashboard as browsers see it.
+    `render_error` turns a status and a message into an HTML or JSON response. `base` is the dashboard's path as
+    browsers see it.
     """
 
     def __init__(
-        self, access: Authenticator, explain: Explain, guesses: AuthLimiter, sign_on: ProxyAuth, base: str
+        self,
+        authenticator: Authenticator,
+        render_error: ErrorRenderer,
+        auth_limiter: AuthLimiter,
+        proxy_auth: ProxyAuth,
+        base: str,
     ) -> None:
         self.base = base
-        self._sign_on = sign_on
-        self.authenticator = access
-        self._guesses = guesses
-        self._explain = explain
-        self._choose: Choose | None = None
+        self._proxy_auth = proxy_auth
+        self.authenticator = authenticator
+        self._auth_limiter = auth_limiter
+        self._render_error = render_error
+        self._get_service: ServiceGetter | None = None
         self._wake: Wake | None = None
 
-    def with_database(self, choose: Choose, wake: Wake | None = None) -> Self:
-        """Returns a guard for handlers that need a database. It checks first, so strangers learn no name.
+    def with_database(self, get_service: ServiceGetter, wake: Wake | None = None) -> Self:
+        """Returns a copy of this guard for handlers that need a database.
 
-        `wake` gets the name of the database after each request that may have changed it.
+        `get_service` runs only after authentication, so that anonymous clients cannot discover database names. `wake`
+        is called with the database name after each request that may have written to the database.
         """
         guard = copy.copy(self)
-        guard._choose, guard._wake = choose, wake  # noqa: SLF001 - of this class
+        guard._get_service, guard._wake = get_service, wake  # noqa: SLF001 - an instance of the same class
         return guard
 
     def page(self, handler: PageHandler, role: Role = "viewer", query: Collection[str] = ()) -> Endpoint:
-        """Wraps a page that needs a login with `role`. `query` names its query parameters."""
+        """Wraps a page handler that requires a session with `role`. `query` lists the known query parameters."""
 
-        async def answer(request: Request) -> Response:
+        async def guarded(request: Request) -> Response:
             session = self.session(request)
             if session is None and request.method == "GET" and request.headers.get("sec-fetch-site") == "cross-site":
-                return HTMLResponse(_RELOAD)
+                return HTMLResponse(_RELOAD_PAGE)
             if session is None or session.role is None:
-                here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
-                wanted = {"next": here} if request.method == "GET" else {}
-                return self.redirect(f"/login?{urlencode(wanted)}".rstrip("?"))
+                current_url = request.url.path + (f"?{request.url.query}" if request.url.query else "")
+                login_query = {"next": current_url} if request.method == "GET" else {}
+                return self.redirect(f"/login?{urlencode(login_query)}".rstrip("?"))
             if not has_role(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
             reject_misspelled(request.query_params, query)
-            session = replace(session, user=self._user(request))
+            session = replace(session, user=self._proxy_user(request))
             request.state.user, request.state.name = session.user, session.name
-            async with self._entered(request):
+            async with self._use_database(request):
                 return await handler(request, session)
 
-        return self._answer_errors(answer)
+        return self._handle_errors(guarded)
 
     def get(self, path: str, handler: PageHandler, role: Role = "viewer", query: Collection[str] = ()) -> Route:
-        """Returns the route of a page; see `page`."""
+        """Returns a GET route for a page that requires a login. See `page` for the arguments."""
         return Route(path, self.page(handler, role, query), methods=["GET"])
 
     def post(self, path: str, handler: PageHandler, query: Collection[str] = ()) -> Route:
-        """Returns the route of a form that changes something."""
+        """Returns a POST route for a form submission, which requires the admin role."""
         return Route(path, self.page(handler, "admin", query), methods=["POST"])
 
     def public_page(self, handler: Endpoint) -> Endpoint:
         """Wraps a page that needs no login."""
-        return self._answer_errors(handler)
+        return self._handle_errors(handler)
 
     def api(
         self, handler: ApiHandler, role: Role, query: Collection[str] = (), extra_role: Role | None = None
     ) -> Endpoint:
-        """Wraps an API handler that needs a bearer token with `role`, or `also`. `query` names its query parameters."""
+        """Wraps an API handler that requires a bearer token with `role` or `extra_role`.
 
-        async def answer(request: Request) -> Response:
+        `query` lists the known query parameters.
+        """
+
+        async def guarded(request: Request) -> Response:
             scheme, _, token = request.headers.get("authorization", "").partition(" ")
             if scheme.lower() != "bearer":
                 raise HTTPException(401, "send Authorization: Bearer TOKEN", {"WWW-Authenticate": "Bearer"})
-            found = self.authenticate(request, token.strip())
-            if found is None:
+            token_role = self.authenticate(request, token.strip())
+            if token_role is None:
                 raise HTTPException(401, "this token is not valid", {"WWW-Authenticate": "Bearer"})
-            if not has_role(found, role) and found != extra_role:
-                raise HTTPException(403, _FORBIDDEN[found])
+            if not has_role(token_role, role) and token_role != extra_role:
+                raise HTTPException(403, _FORBIDDEN_MESSAGES[token_role])
             reject_misspelled(request.query_params, query)
-            request.state.user = self._user(request)
-            async with self._entered(request):
-                return await handler(request, found)
+            request.state.user = self._proxy_user(request)
+            async with self._use_database(request):
+                return await handler(request, token_role)
 
-        return self._answer_errors(answer)
+        return self._handle_errors(guarded)
 
     @contextlib.asynccontextmanager
-    async def _entered(self, request: Request) -> AsyncIterator[None]:
-        if self._choose is not None:
-            current.set_service(await self._choose(request))
+    async def _use_database(self, request: Request) -> AsyncIterator[None]:
+        if self._get_service is not None:
+            current.set_service(await self._get_service(request))
         try:
             yield
         finally:
-            # A change that fails may have committed a part.
+            # Wake the database even if the request failed, because some of its changes may have been committed.
             if self._wake and request.method not in {"GET", "HEAD"}:
                 self._wake(current.database_name())
 
@@ -142,81 +155,91 @@ class Guard:
         return RedirectResponse(self.base + database_path(path, current.database_name()), 303)
 
     def authenticate(self, request: Request, token: str) -> Role | None:
-        """Returns the role of a token, or None. After too many wrong tokens, raises HTTPException 429 unchecked."""
+        """Returns the token's role, or None if the token is invalid.
+
+        Raises HTTPException 429, without checking the token, if the client address has sent too many invalid tokens.
+        """
         address = request.client.host if request.client else ""
-        if wait_s := self._guesses.wait_s(address):
+        if wait_s := self._auth_limiter.wait_s(address):
             raise HTTPException(
                 429, "too many wrong tokens from this address; wait a minute", {"Retry-After": f"{wait_s + 1:.0f}"}
             )
-        found = self.authenticator.token_role(token)
-        if found is None:
-            self._guesses.record_failure(address)
+        role = self.authenticator.token_role(token)
+        if role is None:
+            self._auth_limiter.record_failure(address)
             event(logging.WARNING, "wrong_token", address=address)
-        return found
+        return role
 
     def session(self, request: Request) -> Session | None:
         """Returns the browser's session, which may have no role yet."""
         return self.authenticator.read_session(session_cookie(request))
 
-    def _user(self, request: Request) -> str | None:
-        """Returns the user whom a trusted proxy names."""
-        if self._sign_on.header is None or request.client is None:
+    def _proxy_user(self, request: Request) -> str | None:
+        """Returns the user name from a trusted single sign-on proxy's header, or None."""
+        if self._proxy_auth.header is None or request.client is None:
             return None
         try:
-            return self._sign_on.user(request.client.host, request.headers.getlist(self._sign_on.header))
+            return self._proxy_auth.user(request.client.host, request.headers.getlist(self._proxy_auth.header))
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 
     async def read_form(self, request: Request, session: Session | None) -> dict[str, str]:
-        """Returns the fields of a form. Raises HTTPException 403 unless a page of this session sent it."""
-        if not _same_origin(request):
+        """Returns the submitted form's fields. Raises HTTPException 403 if the origin or CSRF token check fails."""
+        if not _is_same_origin(request):
             raise HTTPException(403, "this form was sent from another site, or a proxy has changed the Host header")
-        sent = (await read_body(request)).decode("utf-8", "replace")
+        body = (await read_body(request)).decode("utf-8", "replace")
         try:
-            fields = parse_qs(sent, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
+            fields = parse_qs(body, keep_blank_values=True, max_num_fields=_MAX_FORM_FIELDS)
         except ValueError:
-            raise HTTPException(400, f"more than {_MOST_FIELDS} fields") from None
-        given = {name: values[-1].replace("\0", "").strip() for name, values in fields.items()}
-        if session is None or not self.authenticator.is_valid_form_token(session, given.pop(FORM_TOKEN, "")):
+            raise HTTPException(400, f"more than {_MAX_FORM_FIELDS} fields") from None
+        form = {name: values[-1].replace("\0", "").strip() for name, values in fields.items()}
+        if session is None or not self.authenticator.is_valid_form_token(session, form.pop(FORM_TOKEN, "")):
             raise HTTPException(403, "this form has expired; go back, reload the page and try again")
-        request.state.fields = given
-        return given
+        request.state.fields = form
+        return form
 
-    def _answer_errors(self, handler: Endpoint) -> Endpoint:
+    def _handle_errors(self, handler: Endpoint) -> Endpoint:
         async def endpoint(request: Request) -> Response:
             with current.request_scope():
-                return await answered(request)
+                return await call_handler(request)
 
-        async def answered(request: Request) -> Response:
+        async def call_handler(request: Request) -> Response:
             try:
                 with translate_text_errors(lambda: request_inputs(request)):
                     return await handler(request)
-            except HTTPException as refusal:
-                return self.error_response(request, refusal)
+            except HTTPException as error:
+                return self.error_response(request, error)
             except RelayError as error:
-                return self._explain(
-                    request, _STATUSES.get(type(error), 409), scope_to_database(str(error), current.database_name())
+                return self._render_error(
+                    request,
+                    _ERROR_STATUSES.get(type(error), 409),
+                    scope_to_database(str(error), current.database_name()),
                 )
             except DATABASE_ERRORS as error:
                 text, subject = " ".join(str(error).split()), f"the database {current.database_name()}".rstrip()
-                return self._explain(request, 503, f"{subject} cannot be used: {text}")
-            except Exception as bug:  # noqa: BLE001 - a bug fails one response, not the replica
+                return self._render_error(request, 503, f"{subject} cannot be used: {text}")
+            except Exception as bug:  # noqa: BLE001 - a bug must fail only this request, not the replica
                 event(logging.ERROR, "page_crashed", path=request.url.path, exc_info=bug)
-                return self._explain(request, 500, f"{type(bug).__name__} in the relay; see its log for the traceback")
+                return self._render_error(
+                    request, 500, f"{type(bug).__name__} in the relay; see its log for the traceback"
+                )
 
         return endpoint
 
-    def error_response(self, request: Request, refusal: HTTPException) -> Response:
+    def error_response(self, request: Request, error: HTTPException) -> Response:
         """Returns the response for an HTTPException."""
-        answer = self._explain(request, refusal.status_code, refusal.detail)
-        answer.headers.update(refusal.headers or {})
-        return answer
+        response = self._render_error(request, error.status_code, error.detail)
+        response.headers.update(error.headers or {})
+        return response
 
 
 def request_inputs(request: Request) -> InputFields:
-    """Yields all text of a request. Whatever reads the body leaves its fields in `request.state.fields`."""
+    """Yields every text input of a request with its name, to find the field with a character that PostgreSQL rejected.
+
+    Code that reads the request body must store the parsed fields in `request.state.fields`.
+    """
     yield from getattr(request.state, "fields", {}).items()
-    # A path that names a tenant is still percent-encoded.
+    # Tenant paths are still percent-encoded here, so yield the decoded value too.
     yield from ((name, [text, unquote(text)]) for name, text in request.path_params.items())
     yield from request.query_params.multi_items()
     yield "the user whom the proxy names", getattr(request.state, "user", None)
@@ -224,7 +247,7 @@ def request_inputs(request: Request) -> InputFields:
 
 
 def parse_url(text: str) -> SplitResult:
-    """Returns the parts of a URL that a client has sent. They are all empty if it is not a URL."""
+    """Splits a URL sent by a client. All parts are empty if the URL is malformed."""
     try:
         return urlsplit(text)
     except ValueError:
@@ -235,28 +258,30 @@ async def read_body(request: Request) -> bytes:
     """Returns the request body. Raises HTTPException 413 beyond 64 KiB."""
     data = b""
     try:
-        async for piece in request.stream():
-            data += piece
-            if len(data) > _LARGEST_BODY:
-                raise HTTPException(413, f"body: more than {_LARGEST_BODY} bytes")
+        async for chunk in request.stream():
+            data += chunk
+            if len(data) > _MAX_BODY_BYTES:
+                raise HTTPException(413, f"body: more than {_MAX_BODY_BYTES} bytes")
     except ClientDisconnect:
         raise HTTPException(400, "the connection closed before the end of the body") from None
     return data
 
 
 def session_cookie(request: Request) -> str:
-    """Returns the cookie of this dashboard, or "".
+    """Returns the value of this dashboard's session cookie, or "".
 
-    A browser also sends the cookie of a dashboard at a parent path. Ours comes first, and starlette takes the last.
+    If another dashboard is mounted at a parent path, the browser sends both cookies under the same name. Ours comes
+    first, but Starlette's `request.cookies` keeps the last.
     """
     pairs = (pair.partition("=") for header in request.headers.getlist("cookie") for pair in header.split(";"))
     return next((value.strip(' "') for name, _, value in pairs if name.strip() == COOKIE), "")
 
 
-def _same_origin(request: Request) -> bool:
-    """Whether a page of this site sent the request.
+def _is_same_origin(request: Request) -> bool:
+    """Whether the request came from a page on this origin (a CSRF check).
 
-    Proxies often change Host. No page can set Sec-Fetch-Site, but browsers send it only over HTTPS or to localhost.
+    Comparing Origin with Host is not enough, because proxies often rewrite Host. Sec-Fetch-Site cannot be forged by a
+    page, but browsers send it only over HTTPS or to localhost.
     """
     origin = parse_url(request.headers.get("origin", "")).netloc
     if not origin:

@@ -1,4 +1,4 @@
-"""The base of the models for the API's parameters and bodies, and the kinds of fields that several of them have."""
+"""Pydantic base models and shared field types for API parameters and request bodies."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -12,8 +12,8 @@ from relay.model.delivery import MAX_ID
 
 T = TypeVar("T")
 
-# Our words for pydantic's types of errors, whose own messages speak of Python.
-_SENTENCES = {
+# Error messages by pydantic error type. Pydantic's own messages use Python terms, which do not suit API clients.
+_ERROR_MESSAGES = {
     "missing": "is required",
     "string_type": "expected text",
     "bool_type": "expected true or false",
@@ -30,18 +30,19 @@ _SENTENCES = {
 # PostgreSQL cannot store NUL characters or surrogates.
 _TEXT = re.compile(r"[^\0\ud800-\udfff]{0,1000}")
 _NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
-# The filters whose field has another name in a response.
-_FILTER_OF = {"entity_key": "entity", "idempotency_key": "key"}
-#: The fields by which other changes select some of a destination's jobs.
+# Maps a job field's name in responses to the name of the corresponding filter. Clients may use either name.
+_FILTER_ALIASES = {"entity_key": "entity", "idempotency_key": "key"}
+#: Body fields that select a subset of jobs. Routes that do not support them list them in `rejected_fields`.
 SELECTION_FIELDS = ("ids", "topic", "entity", "since", "until", "limit")
 
 
 class Input(pydantic.BaseModel):
-    """The parameters of a request's path and query, or its JSON body. The docstring of a field is public."""
+    """Base model for a request's path and query parameters, or its JSON body. Field docstrings appear in OpenAPI."""
 
     model_config = pydantic.ConfigDict(strict=True, frozen=True, defer_build=True, use_attribute_docstrings=True)
 
-    #: The fields of other routes that this one refuses, since it would change more than a client means with them.
+    #: Fields that are valid on other routes but rejected here, because ignoring them would change more than the client
+    #: intended.
     rejected_fields: ClassVar[tuple[str, ...]] = ()
 
     @classmethod
@@ -50,87 +51,90 @@ class Input(pydantic.BaseModel):
         return [field.alias or name for name, field in cls.model_fields.items()]
 
     @classmethod
-    def parse(cls, given: Mapping[str, Any]) -> Self:
+    def parse(cls, data: Mapping[str, Any]) -> Self:
         """Returns the validated input. Raises InvalidFieldError for its first invalid field."""
-        if refused := [name for name in cls.rejected_fields if given.get(name) and name not in cls.field_names()]:
-            raise InvalidFieldError(refused[0], "not a field of this route, which would change more than that")
+        if rejected := [name for name in cls.rejected_fields if data.get(name) and name not in cls.field_names()]:
+            raise InvalidFieldError(rejected[0], "not a field of this route, which would change more than that")
         try:
-            return cls.model_validate(given)
+            return cls.model_validate(data)
         except pydantic.ValidationError as invalid:
             error = invalid.errors()[0]
-        field, *within = error["loc"]
-        sentence = _SENTENCES.get(error["type"], "is not valid").format_map(error.get("ctx", {}))
-        # For `int | float`, the location names the first alternative instead.
-        if within and error["type"] != "int_type":
-            sentence += " in each item" if isinstance(within[0], int) else " in each value"
-        raise InvalidFieldError(str(field), sentence)
+        field, *nested_location = error["loc"]
+        message = _ERROR_MESSAGES.get(error["type"], "is not valid").format_map(error.get("ctx", {}))
+        # For an `int | float` field, the rest of the location is the name of a union member, not a nested item.
+        if nested_location and error["type"] != "int_type":
+            message += " in each item" if isinstance(nested_location[0], int) else " in each value"
+        raise InvalidFieldError(str(field), message)
 
 
 class FilterParams(Input):
-    """The parameters of a list of jobs. A filter also gets the value of the field with its name in the response."""
+    """Base model for job list parameters. Accepts `entity_key` for `entity`, and `idempotency_key` for `key`."""
 
     @classmethod
-    def parse(cls, given: Mapping[str, Any]) -> Self:
-        """Like `Input.read`. Also raises InvalidFieldError if the two names of a filter have different values."""
-        merged = dict(given)
-        for alias, name in _FILTER_OF.items():
-            if value := given.get(alias):
-                if (given.get(name) or value) != value:
+    def parse(cls, data: Mapping[str, Any]) -> Self:
+        """Like `Input.parse`, but also raises InvalidFieldError if a filter and its alias have different values."""
+        merged = dict(data)
+        for alias, name in _FILTER_ALIASES.items():
+            if value := data.get(alias):
+                if (data.get(name) or value) != value:
                     raise InvalidFieldError(alias, f"differs from {name}, which is the same filter")
                 merged[name] = value
         return super().parse(merged)
 
 
 def schema_doc(description: str | None = None, **keywords: Any) -> Any:
-    """Returns a description and keywords of JSON Schema that appear in the document, and that pydantic does not check.
+    """Returns an annotation that adds a description and JSON Schema keywords to the OpenAPI document only.
 
-    They are for rules that the code behind a route enforces, because the dashboard, portal or a command has them too.
+    Pydantic does not enforce these keywords. Use them for rules that the underlying operation enforces, because the
+    dashboard, the portal or the CLI shares the rules.
     """
     return Field(json_schema_extra=keywords | ({"description": description} if description else {}))
 
 
 def choices(names: Iterable[str]) -> WithJsonSchema:
-    """Returns the values of a parameter for the document. As with `documented`, the code behind the route checks."""
+    """Returns an annotation that lists the allowed values in the OpenAPI document. Pydantic does not enforce them."""
     return WithJsonSchema({"enum": list(names)})
 
 
-def _integer(value: object) -> int:
+def _parse_digits(value: object) -> int:
     digits = str(value) if isinstance(value, int | str) else ""
     if not (digits.isascii() and digits.isdecimal() and len(digits) < 20):
         raise ValueError("expected a positive integer of at most 19 digits")
     return int(digits)
 
 
-def _bigint(number: int) -> int:
-    # As a constraint, this bound would appear in the document, where clients in JavaScript would round it.
+def _validate_bigint(number: int) -> int:
+    # `Field(le=MAX_ID)` would put this bound in the OpenAPI document, and JavaScript clients would round it.
     if number > MAX_ID:
         raise ValueError(f"expected at most {MAX_ID}")
     return number
 
 
-def _text(text: str) -> str:
+def _validate_text(text: str) -> str:
     if not _TEXT.fullmatch(text):
         raise ValueError("expected at most 1,000 characters, without NUL characters or surrogates")
     return text
 
 
-def _name(text: str) -> str:
+def _validate_name(text: str) -> str:
     if not _NAME.fullmatch(text.strip()):
         raise ValueError("expected at most 80 characters on one line")
     return text
 
 
-#: An integer may also be sent as text, but only in plain digits.
-DIGITS = BeforeValidator(_integer)
-#: A field that is None if it is left out. A client cannot send null for it.
+#: Accepts an integer either as a number or as a string of ASCII digits.
+DIGITS = BeforeValidator(_parse_digits)
+#: An optional field that is None when omitted. An explicit null is rejected.
 Omissible = Annotated[T | None, GetPydanticSchema(lambda kind, schema_of: schema_of(kind)["schema"])]
 
-PositiveBigint = Annotated[int, Field(ge=1), DIGITS, AfterValidator(_bigint)]
-Text = Annotated[str, AfterValidator(_text)]
+PositiveBigint = Annotated[int, Field(ge=1), DIGITS, AfterValidator(_validate_bigint)]
+Text = Annotated[str, AfterValidator(_validate_text)]
 DryRun = Annotated[bool, schema_doc("Report what would change, and change nothing.")]
 Why = Annotated[Text, schema_doc("The reason, recorded in the audit log.", maxLength=1000)]
 By = Annotated[
-    Text, AfterValidator(_name), schema_doc("Who makes the change, for the audit log; not verified.", maxLength=80)
+    Text,
+    AfterValidator(_validate_name),
+    schema_doc("Who makes the change, for the audit log; not verified.", maxLength=80),
 ]
 Cursor = Annotated[str, schema_doc("`cursor` of the previous page.")]
 Since = Annotated[str, schema_doc("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
@@ -141,13 +145,13 @@ TOPIC = schema_doc("A topic, or a pattern such as `order.*`.")
 
 
 class IdParams(Input):
-    """The path of one job or replay."""
+    """The path parameter that identifies a job or a replay."""
 
     id: PositiveBigint
 
 
 class ChangeBody(Input):
-    """The body of a change that its path describes."""
+    """The body of a write request whose target is identified by the path alone."""
 
     dry_run: DryRun = False
     why: Why = ""

@@ -1,4 +1,4 @@
-"""The paths of filtered lists, below the dashboard's own. A filter that is None is left out."""
+"""Builds dashboard-relative paths to filtered lists. Filters whose value is None are omitted."""
 
 from urllib.parse import urlencode
 
@@ -6,17 +6,17 @@ from relay.model.endpoints import ALL_ENDPOINTS
 
 
 def jobs_path(**filters: str | None) -> str:
-    """Returns the path of the jobs that match."""
+    """Returns the path of the job list with these filters."""
     return _path("/jobs", filters)
 
 
 def dead_path(**filters: str | None) -> str:
-    """Returns the path of the dead letters that match."""
+    """Returns the path of the dead-letter list with these filters."""
     return _path("/dead", filters)
 
 
 def entity_path(key: str, *, tenant: str | None = None, job: int | None = None, search: str | None = None) -> str:
-    """Returns the path of an entity's timeline. With one of its jobs, the page also has the jobs around that one."""
+    """Returns the path of an entity's timeline. If `job` is given, the page includes that job and its neighbors."""
     return _path("/entity", {"key": key, "tenant": tenant, "job": None if job is None else str(job), "search": search})
 
 
@@ -25,7 +25,7 @@ def _path(page: str, filters: dict[str, str | None]) -> str:
     return f"{page}?{query}" if query else page
 
 
-#: The path for each part of the line about all endpoints.
+#: The link target for each count in the dashboard's summary line for all endpoints.
 ENDPOINT_COUNT_PATHS = {
     "total": "/endpoints",
     **{state: _path("/endpoints", {"state": state}) for state in ("failing", "paused", "disabled")},

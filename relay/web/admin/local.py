@@ -1,7 +1,8 @@
-"""What only the answering replica knows: its circuit breakers, and its attempts in each minute of the last hour.
+"""State local to this replica: its circuit breakers, and its per-minute attempt counts for the last hour.
 
-The API's deprecated keys have these values. outbox.traffic cannot replace them: it has the sum of all replicas, which a
-program that asks each replica would count several times. With several databases, no attempts are counted here.
+Only the API's deprecated keys use these values. The table outbox.traffic cannot replace them: it contains totals for
+all replicas, so a client that polls every replica and adds the results would overcount. In multi-database mode, no
+attempts are counted here.
 """
 
 import asyncio
@@ -18,13 +19,13 @@ from relay.telemetry.sources import SlotStats
 
 MINUTES = 60
 
-# By destination: the attempts that delivered, those that failed, and then the histogram of their durations.
+# Maps a destination to [delivered attempts, failed attempts, *duration histogram buckets].
 _Counts = dict[str, list[int]]
 
 
 @dataclass(frozen=True, slots=True)
 class Minute:
-    """The attempts of one replica, `ago` minutes before the current one. Percentiles are None without attempts."""
+    """One replica's attempts in one minute, `ago` minutes back. Percentiles are None if there were no attempts."""
 
     ago: int
     delivered: int
@@ -34,17 +35,17 @@ class Minute:
 
 
 class LocalState:
-    """Reads the replica's counts. A minute keeps only the destinations that had attempts in it."""
+    """Derives per-minute statistics from the replica's counters. Each minute stores only destinations with attempts."""
 
-    def __init__(self, tally: Counters, slots: Callable[[], Iterable[SlotStats]]) -> None:
-        self._tally = tally
+    def __init__(self, counters: Counters, slots: Callable[[], Iterable[SlotStats]]) -> None:
+        self._counters = counters
         self._slots = slots
-        self._ended: deque[_Counts] = deque([{}] * (MINUTES - 1), maxlen=MINUTES - 1)
+        self._past_minutes: deque[_Counts] = deque([{}] * (MINUTES - 1), maxlen=MINUTES - 1)
         self._at_start_of_minute: _Counts = {}
 
     @contextlib.asynccontextmanager
     async def recording(self) -> AsyncIterator[None]:
-        """Ends a minute every 60 s while the context is open."""
+        """Calls `end_minute` every 60 s in a background task while the context is open."""
 
         async def record() -> None:
             while True:
@@ -55,36 +56,36 @@ class LocalState:
             yield
 
     def end_minute(self) -> None:
-        """Begins a new minute, and forgets the oldest one."""
-        self._ended.append(self._current())
+        """Stores the counts of the minute that has just ended, and drops the oldest minute."""
+        self._past_minutes.append(self._current_minute())
         self._at_start_of_minute = self._totals()
 
     def breakers(self) -> dict[str, str]:
         """Returns the state of the circuit breaker for each destination that this replica sends to."""
-        return {each.destination: each.breaker_state for each in self._slots()}
+        return {stats.destination: stats.breaker_state for stats in self._slots()}
 
     def minutes(self, destination: str | None) -> list[Minute]:
         """Returns the last hour, oldest minute first, for one destination or for all together."""
-        found = []
-        for ago, minute in zip(reversed(range(MINUTES)), self._hour(), strict=True):
+        minutes = []
+        for ago, minute in zip(reversed(range(MINUTES)), self._last_hour(), strict=True):
             rows = minute.values() if destination is None else [minute.get(destination, [])]
             delivered, failed, *durations = map(sum, zip_longest([0, 0], *rows, fillvalue=0))
-            found.append(Minute(ago, delivered, failed, percentile(durations, 0.5), percentile(durations, 0.95)))
-        return found
+            minutes.append(Minute(ago, delivered, failed, percentile(durations, 0.5), percentile(durations, 0.95)))
+        return minutes
 
     def success_ratios(self) -> dict[str, float]:
-        """Returns the share of attempts that delivered, for each destination with attempts in the last hour."""
+        """Returns the fraction of successful attempts in the last hour, for each destination that had attempts."""
         delivered, attempts = Counter[str](), Counter[str]()
-        for minute in self._hour():
+        for minute in self._last_hour():
             for name, (succeeded, failed, *_durations) in minute.items():
                 delivered[name] += succeeded
                 attempts[name] += succeeded + failed
         return {name: delivered[name] / count for name, count in attempts.items() if count}
 
-    def _hour(self) -> list[_Counts]:
-        return [*self._ended, self._current()]
+    def _last_hour(self) -> list[_Counts]:
+        return [*self._past_minutes, self._current_minute()]
 
-    def _current(self) -> _Counts:
+    def _current_minute(self) -> _Counts:
         added = {
             name: [now - then for now, then in zip_longest(totals, self._at_start_of_minute.get(name, ()), fillvalue=0)]
             for name, totals in self._totals().items()
@@ -93,6 +94,6 @@ class LocalState:
 
     def _totals(self) -> _Counts:
         return {
-            name: [each.delivered, sum(each.failed.values()), *each.attempt_s.counts]
-            for name, each in self._tally.by_destination.items()
+            name: [counters.delivered, sum(counters.failed.values()), *counters.attempt_s.counts]
+            for name, counters in self._counters.by_destination.items()
         }

@@ -20,9 +20,9 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class Login:
-    """The handlers of the login and the logout.
+    """The login and logout handlers.
 
-    The login form has a session without a role, so that it carries a CSRF token like every other form.
+    The login page starts a session without a role, so that its form has a CSRF token like every other form.
     """
 
     def __init__(self, guard: Guard, templating: Templating) -> None:
@@ -40,34 +40,36 @@ class Login:
         return self._with_cookie(page, request, cookie)
 
     async def enter(self, request: Request) -> Response:
-        """Starts a new session for a valid token. Reusing the one before the login would allow session fixation."""
-        before = self._guard.session(request)
-        given = await self._guard.read_form(request, before)
-        next_url = _redirect_target(given.get("next", ""), self._guard.base)
-        role = self._guard.authenticate(request, given.get("token", ""))
+        """Handles the login form. Starts a new session instead of reusing the old one, to prevent session fixation."""
+        anonymous_session = self._guard.session(request)
+        form = await self._guard.read_form(request, anonymous_session)
+        next_url = _redirect_target(form.get("next", ""), self._guard.base)
+        role = self._guard.authenticate(request, form.get("token", ""))
         if role in {None, "endpoints"}:
-            fault = "This token is not valid." if role is None else "This token is only for the API."
-            return self._templating.page(before, "login.html", 403, next_url=next_url, fault=fault)
-        _, cookie = self._guard.authenticator.start_session(role, sanitize_name(given.get("name", "")))
+            error = "This token is not valid." if role is None else "This token is only for the API."
+            return self._templating.page(anonymous_session, "login.html", 403, next_url=next_url, fault=error)
+        _, cookie = self._guard.authenticator.start_session(role, sanitize_name(form.get("name", "")))
         return self._with_cookie(RedirectResponse(next_url, 303), request, cookie)
 
     async def leave(self, request: Request) -> Response:
         """Ends the session in this browser."""
         await self._guard.read_form(request, self._guard.session(request))
-        answer = self._guard.redirect("/login")
-        answer.delete_cookie(COOKIE, path=self._guard.base, httponly=True, samesite="strict", secure=is_https(request))
-        return answer
+        response = self._guard.redirect("/login")
+        response.delete_cookie(
+            COOKIE, path=self._guard.base, httponly=True, samesite="strict", secure=is_https(request)
+        )
+        return response
 
-    def _with_cookie(self, answer: Response, request: Request, cookie: str) -> Response:
+    def _with_cookie(self, response: Response, request: Request, cookie: str) -> Response:
         path = self._guard.base
-        answer.set_cookie(
+        response.set_cookie(
             COOKIE, cookie, max_age=SESSION_TTL_S, path=path, httponly=True, samesite="strict", secure=is_https(request)
         )
-        return answer
+        return response
 
 
 def _redirect_target(next_url: str, base: str) -> str:
-    """Returns `next_url` if it is a path below `base`, else the overview: the login must not redirect to other sites."""
+    """Returns `next_url` if it is a path below `base`, otherwise the overview's path. This prevents open redirects."""
     parts = parse_url(next_url)
     is_local = not parts.scheme and not parts.netloc and parts.path.startswith(f"{base}/") and "\\" not in next_url
     return next_url if is_local and next_url.isprintable() else f"{base}/"

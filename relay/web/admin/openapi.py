@@ -23,9 +23,10 @@ from relay.web.admin.replay import ReplayApi
 from relay.web.multidb.paths import DATABASE_PARAM, database_path
 
 _HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OperatorApi)
-_SCHEMA = "#/components/schemas/{model}"
-# A later release may add values to these keys of a response, so a client that validates must accept any.
-_GROWING = frozenset({"code", "kind"})
+_REF_TEMPLATE = "#/components/schemas/{model}"
+# Response keys whose enums may gain values in later releases. Their schemas must allow any value, so that validating
+# clients keep working.
+_OPEN_ENUM_KEYS = frozenset({"code", "kind"})
 _DESCRIPTION = (
     "Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a "
     'count of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all '
@@ -39,14 +40,14 @@ _TAGS = [
     {"name": "change", "description": "Needs the admin token. Every change is recorded in the audit log."},
     endpoints.TAG,
 ]
-_TOKEN = "The admin token, the read-only viewer token, or the token for endpoints."  # noqa: S105 - a description
-_REFUSED = (
+_TOKEN_DESCRIPTION = "The admin token, the read-only viewer token, or the token for endpoints."  # noqa: S105 - a description, not a secret
+_ERROR_DESCRIPTION = (
     "400 for an invalid request, including misspelt parameters; 401 without a valid token; 403 for a token that does "
     "not open the route; 404 for a job or an endpoint that does not exist; 409 if the state of the outbox does not "
     "allow the operation; 413 for a body over 64 KiB; 429 after too many wrong tokens, or tests or resends of a "
     "tenant; 503 while the database is unreachable."
 )
-_ERROR = {
+_ERROR_SCHEMA = {
     "required": ["error"],
     "properties": {
         "error": {"type": "string", "description": "A message for people."},
@@ -56,7 +57,7 @@ _ERROR = {
 
 
 def route(guard: Guard, *, multidb: bool) -> Route:
-    """Returns the route of the document, for a single database or for `several`."""
+    """Returns the route that serves the OpenAPI document."""
 
     async def openapi(_: Request, __: Role) -> Response:
         return ApiResponse({**document(multidb=multidb), "servers": [{"url": f"{guard.base}/api"}]})
@@ -66,18 +67,28 @@ def route(guard: Guard, *, multidb: bool) -> Route:
 
 @functools.cache
 def document(*, multidb: bool = False) -> dict[str, Any]:
-    """Returns the document for one database or `several`."""
-    of_all = declared_operations(databases.DatabasesApi) if multidb else []
-    operations = [*of_all, *(each for handlers in _HANDLERS for each in declared_operations(handlers))]
-    returned, schemas = _response_schemas({each.returns for each in operations})
-    itself = {"operationId": "openapi", "summary": "This document", "tags": ["read"], "responses": _responses({})}
-    paths: dict[str, Any] = {"/openapi.json": {"get": itself}}
-    for each in operations:
-        path, parameters = each.path, _parameters(each.parameters, each.query)
-        if multidb and each not in of_all:
+    """Builds the OpenAPI document. With `multidb`, paths include the database name."""
+    global_operations = declared_operations(databases.DatabasesApi) if multidb else []
+    operations = [
+        *global_operations,
+        *(operation for handlers in _HANDLERS for operation in declared_operations(handlers)),
+    ]
+    returned, schemas = _response_schemas({operation.returns for operation in operations})
+    openapi_operation = {
+        "operationId": "openapi",
+        "summary": "This document",
+        "tags": ["read"],
+        "responses": _responses({}),
+    }
+    paths: dict[str, Any] = {"/openapi.json": {"get": openapi_operation}}
+    for operation in operations:
+        path, parameters = operation.path, _parameters(operation.parameters, operation.query)
+        if multidb and operation not in global_operations:
             path = database_path(path, f"{{{DATABASE_PARAM}}}")
             parameters = [*_parameters(databases.DatabaseParams, []), *parameters]
-        paths.setdefault(path, {})[each.method.lower()] = _operation(each, parameters, returned[each.returns])
+        paths.setdefault(path, {})[operation.method.lower()] = _operation(
+            operation, parameters, returned[operation.returns]
+        )
     return {
         "openapi": "3.1.0",
         "info": {
@@ -92,8 +103,8 @@ def document(*, multidb: bool = False) -> dict[str, Any]:
         "tags": _TAGS,
         "paths": paths,
         "components": {
-            "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _TOKEN}},
-            "responses": {"Refused": {"description": _REFUSED, "content": _json(_ERROR)}},
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _TOKEN_DESCRIPTION}},
+            "responses": {"Refused": {"description": _ERROR_DESCRIPTION, "content": _json_content(_ERROR_SCHEMA)}},
             "schemas": schemas,
         },
     }
@@ -101,7 +112,7 @@ def document(*, multidb: bool = False) -> dict[str, Any]:
 
 def _operation(operation: ApiOperation, parameters: list[dict[str, Any]], returned: JsonSchemaValue) -> dict[str, Any]:
     tag = "read" if operation.method == "GET" else "change"
-    found = {
+    entry = {
         "operationId": operation.id,
         "summary": operation.summary,
         "description": operation.description,
@@ -111,87 +122,95 @@ def _operation(operation: ApiOperation, parameters: list[dict[str, Any]], return
     }
     if operation.body:
         schema = {"additionalProperties": False, **_input_schema(operation.body)}
-        found["requestBody"] = {"required": "required" in schema, "content": _json(schema)}
-    return {key: value for key, value in found.items() if value}
+        entry["requestBody"] = {"required": "required" in schema, "content": _json_content(schema)}
+    return {key: value for key, value in entry.items() if value}
 
 
 def _parameters(model: type[Input], query: list[str]) -> list[dict[str, Any]]:
-    found = []
+    parameters = []
     for name, schema in _input_schema(model)["properties"].items():
-        where = {"in": "query"} if name in query else {"in": "path", "required": True}
+        location = {"in": "query"} if name in query else {"in": "path", "required": True}
         described = {"description": schema.pop("description")} if "description" in schema else {}
-        found.append({"name": name, **where, **described, "schema": schema})
-    return found
+        parameters.append({"name": name, **location, **described, "schema": schema})
+    return parameters
 
 
 def _responses(schema: JsonSchemaValue) -> dict[str, Any]:
     return {
-        "200": {"description": "The result.", "content": _json(schema)},
+        "200": {"description": "The result.", "content": _json_content(schema)},
         "default": {"$ref": "#/components/responses/Refused"},
     }
 
 
-def _json(schema: JsonSchemaValue) -> dict[str, Any]:
-    """Returns the content of a body that is a JSON object."""
+def _json_content(schema: JsonSchemaValue) -> dict[str, Any]:
+    """Returns the OpenAPI `content` map for a JSON object with this schema."""
     return {"application/json": {"schema": {"type": "object", **schema}}}
 
 
 def _input_schema(model: type[Input]) -> JsonSchemaValue:
-    return _in_place(model.model_json_schema(schema_generator=_Schemas))
+    return _inline_schema(model.model_json_schema(schema_generator=_SchemaGenerator))
 
 
 def _response_schemas(kinds: set[Any]) -> tuple[dict[Any, JsonSchemaValue], dict[str, JsonSchemaValue]]:
-    """Returns the schema of each type, and by name the schemas that these refer to."""
-    found, definitions = TypeAdapter.json_schemas(
+    """Returns the schema of each response type, and the named component schemas that those schemas reference."""
+    schemas, definitions = TypeAdapter.json_schemas(
         [(kind, "serialization", TypeAdapter(kind)) for kind in (*kinds, *ADDED_KEYS.values())],
-        schema_generator=_Schemas,
-        ref_template=_SCHEMA,
+        schema_generator=_SchemaGenerator,
+        ref_template=_REF_TEMPLATE,
     )
     named = definitions["$defs"]
-    unnamed = {_SCHEMA.format(model=each.__name__): named.pop(each.__name__) for each in InlineSchema.__subclasses__()}
-    returned = {kind: _resolved(schema, unnamed) for (kind, _), schema in found.items()}
+    inline = {
+        _REF_TEMPLATE.format(model=cls.__name__): named.pop(cls.__name__) for cls in InlineSchema.__subclasses__()
+    }
+    returned = {kind: _inline_refs(schema, inline) for (kind, _), schema in schemas.items()}
     for kind, added in ADDED_KEYS.items():
         named[kind.__name__]["properties"] |= returned[added]["properties"]
         named[kind.__name__]["required"] += returned[added].get("required", ())
     return returned, named
 
 
-def _resolved(node: Any, unnamed: dict[str, JsonSchemaValue]) -> Any:
-    """Returns a schema in which each reference to one of the `unnamed` schemas is replaced by it."""
+def _inline_refs(node: Any, inline: dict[str, JsonSchemaValue]) -> Any:
+    """Recursively replaces each `$ref` to a schema in `inline` with that schema."""
     if isinstance(node, list):
-        return [_resolved(each, unnamed) for each in node]
+        return [_inline_refs(child, inline) for child in node]
     if isinstance(node, dict):
-        return {key: _resolved(each, unnamed) for key, each in unnamed.get(node.get("$ref", ""), node).items()}
+        return {key: _inline_refs(child, inline) for key, child in inline.get(node.get("$ref", ""), node).items()}
     return node
 
 
-def _in_place(schema: JsonSchemaValue) -> JsonSchemaValue:
-    """Returns the schema of an object without the name and docstring of its class."""
-    for each in schema["properties"].values():
-        if "description" in each:
-            each["description"] = each["description"].replace("\n", " ")
-        # These defaults stand for a field that is left out.
-        if each.get("default", "") in {"", None}:
-            each.pop("default", None)
-        if "anyOf" in each and all(option.keys() == {"type"} for option in each["anyOf"]):
-            each["type"] = [option["type"] for option in each.pop("anyOf")]
+def _inline_schema(schema: JsonSchemaValue) -> JsonSchemaValue:
+    """Simplifies an object schema for inline use, dropping the title and description derived from its class."""
+    for field in schema["properties"].values():
+        if "description" in field:
+            field["description"] = field["description"].replace("\n", " ")
+        # Hide "" and None defaults, which only mean that the field was omitted.
+        if field.get("default", "") in {"", None}:
+            field.pop("default", None)
+        if "anyOf" in field and all(option.keys() == {"type"} for option in field["anyOf"]):
+            field["type"] = [option["type"] for option in field.pop("anyOf")]
     return {key: schema[key] for key in ("type", "required", "properties") if key in schema}
 
 
-def _opened(schema: JsonSchemaValue) -> JsonSchemaValue:
-    """Returns a schema that names the values of an enumeration, and allows others."""
-    return {"examples" if key == "enum" else key: each for key, each in schema.items()}
+def _open_enum(schema: JsonSchemaValue) -> JsonSchemaValue:
+    """Turns the schema's `enum` into `examples`, so that other values are allowed too."""
+    return {"examples" if key == "enum" else key: value for key, value in schema.items()}
 
 
-class _Schemas(GenerateJsonSchema):
-    """Describes dataclasses with every field, and allows those of later releases. Docstrings say None for null."""
+class _SchemaGenerator(GenerateJsonSchema):
+    """Generates dataclass schemas that require every field, and allow extra fields from later releases.
+
+    The class docstring becomes the description, with "None" replaced by "null".
+    """
 
     def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
-        """Implements the interface of pydantic."""
-        found = super().dataclass_schema(schema)
+        """Overrides pydantic's schema generation for dataclasses."""
+        generated = super().dataclass_schema(schema)
         if issubclass(schema["cls"], InlineSchema):
-            return _in_place(found)
-        properties = {key: _opened(each) if key in _GROWING else each for key, each in found["properties"].items()}
+            return _inline_schema(generated)
+        properties = {
+            key: _open_enum(field) if key in _OPEN_ENUM_KEYS else field
+            for key, field in generated["properties"].items()
+        }
         return {
             "type": "object",
             "description": (inspect.getdoc(schema["cls"]) or "").replace("None", "null"),
@@ -200,6 +219,6 @@ class _Schemas(GenerateJsonSchema):
         }
 
     def field_title_should_be_set(self, schema: Any) -> bool:
-        """Implements the interface of pydantic."""
+        """Stops pydantic from generating a title for each field."""
         del schema
         return False

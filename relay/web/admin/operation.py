@@ -1,13 +1,13 @@
-"""Declares the routes of the API. Both the checks of a request and the OpenAPI document follow from a declaration.
+"""Decorators that declare API routes. Request validation and the OpenAPI document both derive from the declarations.
 
-A route is a method with one of the decorators below. Its docstring is public: the first paragraph is the summary, and
-the rest the description. It asks for what it needs by the names of its arguments:
+A route handler is a method with one of the decorators below. Its docstring is published: the first paragraph is the
+OpenAPI summary, and the rest is the description. The handler's arguments are injected by name:
 
-- `parameters`: an `Input` for the path and the query
-- `body`: an `Input` for the JSON body, which every change has
+- `parameters`: an `Input` model for the path and query parameters
+- `body`: an `Input` model for the JSON body, which every write request has
 - `caller`: a `Caller`
 
-It returns the content of the response, which its return type describes.
+The handler returns the response content, and its return annotation defines the response schema.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -20,13 +20,14 @@ from relay.web.admin.inputs import Input
 from relay.web.admin.params import JOB_FILTERS
 
 Handler = Callable[..., Awaitable[object]]
-# What clients know of a job from other routes, and may try on any list of jobs.
-_OF_JOBS = ("id", "job_id", "state", "idempotency_key", *(name for name in JOB_FILTERS if name != "sort"))
+# Job fields and filters from other routes, which clients might try as filters on any job list. A list that does not
+# support such a filter rejects it instead of ignoring it.
+_JOB_FILTER_NAMES = ("id", "job_id", "state", "idempotency_key", *(name for name in JOB_FILTERS if name != "sort"))
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The role of a request's token. `actor` and `why` are for the audit log."""
+    """The authenticated client: its token's role, and the `actor` and reason (`why`) for the audit log."""
 
     role: Role
     actor: str
@@ -34,15 +35,18 @@ class Caller:
 
 
 class InlineSchema:
-    """Marks a dataclass that the OpenAPI document describes in place, without a name among its schemas."""
+    """Marks a dataclass whose schema is inlined in the OpenAPI document, instead of being a named component."""
 
 
 class ApiOperation:
-    """One route. Generated clients name their methods after its `operation_id`.
+    """A declared API route. Generated clients name their methods after `operation_id`.
 
-    The keywords say what the handler itself does not: the `body` if it needs only the `caller` from it, the dataclass
-    that it `returns` as a dict with added keys, and a `description` that several routes share. A list `implies`
-    the values that all its items have, so a client may pass them as filters.
+    The keyword arguments supply what cannot be derived from the handler:
+
+    - `body`: the body model, if the handler has no `body` argument and needs only the `caller`
+    - `returns`: the response dataclass, if the handler returns it as a dict with extra keys
+    - `description`: a description shared by several routes
+    - `implied_filters`: values that every listed item has, which clients may therefore pass as redundant filters
     """
 
     def __init__(
@@ -69,15 +73,15 @@ class ApiOperation:
 
     @cached_property
     def item_fields(self) -> list[str]:
-        """The fields of the items, if the route reads a list. A response of a list has it as its first key."""
+        """The field names of the listed items, for a GET route whose response starts with a list. Otherwise empty."""
         if self.method != "GET" or not is_dataclass(self.returns):
             return []
-        first = get_type_hints(self.returns)[fields(self.returns)[0].name]
-        if get_origin(first) is not list or not is_dataclass(item := get_args(first)[0]):
+        first_type = get_type_hints(self.returns)[fields(self.returns)[0].name]
+        if get_origin(first_type) is not list or not is_dataclass(item := get_args(first_type)[0]):
             return []
-        # A replay has the field `limit`, but as a parameter that means the size of a page.
-        own = [each.name for each in fields(item) if each.name != "limit"]
-        return [*own, *(_OF_JOBS if "entity" in self.query else ())]
+        # Skip `limit`: it is a field of a replay, but as a query parameter it means the page size.
+        names = [field.name for field in fields(item) if field.name != "limit"]
+        return [*names, *(_JOB_FILTER_NAMES if "entity" in self.query else ())]
 
 
 def _declare(method: str, path: str, operation_id: str, **keywords: Any) -> Callable[[Handler], ApiOperation]:
@@ -88,5 +92,5 @@ get, post, patch, delete = (partial(_declare, method) for method in ("GET", "POS
 
 
 def declared_operations(handlers: type) -> list[ApiOperation]:
-    """Returns the routes that a class declares, in their order."""
-    return [each for each in vars(handlers).values() if isinstance(each, ApiOperation)]
+    """Returns the operations declared on a class, in declaration order."""
+    return [member for member in vars(handlers).values() if isinstance(member, ApiOperation)]

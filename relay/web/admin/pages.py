@@ -1,4 +1,4 @@
-"""The dashboard's pages about the outbox, and the cancellation of one job."""
+"""The dashboard's main pages: overview, destinations, jobs, dead letters, attempts, captures and the audit log."""
 
 from urllib.parse import urlencode
 
@@ -44,15 +44,15 @@ from relay.web.admin.search import find_matches, history_search_path
 from relay.web.admin.templating import Pages, Templating
 from relay.web.admin.unknown_params import reject_unsupported_filters
 
-_SHOWN = 50
+_PAGE_SIZE = 50
 _RECENT_JOBS = 8
-# The first page of a search comes at once. Each request that continues it examines so many pages of the history.
+# Pages of job history scanned per request when a search continues. The first request scans only one, to load quickly.
 _PAGES = 20
-_SHOWN_BYTES = 65_536
-_SHOWN_ATTEMPTS = 100
+_MAX_BODY_CHARS = 65_536
+_MAX_ATTEMPTS_SHOWN = 100
 _ATTEMPT_FILTERS = ("destination", "entity")
-# The filters that the tabs of the job list do not pass on to each other.
-_OF_ONE_TAB = ("status", "due", "discard_reason")
+# Filters that define a tab of the job list. They are dropped when the user switches tabs.
+_TAB_FILTERS = ("status", "due", "discard_reason")
 
 
 def routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -79,7 +79,7 @@ def _period(request: Request) -> str:
 
 
 def _dead_filters(request: Request) -> dict[str, str]:
-    """Rejects the filters that only the job list has: the page would ignore them, and offer to change all jobs."""
+    """Returns the dead-letter filters. Rejects job-list-only filters: ignoring them would widen the bulk actions."""
     job_filters = [name for name in JOB_FILTERS if name != "sort"]
     reject_unsupported_filters(request.query_params, (*DEAD_FILTERS, "after"), job_filters, {"status": "dead"})
     return get_filters(request.query_params)
@@ -89,11 +89,11 @@ class OutboxPages(Pages):
     """The dashboard's pages about destinations, jobs, captures and the audit log."""
 
     async def overview(self, request: Request, session: Session) -> Response:
-        """Shows what needs attention, every destination and the lanes that have waited longest."""
+        """Shows the overview: findings, all destinations, and the entities that have waited longest."""
         if notice := self._templating.asleep_notice(request, session):
             return notice
         overview = await self._service.overview()
-        statuses = {each.status.name: each.status for each in overview.destinations}
+        statuses = {view.status.name: view.status for view in overview.destinations}
         examples = example_jobs(overview.findings, statuses)
         ids = [*examples.values(), *(lane.holder for lane in overview.lanes)]
         return self._templating.page(
@@ -110,14 +110,14 @@ class OutboxPages(Pages):
     async def destinations(self, _: Request, session: Session) -> Response:
         """Lists all destinations, the least healthy first."""
         overview = await self._service.overview()
-        statuses = {each.status.name: each.status for each in overview.destinations}
+        statuses = {view.status.name: view.status for view in overview.destinations}
         return self._templating.page(
             session,
             "destinations.html",
             overview=overview,
             rows=build_rows([*statuses.values()], overview.endpoints, overview.findings),
             statuses=statuses,
-            urls={each.status.name: each.configured.url for each in overview.destinations if each.configured},
+            urls={view.status.name: view.configured.url for view in overview.destinations if view.configured},
         )
 
     async def destination(self, request: Request, session: Session) -> Response:
@@ -126,17 +126,19 @@ class OutboxPages(Pages):
         if is_endpoint(name):
             return self._guard.redirect(f"/endpoints/{name}" if is_endpoint_name(name) else "/endpoints")
         overview = await self._service.overview()
-        found = [each for each in overview.destinations if each.status.name == name]
-        if not found:
+        matching = [view for view in overview.destinations if view.status.name == name]
+        if not matching:
             raise HTTPException(404, f"there is no destination {name}, and no unfinished job for it")
-        status = found[0].status
-        findings = [each for each in overview.findings if each.destination == name or each.code in OUTAGE_CODES]
+        status = matching[0].status
+        findings = [
+            finding for finding in overview.findings if finding.destination == name or finding.code in OUTAGE_CODES
+        ]
         examples = example_jobs(findings, {name: status})
         recent = await self._service.jobs({"destination": name}, session.role, limit=_RECENT_JOBS)
         return self._templating.page(
             session,
             "destination.html",
-            each=found[0],
+            each=matching[0],
             row=build_rows([status], None, overview.findings)[0],
             split=break_down_jobs(status),
             counted_at=overview.counted_at,
@@ -153,16 +155,16 @@ class OutboxPages(Pages):
     async def dead(self, request: Request, session: Session) -> Response:
         """Shows a page of dead letters that match the filters."""
         filters = _dead_filters(request)
-        selected = parse_selection(filters)
-        page = await self._service.dead_letters(selected, after=parse_position(request.query_params), limit=_SHOWN)
+        selection = parse_selection(filters)
+        page = await self._service.dead_letters(selection, after=parse_position(request.query_params), limit=_PAGE_SIZE)
         after = format_position(page.after)
         next_query = urlencode({**filters, "after": after}) if after else None
         return self._templating.page(
             session,
             "dead.html",
             filters=filters,
-            selected=selected,
-            without_endpoints=excludes_endpoints(selected),
+            selected=selection,
+            without_endpoints=excludes_endpoints(selection),
             jobs=page.jobs,
             results=await self._service.results([job.id for job in page.jobs], session.role),
             names=await self._service.destination_names(),
@@ -175,34 +177,35 @@ class OutboxPages(Pages):
     async def dead_groups(self, request: Request, session: Session) -> Response:
         """Shows the matching dead letters by destination, topic and error."""
         filters = _dead_filters(request)
-        selected, time_range = await resolve_range(self._service.database, parse_selection(filters))
+        selection, time_range = await resolve_range(self._service.database, parse_selection(filters))
         after = parse_position(request.query_params)
-        found, rest = await self._service.dead_groups_batch(selected, after=after, limit=_SHOWN)
+        groups, next_position = await self._service.dead_groups_batch(selection, after=after, limit=_PAGE_SIZE)
         return self._templating.page(
             session,
             "dead_groups.html",
             filters=filters,
             pinned_filters=with_absolute_times(filters, time_range),
-            found=found,
-            without_endpoints=excludes_endpoints(selected),
+            found=groups,
+            without_endpoints=excludes_endpoints(selection),
             after=after,
-            next_query=urlencode({**filters, "after": format_position(rest)}) if rest else None,
+            next_query=urlencode({**filters, "after": format_position(next_position)}) if next_position else None,
         )
 
     async def jobs(self, request: Request, session: Session) -> Response:
-        """Shows a page of jobs that match the filters, or leads to what the search field `q` asks for."""
+        """Shows a page of jobs that match the filters. If the search box parameter `q` is set, runs that search."""
         query = request.query_params
         if search_text := get_text(query, "q"):
             return await self._find(search_text, session)
         if dict(query) == {"destination": ALL_ENDPOINTS}:
-            # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
+            # Default to the Waiting tab. Otherwise, successful deliveries would fill the first pages and hide the few
+            # waiting jobs.
             return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
         filters = get_filters(query, JOB_FILTERS)
         after, progress = get_cursor(query), LastProgress()
         page = await self._service.jobs(
-            filters, session.role, cursor=after, limit=_SHOWN, max_batches=_PAGES if after else 1, progress=progress
+            filters, session.role, cursor=after, limit=_PAGE_SIZE, max_batches=_PAGES if after else 1, progress=progress
         )
-        shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
+        shared = {name: value for name, value in filters.items() if name not in _TAB_FILTERS}
         next_query = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(
             session,
@@ -223,18 +226,18 @@ class OutboxPages(Pages):
         )
 
     async def _find(self, search_text: str, session: Session) -> Response:
-        found = await find_matches(self._service, search_text)
-        if len(found) == 1:
-            return self._guard.redirect(found[0].path)
-        if not found and (path := await history_search_path(self._service, search_text)):
+        matches = await find_matches(self._service, search_text)
+        if len(matches) == 1:
+            return self._guard.redirect(matches[0].path)
+        if not matches and (path := await history_search_path(self._service, search_text)):
             return self._guard.redirect(path)
         timer_search = await self._service.timer_search_command(search_text)
         return self._templating.page(
             session,
             "find.html",
-            200 if found else 409,
+            200 if matches else 409,
             search_text=search_text,
-            matches=found,
+            matches=matches,
             timer_search=timer_search,
         )
 
@@ -250,33 +253,39 @@ class OutboxPages(Pages):
             responses=group_responses(job),
             max_attempts=job.max_attempts or self._service.max_attempts(job.destination or ""),
             trace_id=producer_trace_id(job),
-            max_body_chars=_SHOWN_BYTES,
+            max_body_chars=_MAX_BODY_CHARS,
             is_partial_search=request.query_params.get("partial") == "1",
         )
 
     async def attempts(self, request: Request, session: Session) -> Response:
-        """Shows the newest attempts; the script adds new ones as they end."""
+        """Shows the most recent delivery attempts. app.js polls this page to add new attempts."""
         if notice := self._templating.asleep_notice(request, session):
             return notice
         filters = get_filters(request.query_params, _ATTEMPT_FILTERS)
-        found = await self._service.attempts(filters, limit=_SHOWN_ATTEMPTS)
+        attempts = await self._service.attempts(filters, limit=_MAX_ATTEMPTS_SHOWN)
         names = await self._service.destination_names()
-        requests = await load_numbered_requests(self._service.database, [each.job_id for each in found])
+        requests = await load_numbered_requests(self._service.database, [attempt.job_id for attempt in attempts])
         return self._templating.page(
-            session, "attempts.html", filters=filters, names=names, attempts=found, requests=requests, width=BATCH_SIZE
+            session,
+            "attempts.html",
+            filters=filters,
+            names=names,
+            attempts=attempts,
+            requests=requests,
+            width=BATCH_SIZE,
         )
 
     async def preview_cancel(self, request: Request, session: Session) -> Response:
-        """Shows the job to cancel, with the form that cancels it."""
-        shown = (await self._service.job(parse_int(request.path_params["id"], "id"), session.role)).shown
-        outcome = Forecast(changes=True, sentence=f"Job {shown.job.id}: {shown.why}")
-        return self._templating.page(session, "confirm.html", verb="cancel", name=shown.job.id, outcome=outcome)
+        """Shows the job's status, with a form to confirm its cancellation."""
+        details = (await self._service.job(parse_int(request.path_params["id"], "id"), session.role)).shown
+        outcome = Forecast(changes=True, sentence=f"Job {details.job.id}: {details.why}")
+        return self._templating.page(session, "confirm.html", verb="cancel", name=details.job.id, outcome=outcome)
 
     async def cancel(self, request: Request, session: Session) -> Response:
         """Cancels one job."""
-        given = await self._guard.read_form(request, session)
+        form = await self._guard.read_form(request, session)
         job_id = parse_int(request.path_params["id"], "id")
-        await self._service.cancel(job_id, actor=session.actor, why=given.get("why") or None)
+        await self._service.cancel(job_id, actor=session.actor, why=form.get("why") or None)
         return self._guard.redirect(f"/jobs/{job_id}")
 
     async def operations(self, _: Request, session: Session) -> Response:
@@ -284,7 +293,7 @@ class OutboxPages(Pages):
         return self._templating.page(session, "operations.html", operations=await self._service.audit_entries())
 
     async def captures(self, _: Request, session: Session) -> Response:
-        """Shows the captured tables."""
+        """Shows the tables that have change data capture."""
         listed = await self._service.captures(session.role)
         return self._templating.page(
             session,

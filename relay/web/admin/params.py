@@ -20,34 +20,34 @@ JOB_FILTERS = ("status", *DEAD_FILTERS, "key", "payload", "sort", "discard_reaso
 _Choice = TypeVar("_Choice", bound=str)
 
 
-def get_text(given: Mapping[str, str], name: str) -> str | None:
-    """Returns the parameter without surrounding blanks; None if nothing is left."""
-    found = given.get(name, "").strip()
-    if "\0" in found:
+def get_text(params: Mapping[str, str], name: str) -> str | None:
+    """Returns the parameter with surrounding whitespace stripped, or None if it is missing or blank."""
+    value = params.get(name, "").strip()
+    if "\0" in value:
         raise HTTPException(400, f"{name}: must not contain a NUL character")
-    return found or None
+    return value or None
 
 
-def get_duration_s(given: Mapping[str, str], name: str) -> float | None:
-    """Returns a duration such as 2h in seconds; None without it."""
-    found = get_text(given, name)
+def get_duration_s(params: Mapping[str, str], name: str) -> float | None:
+    """Parses a duration parameter such as `2h` into seconds. Returns None if the parameter is missing."""
+    value = get_text(params, name)
     try:
-        return parse_duration(found) if found else None
+        return parse_duration(value) if value else None
     except ValueError as error:
         raise HTTPException(400, f"{name}: {error}") from error
 
 
-def get_filters(given: Mapping[str, str], names: Sequence[str] = DEAD_FILTERS) -> dict[str, str]:
+def get_filters(params: Mapping[str, str], names: Sequence[str] = DEAD_FILTERS) -> dict[str, str]:
     """Returns the filters that are not empty."""
-    return {name: found for name in names if (found := get_text(given, name))}
+    return {name: value for name in names if (value := get_text(params, name))}
 
 
 def get_choice(filters: Mapping[str, str], name: str, choices: Collection[_Choice]) -> _Choice | None:
-    """Returns a filter that is one of `choices`; None without it."""
-    found = filters.get(name)
-    if found is not None and found not in choices:
-        raise HTTPException(400, f"{name}: {found[:40]!r} is none of {', '.join(choices)}")
-    return cast("_Choice | None", found)
+    """Returns a filter's value after checking that it is in `choices`, or None if the filter is missing."""
+    value = filters.get(name)
+    if value is not None and value not in choices:
+        raise HTTPException(400, f"{name}: {value[:40]!r} is none of {', '.join(choices)}")
+    return cast("_Choice | None", value)
 
 
 def parse_selection(filters: Mapping[str, str]) -> Selection:
@@ -71,7 +71,7 @@ def parse_selection(filters: Mapping[str, str]) -> Selection:
 
 
 def parse_job_query(filters: Mapping[str, str]) -> JobQuery:
-    """Returns the query for the filters in JOB_FILTERS."""
+    """Builds a `JobQuery` from the filters named in JOB_FILTERS."""
     return JobQuery(
         replace(parse_selection(filters), idempotency_key=filters.get("key")),
         status=get_choice(filters, "status", STATUS_FILTERS),
@@ -82,30 +82,30 @@ def parse_job_query(filters: Mapping[str, str]) -> JobQuery:
 
 
 def parse_int(digits: str, name: str, largest: int = MAX_ID) -> int:
-    """Returns an integer from 1 to `largest`."""
+    """Parses an integer, which must be between 1 and `largest`."""
     if not (digits.isascii() and digits.isdecimal() and len(digits) < 20 and 1 <= int(digits) <= largest):
         raise HTTPException(400, f"{name}: {digits[:40]!r} is not an integer from 1 to {largest}")
     return int(digits)
 
 
-def get_cursor(given: Mapping[str, str]) -> Cursor | None:
-    """Returns the position in the parameter `cursor`."""
-    found = get_text(given, "cursor")
+def get_cursor(params: Mapping[str, str]) -> Cursor | None:
+    """Parses the pagination cursor in the parameter `cursor`. Returns None if the parameter is missing."""
+    value = get_text(params, "cursor")
     try:
-        return parse_cursor(found) if found else None
+        return parse_cursor(value) if value else None
     except ValueError as error:
         raise HTTPException(400, f"cursor: {error}") from error
 
 
-def parse_position(given: Mapping[str, str]) -> Position | None:
-    """Returns the position that `format_position` wrote into the parameter `after`."""
-    found = get_text(given, "after")
-    if found is None:
+def parse_position(params: Mapping[str, str]) -> Position | None:
+    """Parses the dead-letter pagination position in the parameter `after`. The inverse of `format_position`."""
+    value = get_text(params, "after")
+    if value is None:
         return None
-    destination, _, job_id = found.rpartition(":")
+    destination, _, job_id = value.rpartition(":")
     return Position(parse_int(job_id, "after"), destination)
 
 
 def format_position(after: Position | None) -> str | None:
-    """Returns the position as the parameter `after` for the next page."""
+    """Formats a dead-letter pagination position as the value of the parameter `after`."""
     return None if after is None else f"{after.destination}:{after.id}"

@@ -1,4 +1,4 @@
-"""Turns the commands in a remedy into buttons for the dashboard's pages that do the same."""
+"""Turns the CLI commands in a finding's remedy (its suggested fix) into buttons for the equivalent dashboard pages."""
 
 import shlex
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from relay.web.admin import current
 from relay.web.admin.links import ENDPOINT_COUNT_PATHS, jobs_path
 
 _RETRY_NOW = "Retry now"
-_CHANGES = {
+_BULK_BUTTONS = {
     ("dead", "redrive"): ("Redrive", "/dead/redrive"),
     ("dead", "discard"): ("Discard", "/dead/discard"),
     ("job", "cancel"): ("Cancel jobs", "/jobs/cancel"),
@@ -20,7 +20,7 @@ _CHANGES = {
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """A page below the path of a database. If it `changes` something, it is a dry run that only admins may open."""
+    """A button that links to a page of the current database. Pages with `is_write` are admin-only previews."""
 
     label: str
     path: str
@@ -28,41 +28,41 @@ class Action:
 
 
 def remedy_actions(remedy: str, *, may_change: bool) -> list[Action]:
-    """Returns the pages that do the commands of a remedy, except those that the user may not open."""
+    """Returns a button for each command in `remedy` that has a page. Write actions require `may_change`."""
     by_label: dict[str, Action] = {}
     for part in format_message(remedy).parts:
-        words = _words(part.text) if isinstance(part, InlineCode) else []
-        action = _change(words) or _link(words)
+        words = _command_words(part.text) if isinstance(part, InlineCode) else []
+        action = _write_action(words) or _read_action(words)
         if action is not None and (may_change or not action.is_write):
-            # Two commands share the button "Retry now". The later one may name a topic.
+            # Two commands map to the "Retry now" button. The later command wins, because it may be limited to a topic.
             by_label[action.label] = action
-    return sorted(by_label.values(), key=lambda each: not each.is_write)
+    return sorted(by_label.values(), key=lambda button: not button.is_write)
 
 
-def advice_parts(found: Finding, buttons: Sequence[Action]) -> Sequence[str | InlineCode]:
-    """Returns what to do, in words. Without a button for a change, that is the whole remedy with its commands."""
-    has_buttons = any(each.is_write for each in buttons)
-    return format_message(found.advice if found.advice and has_buttons else found.remedy).parts
+def advice_parts(finding: Finding, buttons: Sequence[Action]) -> Sequence[str | InlineCode]:
+    """Returns the finding's prose advice if a write button is shown, otherwise the full remedy with its commands."""
+    has_buttons = any(button.is_write for button in buttons)
+    return format_message(finding.advice if finding.advice and has_buttons else finding.remedy).parts
 
 
-def _words(code: str) -> list[str]:
-    """Returns the words of a command for the request's database; none for any other code."""
+def _command_words(code: str) -> list[str]:
+    """Splits a `relay` command for the request's database into its arguments. Returns [] for any other text."""
     database = current.database_name()
-    ending = f" --database {database}" if database else ""
-    # shlex would misread the escapes of `shell_quote`.
-    if not (code.startswith("relay ") and code.endswith(ending)) or "$'" in code:
+    suffix = f" --database {database}" if database else ""
+    # Skip commands with $'...' quoting, which `shell_quote` can produce but shlex cannot parse.
+    if not (code.startswith("relay ") and code.endswith(suffix)) or "$'" in code:
         return []
     try:
-        return shlex.split(code.removesuffix(ending))[1:]
+        return shlex.split(code.removesuffix(suffix))[1:]
     except ValueError:
         return []
 
 
-def _change(words: list[str]) -> Action | None:
+def _write_action(words: list[str]) -> Action | None:
     action = None
     match words:
-        case [group, verb, "--destination", name] if (group, verb) in _CHANGES:
-            label, path = _CHANGES[group, verb]
+        case [group, verb, "--destination", name] if (group, verb) in _BULK_BUTTONS:
+            label, path = _BULK_BUTTONS[group, verb]
             action = Action(label, f"{path}?{urlencode({'destination': name})}")
         case ["job", "cancel", "--unrouted"]:
             action = Action("Cancel jobs", "/jobs/cancel?all=1&status=unrouted")
@@ -79,7 +79,7 @@ def _change(words: list[str]) -> Action | None:
     return action
 
 
-def _link(words: list[str]) -> Action | None:
+def _read_action(words: list[str]) -> Action | None:
     match words:
         case ["job", "show", job_id] if job_id.isdecimal():
             return Action(f"View job {job_id}", f"/jobs/{job_id}#response", is_write=False)

@@ -1,4 +1,4 @@
-"""Replays on the dashboard and in the API."""
+"""Dashboard pages and API routes for replays, which send already delivered jobs again."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -30,7 +30,7 @@ from relay.web.admin.unknown_params import reject_unknown
 
 _FILTERS = ("destination", "topic", "entity", "since", "until")
 _PARAMETERS = (*_FILTERS, "limit", "rate")
-_FASTEST = 100_000
+_MAX_RATE_PER_S = 100_000
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -45,25 +45,27 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     ]
 
 
-def _selected(given: Mapping[str, str], limit: int | None) -> Selection:
-    filters = get_filters(given, _FILTERS)
+def _parse_replay_selection(params: Mapping[str, str], limit: int | None) -> Selection:
+    filters = get_filters(params, _FILTERS)
     if "destination" not in filters:
         raise HTTPException(400, "destination is required: its delivered jobs are sent again")
     return replace(parse_selection(filters), limit=limit)
 
 
-def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
+def _parse_form(params: Mapping[str, str]) -> tuple[Selection, int]:
     """Returns the jobs that a form selects, and the rate per second."""
-    numbers = get_filters(given, ("limit", "rate"))
+    numbers = get_filters(params, ("limit", "rate"))
     limit = parse_int(numbers["limit"], "limit") if "limit" in numbers else None
-    return _selected(given, limit), parse_int(numbers.get("rate", f"{DEFAULT_RATE_PER_S:.0f}"), "rate", _FASTEST)
+    return _parse_replay_selection(params, limit), parse_int(
+        numbers.get("rate", f"{DEFAULT_RATE_PER_S:.0f}"), "rate", _MAX_RATE_PER_S
+    )
 
 
-def _part(given: Mapping[str, str]) -> PartialCount | None:
-    """Returns the count so far, from the parameter `after`."""
-    if (found := get_text(given, "after")) is None:
+def _parse_partial_count(params: Mapping[str, str]) -> PartialCount | None:
+    """Parses the parameter `after`, which carries the running total of a job count that spans several requests."""
+    if (value := get_text(params, "after")) is None:
         return None
-    jobs, _, up_to = found.partition(":")
+    jobs, _, up_to = value.partition(":")
     try:
         counted = min(max(0, int(jobs)), MAX_ID)
         return PartialCount(counted, min(datetime.fromisoformat(up_to), datetime.now(UTC) + timedelta(days=1)))
@@ -71,7 +73,7 @@ def _part(given: Mapping[str, str]) -> PartialCount | None:
         raise HTTPException(400, "after: not a value from a link of this page") from None
 
 
-class _NewReplay(Input):
+class _ReplayBody(Input):
     rejected_fields = inputs.SELECTION_FIELDS
 
     destination: Text
@@ -84,7 +86,7 @@ class _NewReplay(Input):
     """Delivered at or before this time. A date includes its day."""
     limit: Omissible[PositiveBigint] = None
     """At most this many jobs, the oldest deliveries first."""
-    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS] = round(DEFAULT_RATE_PER_S)
+    rate: Annotated[int, Field(ge=1, le=_MAX_RATE_PER_S), DIGITS] = round(DEFAULT_RATE_PER_S)
     """Jobs per second."""
     dry_run: DryRun = False
     why: Why = ""
@@ -92,10 +94,10 @@ class _NewReplay(Input):
 
     @model_validator(mode="before")
     @classmethod
-    def _as_in_the_form(cls, given: dict[str, Any]) -> dict[str, Any]:
-        """A number that is sent as text may have blanks around it, and an empty one counts as left out."""
-        texts = {name: given[name].strip() for name in ("limit", "rate") if isinstance(given.get(name), str)}
-        return {name: value for name, value in (given | texts).items() if texts.get(name) != ""}
+    def _strip_numbers(cls, data: dict[str, Any]) -> dict[str, Any]:
+        """Strips numbers sent as strings, and treats an empty string as omitted, as the dashboard form does."""
+        texts = {name: data[name].strip() for name in ("limit", "rate") if isinstance(data.get(name), str)}
+        return {name: value for name, value in (data | texts).items() if texts.get(name) != ""}
 
 
 @dataclass(frozen=True)
@@ -116,22 +118,22 @@ class ReplayApi(DatabaseHandlers):
     @get("/v1/replays", "replays")
     async def newest(self) -> _Replays:
         """The newest 100 replays and their progress, newest first."""
-        found = await self._service.replays().list()
-        return _Replays(found, more=len(found) == LIST_LIMIT)
+        replays = await self._service.replays().list()
+        return _Replays(replays, more=len(replays) == LIST_LIMIT)
 
     @post("/v1/replays", "replay")
-    async def start(self, body: _NewReplay, caller: Caller) -> _Started:
+    async def start(self, body: _ReplayBody, caller: Caller) -> _Started:
         """Send delivered jobs of a destination again, in the order of each entity.
 
         Counts the jobs first, which takes about a second for each 100,000 finished jobs in the time range. The replicas
         then send them.
         """
-        chosen = _selected(vars(body), body.limit)
+        selection = _parse_replay_selection(vars(body), body.limit)
         replays = self._service.replays(caller.actor)
-        plan = await replays.plan(chosen)
+        plan = await replays.plan(selection)
         if body.dry_run:
             return _Started(plan, None)
-        return _Started(plan, await replays.start(plan, chosen, rate_per_s=body.rate, why=caller.why))
+        return _Started(plan, await replays.start(plan, selection, rate_per_s=body.rate, why=caller.why))
 
     @get("/v1/replays/{id}", "replay_progress")
     async def show(self, parameters: inputs.IdParams) -> Replay:
@@ -149,47 +151,53 @@ class ReplayPages(Pages):
 
     async def list(self, _: Request, session: Session) -> Response:
         """Shows the newest replays, and a form for a new one."""
-        found = await self._service.replays().list()
+        replays = await self._service.replays().list()
         names = await self._service.destination_names()
         return self._templating.page(
-            session, "replays.html", replays=found, names=names, rate=DEFAULT_RATE_PER_S, listed=LIST_LIMIT
+            session, "replays.html", replays=replays, names=names, rate=DEFAULT_RATE_PER_S, listed=LIST_LIMIT
         )
 
     async def preview(self, request: Request, session: Session) -> Response:
-        """Shows what a replay would send, with the form that starts it. A long range is counted in parts."""
+        """Previews a replay, with a confirmation form. Counting a long time range takes several requests."""
         query, replays = request.query_params, self._service.replays()
         reject_unknown(query, (*_PARAMETERS, "after"))
-        (chosen, rate), before = _asked(query), _part(query)
-        # The remaining parts and the form use the same range, which excludes later deliveries.
-        pinned = await pin_range(self._service.database, chosen)
-        part, has_ended = await replays.count_partial(pinned, before)
-        if has_ended and before is None:
-            return self._planned(session, await replays.plan(chosen), query)
-        given = with_absolute_times(get_filters(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
-        more = {**given, "rate": rate, "after": f"{part.jobs}:{part.up_to.isoformat()}"}
-        next_query = None if has_ended else urlencode(more)
+        (selection, rate), previous = _parse_form(query), _parse_partial_count(query)
+        # Pin the time range, so that the remaining count requests and the form all exclude later deliveries.
+        pinned = await pin_range(self._service.database, selection)
+        part, is_complete = await replays.count_partial(pinned, previous)
+        if is_complete and previous is None:
+            return self._render_plan(session, await replays.plan(selection), query)
+        form_values = with_absolute_times(get_filters(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
+        next_params = {**form_values, "rate": rate, "after": f"{part.jobs}:{part.up_to.isoformat()}"}
+        next_query = None if is_complete else urlencode(next_params)
         return self._templating.page(
-            session, "replay_part.html", part=part, next_query=next_query, rate=rate, given=given
+            session, "replay_part.html", part=part, next_query=next_query, rate=rate, given=form_values
         )
 
-    def _planned(self, session: Session, plan: Plan, asked: Mapping[str, str]) -> Response:
+    def _render_plan(self, session: Session, plan: Plan, params: Mapping[str, str]) -> Response:
         # The form submits the range of the counted jobs, so it cannot replay jobs that are delivered after the preview.
-        given = with_absolute_times(get_filters(asked, (*_FILTERS, "limit")), TimeRange(plan.first_at, plan.last_at))
-        return self._templating.page(session, "replay.html", plan=plan, rate=_asked(asked)[1], given=given)
+        form_values = with_absolute_times(
+            get_filters(params, (*_FILTERS, "limit")), TimeRange(plan.first_at, plan.last_at)
+        )
+        return self._templating.page(session, "replay.html", plan=plan, rate=_parse_form(params)[1], given=form_values)
 
     async def start(self, request: Request, session: Session) -> Response:
-        """Starts the replay of a preview. If that could not name the refused entities, it shows them first."""
-        given = await self._guard.read_form(request, session)
-        chosen, rate = _asked(given)
+        """Starts a previewed replay.
+
+        A preview that was counted over several requests does not list the entities that the replay rejects. If there
+        are any, this shows the full plan for confirmation instead.
+        """
+        form = await self._guard.read_form(request, session)
+        selection, rate = _parse_form(form)
         replays = self._service.replays(session.actor)
-        plan = await replays.plan(chosen)
-        if plan.refused and given.get("in_parts"):
-            return self._planned(session, plan, given)
-        await replays.start(plan, chosen, rate_per_s=rate, why=given.get("why") or None)
+        plan = await replays.plan(selection)
+        if plan.refused and form.get("in_parts"):
+            return self._render_plan(session, plan, form)
+        await replays.start(plan, selection, rate_per_s=rate, why=form.get("why") or None)
         return self._guard.redirect("/replays")
 
     async def preview_stop(self, request: Request, session: Session) -> Response:
-        """Shows what the stop of a replay would do, with the form that does it."""
+        """Shows the effect of stopping the replay, with a confirmation form."""
         replay_id = parse_int(request.path_params["id"], "id")
         replay = await self._service.replays().stop(replay_id, why=None, dry_run=True)
         outcome = Forecast(changes=True, sentence=replay.stop_preview)
@@ -197,7 +205,7 @@ class ReplayPages(Pages):
 
     async def stop(self, request: Request, session: Session) -> Response:
         """Stops a replay."""
-        given = await self._guard.read_form(request, session)
+        form = await self._guard.read_form(request, session)
         replay_id = parse_int(request.path_params["id"], "id")
-        await self._service.replays(session.actor).stop(replay_id, why=given.get("why") or None)
+        await self._service.replays(session.actor).stop(replay_id, why=form.get("why") or None)
         return self._guard.redirect("/replays")

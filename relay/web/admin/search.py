@@ -1,4 +1,4 @@
-"""What a text in the Find box can mean: a job's id, an idempotency key, a tenant, an entity key or an endpoint."""
+"""The dashboard's Find box: looks up text as a job id, idempotency key, tenant, entity key or endpoint name."""
 
 import contextlib
 from typing import NamedTuple
@@ -11,47 +11,50 @@ from relay.web.admin.service import AdminService
 
 
 class SearchMatch(NamedTuple):
-    """What the text is, such as `tenant`, and the path of its page."""
+    """One interpretation of the search text, such as `tenant`, and the path of the matching page."""
 
     kind: str
     path: str
 
 
-async def find_matches(service: AdminService, sought: str) -> list[SearchMatch]:
-    """Returns each meaning for which a bounded search finds a job. A number is often an id and a tenant at once."""
+async def find_matches(service: AdminService, text: str) -> list[SearchMatch]:
+    """Returns every interpretation of `text` that a bounded search confirms.
+
+    There can be several: a number is often both a job id and a tenant.
+    """
     paths = {
-        "job id": await _by_id(service, sought),
-        "idempotency key": await _by_key(service, sought),
-        "tenant": await _by_filter(service, tenant=sought),
-        "entity key": await _by_entity(service, sought),
-        "endpoint": await _by_endpoint(service, sought),
+        "job id": await _by_id(service, text),
+        "idempotency key": await _by_key(service, text),
+        "tenant": await _by_filter(service, tenant=text),
+        "entity key": await _by_entity(service, text),
+        "endpoint": await _by_endpoint(service, text),
     }
     if (paths["idempotency key"] or "").removesuffix("?partial=1") == paths["job id"]:
         paths["idempotency key"] = None
     return [SearchMatch(kind, path) for kind, path in paths.items() if path]
 
 
-async def history_search_path(service: AdminService, sought: str) -> str | None:
-    """Returns the path of the list that searches on for an entity, unless its first page has examined all jobs."""
-    page = await service.jobs({"entity": sought}, None, limit=1)
-    return None if page.complete else jobs_path(entity=sought)
+async def history_search_path(service: AdminService, text: str) -> str | None:
+    """Returns the path of a job list that keeps searching for this entity key, or None if all jobs were searched."""
+    page = await service.jobs({"entity": text}, None, limit=1)
+    return None if page.complete else jobs_path(entity=text)
 
 
-async def _by_id(service: AdminService, sought: str) -> str | None:
-    found = await service.find_by_id(sought)
-    return f"/jobs/{found[0].id}" if found else None
+async def _by_id(service: AdminService, text: str) -> str | None:
+    jobs = await service.find_by_id(text)
+    return f"/jobs/{jobs[0].id}" if jobs else None
 
 
 async def _by_key(service: AdminService, key: str) -> str | None:
     page = await service.jobs({"key": key}, None, limit=2, key_lookup=True)
     if len(page.jobs) == 1:
-        # With `partial`, the job's page says that older jobs can have the same key.
+        # `?partial=1` makes the job page warn that older jobs, which were not searched, may have the same key.
         return f"/jobs/{page.jobs[0].id}" + ("" if page.complete else "?partial=1")
     return jobs_path(key=key) if page.jobs else None
 
 
 async def _by_entity(service: AdminService, key: str) -> str | None:
-    """An entity may have only timers so far."""
+    """Returns the path of the entity's page if the entity has jobs or timers, otherwise None."""
     if await _by_filter(service, entity=key):
         return entity_path(key)
     timers = await EntityReader(service.database, key, None).search_timers(TimerSearch(), max_batches=1)
@@ -75,6 +78,6 @@ async def _by_filter(service: AdminService, **filters: str) -> str | None:
         return jobs_path(**filters)
     if page.complete:
         return None
-    # A job that is stuck can be older than those on the first page. The index of its status still has it.
+    # A stuck job may be too old for the first page of history. The per-status counts use other indexes, and find it.
     counts = await service.job_counts(filters)
     return next((jobs_path(status=status, **filters) for status, count in counts.items() if count.jobs), None)

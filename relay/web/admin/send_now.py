@@ -1,4 +1,4 @@
-"""The one button that ends the waits of a destination's jobs, as `relay job retry` and `relay resume --now` do."""
+"""The "Retry now" button of a destination, which combines `relay job retry` and `relay resume --now`."""
 
 from urllib.parse import quote
 
@@ -26,10 +26,10 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class SendNowPages(Pages):
-    """A job can wait for its retry, a circuit breaker or a Retry-After. An operator need not know for which."""
+    """Ends retry backoff, circuit breaker and Retry-After waits together, so operators need not tell them apart."""
 
     async def preview(self, request: Request, session: Session) -> Response:
-        """Shows what would be sent, with the form that sends it."""
+        """Shows the jobs that would be retried, with a confirmation form."""
         reject_unknown(request.query_params, ("topic",))
         name, topic = request.path_params["name"], get_text(request.query_params, "topic")
         status = await self._status(name)
@@ -40,18 +40,18 @@ class SendNowPages(Pages):
         )
 
     async def send(self, request: Request, session: Session) -> Response:
-        """Makes the previewed retries due, and ends the waits of the replicas. A pause stays."""
-        given = await self._guard.read_form(request, session)
-        name, topic, why = request.path_params["name"], get_text(given, "topic"), given.get("why") or None
+        """Makes the previewed jobs due, and ends circuit breaker and Retry-After waits. Fails if paused."""
+        form = await self._guard.read_form(request, session)
+        name, topic, why = request.path_params["name"], get_text(form, "topic"), form.get("why") or None
         status = await self._status(name)
         if status.paused_why is not None:
             raise HTTPException(409, f"{name} is paused ({status.paused_why}); resume it first")
         registry = await self._service.registry(name, actor=session.actor)
-        if "ids" in given:
-            ids, more = parse_ids([each for each in given["ids"].split(",") if each]), given.get("more") == "1"
-        else:  # a replica of an earlier release rendered the form
+        if "ids" in form:
+            ids, more = parse_ids([text for text in form["ids"].split(",") if text]), form.get("more") == "1"
+        else:  # the form was rendered by a replica of an older release, which does not include ids
             ids, more = await self._service.retrying_job_ids(name, topic)
-        reset_attempts = given.get("reset_attempts") == "1"
+        reset_attempts = form.get("reset_attempts") == "1"
         report = await self._service.run_bulk_action(
             "retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts
         )
@@ -63,7 +63,7 @@ class SendNowPages(Pages):
         return self._guard.redirect(f"/destinations/{quote(name, safe='')}")
 
     async def _status(self, name: str) -> DestinationStatus:
-        for each in (await self._service.overview()).destinations:
-            if each.status.name == name:
-                return each.status
+        for view in (await self._service.overview()).destinations:
+            if view.status.name == name:
+                return view.status
         raise HTTPException(404, f"there is no destination {name}, and no unfinished job for it")

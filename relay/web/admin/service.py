@@ -1,4 +1,4 @@
-"""The operations behind the dashboard and the API, so that both return the same data."""
+"""The service layer shared by the dashboard and the API, so that both return the same data."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -64,7 +64,7 @@ BulkActionName = Literal["redrive", "discard", "retry", "cancel", "erase"]
 
 
 class BulkAction(NamedTuple):
-    """A change of many jobs: its path, the method that makes it, and the method's options."""
+    """A bulk action: its dashboard path, the class and method that implement it, and the method's boolean options."""
 
     path: str
     bulk_class: type[BulkOperation]
@@ -80,29 +80,30 @@ BULK_ACTIONS: dict[BulkActionName, BulkAction] = {
     "erase": BulkAction("/jobs/erase", Erasure, Erasure.erase, ("discard",)),
 }
 
-# How many jobs one request may change.
+# The maximum number of jobs that one request may change.
 MAX_BULK_JOBS = 1_000
-# After how many statements a page stops searching and offers to go on: of a list of jobs or a count, and of the shorter
-# statements that list dead letters and unrouted jobs.
+# A page stops searching after this many batches (SQL statements), and shows a link to continue. MAX_BATCHES applies to
+# job lists and counts, and MAX_SMALL_BATCHES to the shorter statements that list dead letters and unrouted jobs.
 MAX_BATCHES = 20
 MAX_SMALL_BATCHES = 100
-# How many entries of the audit log are shown.
+# The maximum number of audit log entries in a page or API response.
 MAX_AUDIT_ENTRIES = 100
-# How many destinations a form offers. Other names can be typed.
+# The maximum number of destinations that a form suggests. Users can still type any other name.
 MAX_DESTINATION_CHOICES = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """A snapshot of the outbox, taken by the replica `here`.
+    """A snapshot of the outbox, taken by the replica named in `here`.
 
-    Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
-    `outlook`. Without one they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind` always does.
+    If the unfinished or dead jobs reach `cap`, their counts come from the full count taken at `counted_at`, as does
+    each `outlook`. If there is no full count, the counts stop at `cap`, as indicated by `capped` or `unrouted_more`. A
+    lane's `behind` always stops at `cap`.
 
-    `findings` say why jobs do not arrive, the worst first.
+    `findings` explain why jobs are not being delivered, most severe first.
 
-    `endpoints` is null if they are not enabled and none exists. `destinations` and `lanes` leave them out. `asleep`
-    is null unless the database sleeps: then it has no `replicas`, and is served nevertheless.
+    `endpoints` is null if endpoints are disabled and none exist. `destinations` and `lanes` exclude endpoints. `asleep`
+    is null unless the database is sleeping. A sleeping database has no `replicas`, but is still served.
     """
 
     here: str
@@ -120,7 +121,7 @@ class Overview:
 
     @property
     def is_served(self) -> bool:
-        """Whether a replica is connected, or visits the database while it sleeps."""
+        """Whether a replica is connected, or the database is asleep and a replica checks it periodically."""
         return bool(self.replicas or self.asleep)
 
 
@@ -135,9 +136,9 @@ class JobView:
 class AdminService:
     """Reads and changes the outbox for the dashboard and the API.
 
-    `name` is that of the database, if there are several. `destinations` are the configured ones by name. Without
-    `viewer_payloads`, viewers see no payloads, headers and responses. `endpoints` and `portal` are None without these
-    sections of the configuration. `settings` returns the current ones.
+    `name` is the database name, or "" in single-database mode. `destinations` contains the configured destinations. If
+    `viewer_payloads` is false, viewers cannot see payloads, headers or responses. `endpoints` and `portal` are None if
+    their configuration sections are absent. `settings` returns the current settings.
     """
 
     def __init__(
@@ -156,12 +157,12 @@ class AdminService:
         self.name = name
         self.tenants = Tenants(database, name, endpoints, portal)
         self.has_endpoints = endpoints is not None
-        self._endpoints_budget = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
+        self._endpoint_max_attempts = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
         self._viewer_payloads = viewer_payloads
         self.replica = replica
         self.local = local
         self._database = database
-        #: For the pages that have their operations in files of their own.
+        #: Public for pages that query the database directly instead of through this service.
         self.database = database
         self._destinations = destinations
         self._settings = settings
@@ -171,9 +172,12 @@ class AdminService:
         status = await diagnose(self._database, ExpectedConfig.from_destinations(self._destinations, self._settings()))
         destinations = [
             DestinationView(
-                each, describe_config(self._destinations[each.name]) if each.name in self._destinations else None
+                destination,
+                describe_config(self._destinations[destination.name])
+                if destination.name in self._destinations
+                else None,
             )
-            for each in status.destinations
+            for destination in status.destinations
         ]
         return Overview(
             self.replica,
@@ -185,26 +189,26 @@ class AdminService:
             status.vacuum_holder,
             status.endpoints,
             status.asleep,
-            [each.in_database(self.name) for each in status.findings],
+            [finding.in_database(self.name) for finding in status.findings],
             status.counted_at,
             status.unrouted_more,
         )
 
     async def timer_search_command(self, entity_key: str | None, tenant: str | None = None) -> str | None:
-        """Returns the command that lists their timers, if there may be any."""
+        """Returns the CLI command that lists the timers of an entity or tenant, or None if none can exist."""
         command = await timer_list_command(self._database, entity_key=entity_key, tenant=tenant)
         return f"{command} --database {self.name}" if command and self.name else command
 
     async def sampled_jobs(self) -> frozenset[int]:
-        """Returns the hashes by which a copy of this database is recognised."""
+        """Returns hashes of a sample of jobs, which are used to detect that two databases are copies of each other."""
         return await sample_job_hashes(self._database)
 
     async def traffic(self, period: str, destination: str | None = None) -> list[Step]:
-        """Returns what all replicas did in one of the PERIODS, for one destination or for all together."""
+        """Returns all replicas' delivery statistics over `period`, for one destination or, if None, for all."""
         return await load_traffic(self._database, period, destination)
 
     async def history(self, period: str, destination: str | None = None) -> TrafficHistory:
-        """Returns the same as `traffic`, with what else the charts need."""
+        """Like `traffic`, but with the additional data for the charts, such as the backlog per destination."""
         return await load_traffic_history(self._database, period, destination)
 
     async def attempts(self, filters: Mapping[str, str], *, limit: int) -> list[EndedAttempt]:
@@ -215,7 +219,7 @@ class AdminService:
     async def dead_letters(
         self, selection: Selection, *, after: Position | None, limit: int, to_end: bool = False
     ) -> DeadLetterPage:
-        """Returns a page of the selected dead letters. Its search stops after MAX_SMALL_BATCHES, unless it goes `to_end`."""
+        """Returns a page of the selected dead letters. Scans at most MAX_SMALL_BATCHES unless `to_end` is true."""
         max_batches = None if to_end else MAX_SMALL_BATCHES
         return await self._dead_letters().page(
             selection, after=after, limit=limit, behind_cap=BEHIND_CAP, max_batches=max_batches
@@ -227,37 +231,37 @@ class AdminService:
 
     async def dead_groups(self, selection: Selection, *, limit: int) -> DeadGroups:
         """Returns the largest groups of the selected dead letters."""
-        found, _ = await dead_groups(self._database, selection, limit=limit)
-        return found
+        groups, _ = await dead_groups(self._database, selection, limit=limit)
+        return groups
 
     async def dead_groups_batch(
         self, selection: Selection, *, after: Position | None, limit: int
     ) -> tuple[DeadGroups, Position | None]:
-        """Like `dead_groups` for the dead letters that STEPS find after a position, and the position of the others."""
+        """Like `dead_groups`, but scans at most MAX_BATCHES from `after`. Also returns the next position."""
         return await dead_groups(self._database, selection, limit=limit, after=after, max_batches=MAX_BATCHES)
 
     async def matching_job_ids(
         self, verb: BulkActionName, filters: Mapping[str, str], role: Role | None, *, start: Mapping[str, str]
     ) -> tuple[list[int], dict[str, str]]:
-        """Returns the ids of the next MAX_BULK_JOBS jobs to change, or of those that a bounded search finds.
+        """Returns up to MAX_BULK_JOBS matching job ids for a bulk action, and the query parameters for the next batch.
 
-        `start` may have the parameter `after` or `cursor`, from which the search continues. If there may be more jobs,
-        the result has that parameter for them. Dead letters of endpoints are among the jobs only if a tenant or an
-        endpoint is named. Raises RelayError for `ep.*` without a tenant.
+        The search is bounded, and continues from the `after` or `cursor` parameter in `start`. The returned parameters
+        are empty if the search is complete. Dead letters of endpoints are included only if the filters name a tenant or
+        an endpoint. Raises RelayError for `ep.*` without a tenant.
         """
-        selected = parse_selection(filters)
-        selected.reject_all_endpoints()
+        selection = parse_selection(filters)
+        selection.reject_all_endpoints()
         if BULK_ACTIONS[verb].bulk_class is DeadLetters:
-            letters = await self.dead_letters(selected, after=parse_position(start), limit=MAX_BULK_JOBS)
+            letters = await self.dead_letters(selection, after=parse_position(start), limit=MAX_BULK_JOBS)
             after = format_position(letters.after)
             return [job.id for job in letters.jobs], {"after": after} if after else {}
-        left_out = action_excludes_endpoints(verb, filters)
+        without_endpoints = action_excludes_endpoints(verb, filters)
         page = await self.jobs(
             filters,
             role,
             cursor=get_cursor(start),
             limit=MAX_BULK_JOBS,
-            without_endpoints=left_out,
+            without_endpoints=without_endpoints,
             max_batches=MAX_BATCHES,
         )
         return [job.id for job in page.jobs], {"cursor": page.cursor} if page.cursor else {}
@@ -275,10 +279,11 @@ class AdminService:
         key_lookup: bool = False,
         progress: ProgressCallback = no_progress,
     ) -> JobPage:
-        """Returns some of the jobs that match the filters in JOB_FILTERS.
+        """Returns one page of the jobs that match `filters` (see JOB_FILTERS).
 
-        A search of the history or of payloads stops after `max_batches`. Any other search stops after STEPS, unless
-        `to_end` is set. With `key_lookup`, a search by idempotency key starts with the likely jobs; see `list_by_key`.
+        A search of finished jobs or payloads stops after `max_batches`. Any other search stops after MAX_BATCHES,
+        unless `to_end` is true. If `key_lookup` is true, a search by idempotency key checks recent and unfinished jobs
+        first; see `list_by_key`.
         """
         if "payload" in filters and not self.shows_payloads(role):
             raise HTTPException(403, "the viewer token does not show payloads")
@@ -301,52 +306,54 @@ class AdminService:
         except INVALID_VALUE_ERRORS as error:
             if cursor is None:
                 raise
-            # Only PostgreSQL can check the time and the names in a cursor.
+            # The timestamp and names inside a client's cursor are not validated until PostgreSQL reads them.
             raise HTTPException(400, "cursor: invalid pagination cursor") from error
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 
     async def retrying_job_ids(self, destination: str, topic: str | None) -> tuple[list[int], bool]:
         """Returns the ids of up to MAX_BULK_JOBS jobs that wait for a retry, and whether there may be more."""
-        selected = parse_selection({"destination": destination, **({"topic": topic} if topic else {})})
+        selection = parse_selection({"destination": destination, **({"topic": topic} if topic else {})})
         ids, more = list[int](), False
-        # Each search has its own scan budget, so a backlog of due retries cannot hide the later ones.
+        # Each search has its own batch limit, so a large backlog of one kind of retry cannot hide the other kind.
         for due in ("retrying", "early"):
-            query = JobQuery(selected, "pending", due)
+            query = JobQuery(selection, "pending", due)
             page = await list_jobs(self._database, query, limit=MAX_BULK_JOBS, max_batches=MAX_BATCHES)
             ids += [job.id for job in page.jobs]
             more |= page.cursor is not None
         return ids[:MAX_BULK_JOBS], more or len(ids) > MAX_BULK_JOBS
 
     async def add_open_jobs(self, page: JobPage, filters: Mapping[str, str], *, to_end: bool = False) -> JobPage:
-        """Returns a first page with its `open_jobs`, if it is one of an entity's history."""
+        """Adds older unfinished and dead jobs (`open_jobs`) to the first page of an entity's job history."""
         if page.cursor is None or "entity" not in filters or filters.keys() & {"status", "due", "key", "payload"}:
             return page
         return await add_open_jobs(self._database, parse_selection(filters), page, to_end=to_end)
 
     async def job_counts(self, filters: Mapping[str, str]) -> dict[str, JobCount]:
-        """Returns how many jobs of each status match; nothing for a search by key or payload, which costs more."""
+        """Counts the matching jobs per status. Returns {} for a search by key or payload, which is too costly."""
         if "key" in filters or "payload" in filters:
             return {}
         return await count_jobs(self._database, parse_selection(filters))
 
     async def destination_names(self) -> list[str]:
-        """Returns the first OFFERED names of the registered and the configured destinations."""
+        """Returns the sorted names of registered and configured destinations, up to MAX_DESTINATION_CHOICES."""
         registered = await Destinations(self._database).registered()
-        return sorted({*self._destinations, *(each.name for each in registered)})[:MAX_DESTINATION_CHOICES]
+        return sorted({*self._destinations, *(destination.name for destination in registered)})[
+            :MAX_DESTINATION_CHOICES
+        ]
 
     async def topics(self, destination: str) -> Sequence[str]:
         """Returns the topics that are routed to a destination."""
         registered = await Destinations(self._database).registered()
-        return next((each.topics for each in registered if each.name == destination), ())
+        return next((entry.topics for entry in registered if entry.name == destination), ())
 
     def max_attempts(self, destination: str) -> int | None:
-        """Returns the attempt limit of a destination or endpoint, or None if this replica does not have it."""
-        return self._budgets().get(PREFIX if is_endpoint(destination) else destination)
+        """Returns the attempt limit of a destination or endpoint, or None if it is not configured on this replica."""
+        return self._max_attempts_by_destination().get(PREFIX if is_endpoint(destination) else destination)
 
     async def find_by_id(self, text: str) -> list[ListedJob]:
-        """Returns the job whose id is `text`, as lists have it; nothing if there is none."""
-        if not (ids := _as_ids(text)):
+        """Returns a list containing the job whose id is `text`, or an empty list if there is no such job."""
+        if not (ids := _parse_id(text)):
             return []
         return (await list_jobs(self._database, JobQuery().with_ids(ids), limit=1)).jobs
 
@@ -357,45 +364,49 @@ class AdminService:
 
     async def job(self, job_id: int, role: Role | None) -> JobView:
         """Returns one job. Raises HTTPException 404 if it does not exist."""
-        found = await self.summaries([job_id])
-        if not found:
+        summaries = await self.summaries([job_id])
+        if not summaries:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")
-        content = self.shows_payloads(role)
-        [details] = await self._jobs().show(str(job_id), by_key=False, budgets=self._budgets(), content=content)
+        with_content = self.shows_payloads(role)
+        [details] = await self._jobs().show(
+            str(job_id), by_key=False, budgets=self._max_attempts_by_destination(), content=with_content
+        )
         details = await add_request_preview(details, self._destinations, self.name)
-        if not content:
+        if not with_content:
             details = strip_responses(details)
-        return JobView(replace(details, why=scope_to_database(details.why, self.name)), found[0].behind)
+        return JobView(replace(details, why=scope_to_database(details.why, self.name)), summaries[0].behind)
 
     async def destination_job_ids(self, verb: BulkActionName, destination: str) -> list[int]:
-        """Returns the ids of the first MAX_BULK_JOBS jobs of a destination that the change would select."""
-        jobs = BULK_ACTIONS[verb].bulk_class(self._database, actor="", max_ages_s=self._max_ages_s())
-        return await jobs.select(Selection(destination=destination, limit=MAX_BULK_JOBS))
+        """Returns the ids of the first MAX_BULK_JOBS jobs of a destination that the bulk action would select."""
+        operation = BULK_ACTIONS[verb].bulk_class(self._database, actor="", max_ages_s=self._max_ages_s())
+        return await operation.select(Selection(destination=destination, limit=MAX_BULK_JOBS))
 
     async def run_bulk_action(
         self,
         verb: BulkActionName,
-        which: Sequence[int] | str,
+        target: Sequence[int] | str,
         *,
         actor: str,
         dry_run: bool = False,
         why: str | None = None,
         **options: bool,
     ) -> Report:
-        """Changes the jobs with these ids, or the first MAX_BULK_JOBS of a destination; see CHANGES."""
-        if not which:  # a selection without ids would match every job
+        """Runs a bulk action on `target`: either job ids, or a destination name for its first MAX_BULK_JOBS jobs."""
+        if not target:  # a selection without ids would match every job
             return Report(verb, dry_run)
-        chosen = (
-            Selection(destination=which, limit=MAX_BULK_JOBS) if isinstance(which, str) else Selection(ids=tuple(which))
+        selection = (
+            Selection(destination=target, limit=MAX_BULK_JOBS)
+            if isinstance(target, str)
+            else Selection(ids=tuple(target))
         )
-        if verb == "erase" and not (chosen.ids and (why or dry_run)):
+        if verb == "erase" and not (selection.ids and (why or dry_run)):
             raise HTTPException(400, "an erasure needs ids and a reason")
-        jobs = BULK_ACTIONS[verb].bulk_class(self._database, actor=actor, max_ages_s=self._max_ages_s())
-        report = await BULK_ACTIONS[verb].method(jobs, chosen, why=why, dry_run=dry_run, **options)
-        return replace(report, reasons=[scope_to_database(each, self.name) for each in report.reasons])
+        operation = BULK_ACTIONS[verb].bulk_class(self._database, actor=actor, max_ages_s=self._max_ages_s())
+        report = await BULK_ACTIONS[verb].method(operation, selection, why=why, dry_run=dry_run, **options)
+        return replace(report, reasons=[scope_to_database(reason, self.name) for reason in report.reasons])
 
     async def route(self, topic: str | None, *, actor: str, dry_run: bool = False, why: str | None = None) -> Routed:
-        """Routes unrouted jobs to the current subscribers of their topic, about MAX_BULK_JOBS."""
+        """Routes up to about MAX_BULK_JOBS unrouted jobs to the current subscribers of their topics."""
         routed = Routed(dry_run)
         await route(self._database, routed, actor=actor, topic=topic, why=why, limit=MAX_BULK_JOBS)
         return routed
@@ -403,21 +414,21 @@ class AdminService:
     async def route_batch(
         self, topic: str | None, *, start: str, actor: str, why: str | None
     ) -> tuple[Routed, str | None]:
-        """Like `route` for at most MAX_SMALL_BATCHES. Also returns the `start` of the next part, if there is one.
+        """Like `route`, but scans at most MAX_SMALL_BATCHES. Also returns `start` for the next call, or None if done.
 
-        It begins at the oldest job again if the subscriptions have changed since the part before.
+        The scan restarts from the oldest job if the subscriptions have changed since the previous call.
         """
-        routed, current = Routed(dry_run=False), await subscription_digest(self._database)
-        before, _, passed = start.partition(":")
-        after = parse_int(passed, "start") if before == current and passed != "0" else 0
+        routed, digest = Routed(dry_run=False), await subscription_digest(self._database)
+        previous_digest, _, previous_id = start.partition(":")
+        after = parse_int(previous_id, "start") if previous_digest == digest and previous_id != "0" else 0
         limits: dict[str, Any] = {"limit": MAX_BULK_JOBS, "after": after, "max_batches": MAX_SMALL_BATCHES}
-        last = await route(self._database, routed, actor=actor, topic=topic, why=why, **limits)
-        return routed, None if last is None else f"{current}:{last}"
+        last_id = await route(self._database, routed, actor=actor, topic=topic, why=why, **limits)
+        return routed, None if last_id is None else f"{digest}:{last_id}"
 
     async def preview_route(self, topic: str | None, *, after: int) -> tuple[Routed, int | None]:
-        """Like a dry run of `route_batch` behind the id `after`. If it stops early, also returns the last id."""
+        """Dry-runs `route_batch` on jobs with ids above `after`. Also returns the last id if it stopped early."""
         routed = Routed(dry_run=True)
-        last = await route(
+        last_id = await route(
             self._database,
             routed,
             actor="",
@@ -426,7 +437,7 @@ class AdminService:
             after=after,
             max_batches=MAX_SMALL_BATCHES,
         )
-        return routed, last
+        return routed, last_id
 
     def replays(self, actor: str = "") -> Replays:
         """Returns the object that lists and changes replays. Its changes are audited under the name `actor`."""
@@ -437,13 +448,13 @@ class AdminService:
         return await self._jobs(actor).cancel(job_id, why, dry_run=dry_run)
 
     async def registry(self, destination: str, *, actor: str) -> Destinations:
-        """Returns the registry, to pause or resume a destination. Raises RelayError for an unknown one."""
+        """Returns the destination registry, for pausing or resuming. Raises RelayError if `destination` is unknown."""
         registry = Destinations(self._database, actor=actor)
         await registry.reject_unknown(destination, self._destinations)
         return registry
 
     def is_configured(self, destination: str) -> bool:
-        """Whether this replica has the destination, and so can test it."""
+        """Whether the destination is configured on this replica, which is required to send a test delivery."""
         return destination in self._destinations
 
     def ping_request(self, destination: str) -> PingRequest:
@@ -452,21 +463,21 @@ class AdminService:
 
     async def ping(self, destination: str, *, actor: str, why: str | None = None) -> Pinged:
         """Sends a test delivery from this replica. Raises RelayError for an unknown destination."""
-        # A request cannot be taken back, so a text that would keep it out of the audit log is refused first.
+        # A sent request cannot be undone, so first check that the database's encoding can store the audit log entry.
         await self._database.transact(("check_audit_encoding", {"actor": actor, "why": why}))
         pinged = await ping(self._destinations.values(), destination, self.name)
         await record_ping(self._database, pinged, actor=actor, why=why)
         return pinged
 
     async def audit_entries(self, destination: str | None = None, *, job_id: int | None = None) -> list[Operation]:
-        """Returns the newest OPERATIONS entries of the audit log: all, or those of a destination or a job."""
+        """Returns the newest MAX_AUDIT_ENTRIES audit log entries, optionally for one destination or job."""
         return await audit_log(self._database, destination=destination, job_id=job_id, limit=MAX_AUDIT_ENTRIES)
 
     async def captures(self, role: Role | None) -> CaptureList:
-        """Returns the captured tables."""
+        """Returns the tables that have change data capture."""
         listed = await list_captures(self._database, payloads=self.shows_payloads(role))
         captures = [
-            map_remedies(each, lambda sentence: scope_to_database(sentence, self.name)) for each in listed.captures
+            map_remedies(capture, lambda message: scope_to_database(message, self.name)) for capture in listed.captures
         ]
         return replace(listed, captures=captures)
 
@@ -477,22 +488,28 @@ class AdminService:
     def _dead_letters(self, actor: str = "") -> DeadLetters:
         return DeadLetters(self._database, actor=actor, max_ages_s=self._max_ages_s())
 
-    def _budgets(self) -> dict[str, int]:
-        return {name: each.retry.max_attempts for name, each in self._destinations.items()} | self._endpoints_budget
+    def _max_attempts_by_destination(self) -> dict[str, int]:
+        return {
+            name: destination.retry.max_attempts for name, destination in self._destinations.items()
+        } | self._endpoint_max_attempts
 
     def _max_ages_s(self) -> dict[str, float]:
-        return {name: each.max_age_s for name, each in self._destinations.items() if each.max_age_s is not None}
+        return {
+            name: destination.max_age_s
+            for name, destination in self._destinations.items()
+            if destination.max_age_s is not None
+        }
 
     def _jobs(self, actor: str = "") -> Jobs:
         return Jobs(self._database, actor=actor)
 
 
 def action_excludes_endpoints(verb: BulkActionName, filters: Mapping[str, str]) -> bool:
-    """Whether a change of all jobs that match leaves out the dead jobs of endpoints."""
-    of_dead = BULK_ACTIONS[verb].bulk_class is DeadLetters or filters.get("status") == "dead"
-    return of_dead and excludes_endpoints(parse_selection(filters))
+    """Whether a bulk action on all matching jobs excludes the dead letters of endpoints."""
+    targets_dead = BULK_ACTIONS[verb].bulk_class is DeadLetters or filters.get("status") == "dead"
+    return targets_dead and excludes_endpoints(parse_selection(filters))
 
 
-def _as_ids(text: str) -> list[int]:
-    """Returns the id that a search text is; nothing if it is not one."""
+def _parse_id(text: str) -> list[int]:
+    """Returns `[id]` if the search text is a valid job id, otherwise `[]`."""
     return [int(text)] if text.isascii() and text.isdecimal() and len(text) < 19 else []

@@ -1,4 +1,4 @@
-"""Renders the dashboard's templates with jinja2, which escapes every value."""
+"""Renders the dashboard's Jinja templates, with autoescaping."""
 
 from functools import partial
 from typing import Any
@@ -26,7 +26,7 @@ from relay.web.admin.service import MAX_AUDIT_ENTRIES, MAX_BULK_JOBS
 from relay.web.multidb.paths import database_path
 from relay.web.ui.environment import environment
 
-# The script sends this header when it refreshes a page.
+# app.js sends this header with its automatic page refreshes.
 REFRESH_HEADER = "Relay-Refresh"
 _TITLES = {
     403: "Not allowed",
@@ -38,14 +38,15 @@ _TITLES = {
 
 
 class Templating:
-    """Renders templates; `replica_name` is the name of this replica, and `base` the path of the dashboard.
+    """Renders dashboard pages. `base` is the dashboard's public path.
 
-    In a template, `root` is that path, and `base` also names the request's database, if there are several.
+    Templates get that path as `root`. The template variable `base` also includes the request's database in
+    multi-database mode.
     """
 
     def __init__(
         self,
-        access: Authenticator,
+        authenticator: Authenticator,
         replica_name: str,
         base: str,
         *,
@@ -54,8 +55,8 @@ class Templating:
         sleep_view: SleepView | None = None,
         trace_url: str | None = None,
     ) -> None:
-        self._sleeper = sleep_view
-        self._access = access
+        self._sleep_view = sleep_view
+        self._authenticator = authenticator
         self._base = base
         self._templates = environment("relay.web.admin")
         self._templates.tests["endpoint"] = is_endpoint
@@ -96,33 +97,33 @@ class Templating:
         )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
-        """Returns a page. Only sessions with the admin role see buttons that change something."""
-        known = {
+        """Renders a template. Only sessions with the admin role see the buttons for write actions."""
+        context = {
             "database": current.database_name(),
             "database_flag": f" --database {current.database_name()}" if current.database_name() else "",
             "base": self._base + database_path("", current.database_name()),
-            "asleep": visit_times(self._sleeper, current.database_name()),
+            "asleep": visit_times(self._sleep_view, current.database_name()),
             "session": session,
             "may_change": session is not None and has_role(session.role, "admin"),
-            "form_token": self._access.form_token(session) if session else "",
+            "form_token": self._authenticator.form_token(session) if session else "",
         }
-        return HTMLResponse(self._templates.get_template(template).render(**known, **values), status)
+        return HTMLResponse(self._templates.get_template(template).render(**context, **values), status)
 
     def asleep_notice(self, request: Request, session: Session) -> Response | None:
-        """Returns the answer to a page that refreshes itself while its database sleeps; otherwise None."""
-        if REFRESH_HEADER in request.headers and visit_times(self._sleeper, current.database_name()):
+        """Returns a short notice for an automatic refresh while the database is asleep. Otherwise returns None."""
+        if REFRESH_HEADER in request.headers and visit_times(self._sleep_view, current.database_name()):
             return self.page(session, "asleep.html")
         return None
 
     def render_error(self, request: Request, status: int, message: str) -> Response:
         """Returns an error page."""
-        session = self._access.read_session(session_cookie(request))
+        session = self._authenticator.read_session(session_cookie(request))
         title = _TITLES.get(status, "Invalid request" if status < 500 else "Internal error")
         return self.page(session, "message.html", status, title=title, message=message)
 
 
 class Pages(current.DatabaseHandlers):
-    """The base of all handlers of pages that need a login. Each handler gets the session of the browser."""
+    """Base class for page handlers that require a login. Each handler receives the browser's session."""
 
     def __init__(self, guard: Guard, templating: Templating) -> None:
         self._guard = guard
@@ -130,9 +131,9 @@ class Pages(current.DatabaseHandlers):
 
 
 def report_text(report: Any) -> str:
-    """Returns what a change of many jobs did, or would do."""
-    were = "would be" if report.dry_run else "was" if report.changed == 1 else "were"
-    text = f"{pluralize(report.changed, 'job')} {were} {report.past_tense}"
+    """Returns a one-line summary of a bulk action's result, or of its dry run."""
+    auxiliary = "would be" if report.dry_run else "was" if report.changed == 1 else "were"
+    text = f"{pluralize(report.changed, 'job')} {auxiliary} {report.past_tense}"
     if report.destinations:
         text += f" ({format_counts(report.destinations)})"
     if report.marked:

@@ -1,6 +1,6 @@
 """Lays out the timeline of an entity, which drawing.html turns into SVG. No I/O.
 
-Positions are percentages of the width, so that the picture fits any window while its text and marks keep their size.
+Positions are percentages of the width, so that the chart fits any window while its text and markers keep their size.
 """
 
 import math
@@ -16,17 +16,17 @@ from relay.operator.timeline.record import JobTimeline
 from relay.text.times import format_time
 
 _LEFT, _RIGHT = 2.0, 98.0
-# A gap between two events is as wide as the logarithm of its length in this unit.
+# The axis is logarithmic: the width of a gap between events is proportional to log(1 + duration / _UNIT_S).
 _UNIT_S = 0.02
-# The future is at least so wide, as a share of the past.
-_LEAST_FUTURE = 0.15
-# The room that a label of the axis needs, and that of an answer. A phone shows every second label of the axis.
-_TICK_ROOM, _ANSWER_ROOM = 15.0, 9.0
-# With more jobs than this, the rows are lower.
-_ROOMY = 20
-# How many of its waits a row names.
-_MOST_REASONS = 3
-#: The name of each reason in the key.
+# The future part of the axis is at least this fraction of the width of the past part.
+_MIN_FUTURE_RATIO = 0.15
+# The minimum spacing, in percent, of axis labels and of HTTP status labels. Phones show every second axis label.
+_TICK_SPACING, _STATUS_LABEL_SPACING = 15.0, 9.0
+# A timeline with more jobs than this uses compact rows.
+_DENSE_THRESHOLD = 20
+# A row lists the reasons for at most this many of the job's longest waits.
+_MAX_REASONS = 3
+#: The legend label for each wait reason.
 REASONS = {
     "failures": "Retrying",
     "earlier_job": "Blocked",
@@ -41,28 +41,28 @@ REASONS = {
 
 
 class Axis:
-    """Places the times of all events in their order. A long gap is shortened, so that 20 ms show beside two days."""
+    """A time axis that compresses long gaps logarithmically, so that 20 ms is still visible next to two days."""
 
     def __init__(self, times: Iterable[datetime], now: datetime) -> None:
         ordered = sorted({*times})
         past = [at for at in ordered if at <= now]
         gaps = [math.log1p((later - earlier).total_seconds() / _UNIT_S) for earlier, later in pairwise(ordered)]
         before, after = gaps[: len(past) - 1], gaps[len(past) - 1 :]
-        if before and after and (factor := _LEAST_FUTURE * sum(before) / sum(after)) > 1:
-            gaps = [*before, *(factor * each for each in after)]
+        if before and after and (factor := _MIN_FUTURE_RATIO * sum(before) / sum(after)) > 1:
+            gaps = [*before, *(factor * gap for gap in after)]
         sums = list(accumulate(gaps, initial=0.0))
         scale = (_RIGHT - _LEFT) / (sums[-1] or 1.0)
-        self.positions = {at: round(_LEFT + scale * each, 2) for at, each in zip(ordered, sums, strict=True)}
+        self.positions = {at: round(_LEFT + scale * offset, 2) for at, offset in zip(ordered, sums, strict=True)}
 
     def bar(self, since: datetime, until: datetime, kind: str, title: str) -> "Bar":
-        """Returns the bar between two of its times."""
+        """Returns a bar from `since` to `until`. Both times must have been passed to the constructor."""
         return Bar(
             self.positions[since], round(max(0.3, self.positions[until] - self.positions[since]), 2), kind, title
         )
 
 
 class Bar(NamedTuple):
-    """A span of time. `kind` has its CSS classes."""
+    """A horizontal bar for a time span. `kind` contains its CSS classes."""
 
     x: float
     width: float
@@ -71,7 +71,7 @@ class Bar(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A request or another moment. `label` is its answer, unless that repeats the last one or has no room."""
+    """A marker for a request or other event. `label` is the response status, or empty if repeated or out of space."""
 
     x: float
     kind: str
@@ -80,7 +80,7 @@ class Mark(NamedTuple):
 
 
 class Tick(NamedTuple):
-    """A label of the axis. `day` is empty unless it differs from that of the labels before."""
+    """An axis label. `day` is empty if the previous label has the same date."""
 
     x: float
     time: str
@@ -88,7 +88,7 @@ class Tick(NamedTuple):
 
 
 class JobRow(NamedTuple):
-    """A job from `start` to `end`. `reasons` are its longest waits, in order."""
+    """One job's row, spanning `start` to `end`. `reasons` are the job's longest waits, in chronological order."""
 
     timeline: JobTimeline
     start: float
@@ -99,37 +99,42 @@ class JobRow(NamedTuple):
 
 
 class TimelineLayout(NamedTuple):
-    """The rows of each destination, and the timers with their positions. `now` is None if all is in the past."""
+    """A laid-out timeline. `groups` has one list of rows per destination, and `timers` pairs timers with positions.
+
+    `now` is the position of the current time, or None if all events are in the past.
+    """
 
     groups: list[list[JobRow]]
     timers: list[tuple[WaitingTimer, float]]
     ticks: list[Tick]
     now: float | None
-    #: The reasons that occur, with their names.
+    #: Maps each wait reason that occurs in this timeline to its label.
     legend: dict[str, str]
     is_dense: bool
 
 
-def layout_timeline(told: Sequence[JobTimeline], timers: Sequence[WaitingTimer]) -> TimelineLayout | None:
-    """Returns the picture; None if there is nothing to draw."""
-    if not told and not timers:
+def layout_timeline(timelines: Sequence[JobTimeline], timers: Sequence[WaitingTimer]) -> TimelineLayout | None:
+    """Lays out the jobs and timers on a shared time axis. Returns None if there is nothing to draw."""
+    if not timelines and not timers:
         return None
-    # The jobs come from one statement, and so agree on the time.
-    now = told[0].job.now if told else timers[0].now
-    is_open = bool(timers) or any(each.job.end == now for each in told)
-    times = [*(at for each in told for at in _times(each)), *(each.run_at for each in timers)]
+    # All jobs were read by one SQL statement, so they have the same `now`.
+    now = timelines[0].job.now if timelines else timers[0].now
+    is_open = bool(timers) or any(timeline.job.end == now for timeline in timelines)
+    times = [*(at for timeline in timelines for at in _event_times(timeline)), *(timer.run_at for timer in timers)]
     axis = Axis([*times, now] if is_open else times, now)
-    # The destination that made a job wait longest comes first, since that is what the reader looks for.
-    rows = sorted((_row(each, axis) for each in told), key=lambda row: (_destination(row), row.timeline.job.id))
-    groups = sorted((list(group) for _, group in groupby(rows, _destination)), key=_trouble, reverse=True)
-    reasons = {wait.reason for each in told for wait in each.story.waits}
+    # Destinations with failures come first, then those with the longest total wait, since readers look for problems.
+    rows = sorted(
+        (_row(timeline, axis) for timeline in timelines), key=lambda row: (_destination(row), row.timeline.job.id)
+    )
+    groups = sorted((list(group) for _, group in groupby(rows, _destination)), key=_severity, reverse=True)
+    reasons = {wait.reason for timeline in timelines for wait in timeline.story.waits}
     return TimelineLayout(
         groups=groups,
-        timers=[(each, axis.positions[each.run_at]) for each in timers],
+        timers=[(timer, axis.positions[timer.run_at]) for timer in timers],
         ticks=_ticks(axis, now if is_open else None),
         now=axis.positions[now] if is_open else None,
         legend={reason: name for reason, name in REASONS.items() if reason in reasons},
-        is_dense=len(told) > _ROOMY,
+        is_dense=len(timelines) > _DENSE_THRESHOLD,
     )
 
 
@@ -137,32 +142,32 @@ def _destination(row: JobRow) -> str:
     return row.timeline.job.destination or ""
 
 
-def _trouble(rows: Sequence[JobRow]) -> tuple[bool, float]:
+def _severity(rows: Sequence[JobRow]) -> tuple[bool, float]:
     stories = [row.timeline.story for row in rows]
-    return any(each.failed for each in stories), sum(wait.duration_s for each in stories for wait in each.waits)
+    return any(story.failed for story in stories), sum(wait.duration_s for story in stories for wait in story.waits)
 
 
-def _times(told: JobTimeline) -> list[datetime]:
-    job, story = told
+def _event_times(timeline: JobTimeline) -> list[datetime]:
+    job, story = timeline
     return [
         job.created_at,
         job.end,
         *([story.next_request_at] if story.next_request_at else []),
-        *(at for each in story.requests for at in (each.began_at, each.ended_at)),
-        *(at for each in story.waits for at in (each.since, each.until)),
+        *(at for request in story.requests for at in (request.began_at, request.ended_at)),
+        *(at for wait in story.waits for at in (wait.since, wait.until)),
     ]
 
 
-def _row(told: JobTimeline, axis: Axis) -> JobRow:
-    job, story = told
+def _row(timeline: JobTimeline, axis: Axis) -> JobRow:
+    job, story = timeline
     bars = [
-        axis.bar(each.since, each.until, each.reason, f"{each.text} ({wording.format_elapsed(each.duration_s)})")
-        for each in story.waits
+        axis.bar(wait.since, wait.until, wait.reason, f"{wait.text} ({wording.format_elapsed(wait.duration_s)})")
+        for wait in story.waits
     ]
     bars += [
-        axis.bar(each.began_at, each.ended_at, "sending", f"request {each.number}")
-        for each in story.requests
-        if each.outcome == "delivered"
+        axis.bar(request.began_at, request.ended_at, "sending", f"request {request.number}")
+        for request in story.requests
+        if request.outcome == "delivered"
     ]
     marks = _marks(story.requests, axis)
     if (at := story.next_request_at) and not story.held_by:
@@ -171,35 +176,35 @@ def _row(told: JobTimeline, axis: Axis) -> JobRow:
         marks.append(Mark(axis.positions[at], "next", title, "next"))
     if job.status == "discarded":
         marks.append(Mark(axis.positions[job.end], "discarded", f"discarded at {format_time(job.end)}"))
-    longest = sorted(story.waits, key=lambda each: each.duration_s)[-_MOST_REASONS:]
-    reasons = [each for each in story.waits if each in longest]
-    return JobRow(told, axis.positions[job.created_at], axis.positions[job.end], bars, marks, reasons)
+    longest = sorted(story.waits, key=lambda wait: wait.duration_s)[-_MAX_REASONS:]
+    reasons = [wait for wait in story.waits if wait in longest]
+    return JobRow(timeline, axis.positions[job.created_at], axis.positions[job.end], bars, marks, reasons)
 
 
 def _marks(requests: Sequence[SentRequest], axis: Axis) -> list[Mark]:
-    """Returns a mark for each request. The last answer always has its label, so the labels are placed backwards."""
-    marks, room = list[Mark](), math.inf
-    for run in reversed(wording.group_failures(requests)):
-        for each in reversed(run):
-            x = axis.positions[each.ended_at]
-            label = _answer(each) if each is run[0] and x <= room else ""
-            room = x - _ANSWER_ROOM if label else room
-            title = f"request {each.number} {wording.describe_outcome(each)}; {wording.attempts_used([each])}"
-            kind = each.outcome if each.used_attempt else f"{each.outcome} free"
-            marks.append(Mark(x, kind, f"{title}; {format_time(each.ended_at)}", label))
+    """Returns a marker for each request. Labels are placed right to left, so that the last status is always shown."""
+    marks, max_label_x = list[Mark](), math.inf
+    for group in reversed(wording.group_failures(requests)):
+        for request in reversed(group):
+            x = axis.positions[request.ended_at]
+            label = _status_label(request) if request is group[0] and x <= max_label_x else ""
+            max_label_x = x - _STATUS_LABEL_SPACING if label else max_label_x
+            title = f"request {request.number} {wording.describe_outcome(request)}; {wording.attempts_used([request])}"
+            kind = request.outcome if request.used_attempt else f"{request.outcome} free"
+            marks.append(Mark(x, kind, f"{title}; {format_time(request.ended_at)}", label))
     return marks[::-1]
 
 
-def _answer(request: SentRequest) -> str:
+def _status_label(request: SentRequest) -> str:
     return str(request.status or {"failed": "error", "running": "running", "delivered": ""}[request.outcome])
 
 
 def _ticks(axis: Axis, now: datetime | None) -> list[Tick]:
-    """Labels the present, both ends, and as many events between them as have room."""
+    """Returns axis labels for the current time, both ends of the axis, and as many other events as fit."""
     first, *others = axis.positions
     chosen = list[datetime]()
     for at in [*([now] if now else []), first, *others[-1:], *others]:
-        if all(abs(axis.positions[at] - axis.positions[each]) >= _TICK_ROOM for each in chosen):
+        if all(abs(axis.positions[at] - axis.positions[other]) >= _TICK_SPACING for other in chosen):
             chosen.append(at)
     ticks, last_day = list[Tick](), None
     for at in sorted(chosen):

@@ -1,7 +1,8 @@
-"""What happens to query parameters that a route does not know.
+"""Checks for unknown query parameters.
 
-Clients add their own, such as cache busters, so most are ignored. But a filter that is ignored matches every job, so
-what looks like one is refused, and a change of all matching jobs refuses whatever it does not know.
+Most are ignored, because clients add their own, such as cache busters. However, ignoring a filter would match every
+job, so parameters that look like filters are rejected. A write that selects jobs by filter rejects every unknown
+parameter.
 """
 
 import difflib
@@ -13,11 +14,11 @@ from starlette.exceptions import HTTPException
 
 from relay.text.typos import is_typo
 
-# How similar a misspelt name is at least: one wrong letter in five.
-_SIMILAR = 0.8
-# Comparing names takes the time of the event loop.
-_MOST_NAMES = 100
-# A word of snake_case, camelCase or filter[brackets].
+# The minimum difflib similarity for a name to count as a misspelling: about one wrong letter in five.
+_MIN_SIMILARITY = 0.8
+# Limits the number of query parameters, because fuzzy matching blocks the event loop.
+_MAX_PARAMETERS = 100
+# Matches each word in a snake_case, camelCase or filter[brackets] name.
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 # These words keep a filter's meaning: `tenant_id` means `tenant`, but `topic_not` does not mean `topic`.
 _NEUTRAL_WORDS = {"filter", "id", "idempotency", "key", "name"}
@@ -25,40 +26,47 @@ _NEUTRAL_WORDS = {"filter", "id", "idempotency", "key", "name"}
 
 def find_similar(query: QueryParams, known: Collection[str], names: Collection[str]) -> tuple[str, str] | None:
     """Returns the first parameter that is not `known` and resembles one of `names`, together with that name."""
-    for given in _unknown(query, known):
-        if near := difflib.get_close_matches(given.lower(), names, 1, _SIMILAR):
-            return given, near[0]
+    for parameter in _unknown_names(query, known):
+        if matches := difflib.get_close_matches(parameter.lower(), names, 1, _MIN_SIMILARITY):
+            return parameter, matches[0]
     return None
 
 
 def reject_misspelled(query: QueryParams, known: Collection[str]) -> None:
-    """Refuses an unknown parameter that resembles a known one, or begins with its name, as `tenant_id` does."""
-    if found := find_similar(query, known, known) or _extending(query, known):
-        given, name = found
-        is_meant = is_typo(given, name) or set(_words(given)) <= {*_words(name), *_NEUTRAL_WORDS}
-        hint = f"did you mean {name}?" if is_meant else f"accepted parameters: {', '.join(sorted(known))}"
-        raise HTTPException(400, f"unknown parameter: {given}; {hint}")
+    """Rejects an unknown parameter that resembles a known one or starts with a known name, such as `tenant_id`."""
+    if similar := find_similar(query, known, known) or _find_prefixed(query, known):
+        parameter, name = similar
+        is_likely_intended = is_typo(parameter, name) or set(_words(parameter)) <= {*_words(name), *_NEUTRAL_WORDS}
+        hint = f"did you mean {name}?" if is_likely_intended else f"accepted parameters: {', '.join(sorted(known))}"
+        raise HTTPException(400, f"unknown parameter: {parameter}; {hint}")
 
 
-def _extending(query: QueryParams, known: Collection[str]) -> tuple[str, str] | None:
-    for given in _unknown(query, known):
-        # The pages have no `idempotency_key`, whose filter is named after its last word.
-        first, *_ = [word for word in _words(given) if word not in {"filter", "idempotency"}] or [""]
-        if first in known and query[given]:
-            return given, first
+def _find_prefixed(query: QueryParams, known: Collection[str]) -> tuple[str, str] | None:
+    for parameter in _unknown_names(query, known):
+        # Skip these prefixes, so that `filter[topic]` matches `topic`, and `idempotency_key` matches the dashboard's
+        # `key`.
+        first, *_ = [word for word in _words(parameter) if word not in {"filter", "idempotency"}] or [""]
+        if first in known and query[parameter]:
+            return parameter, first
     return None
 
 
 def reject_unsupported_filters(
     query: QueryParams, known: Collection[str], fields: Collection[str], implied: Mapping[str, str]
 ) -> None:
-    """Refuses an unknown parameter that names one of `fields`, unless all that is listed has this `implied` value."""
-    plain = {"".join(_words(name)) + plural for name in fields for plural in ("", "s")}
-    for given in _unknown(query, known):
-        if "".join(_words(given)).removeprefix("filter") in plain and query[given] not in {"", implied.get(given)}:
+    """Rejects an unknown parameter that looks like a filter on one of `fields`.
+
+    The parameter is allowed if it is empty, or if its value is the one in `implied`, which every listed item has.
+    """
+    normalized = {"".join(_words(name)) + plural for name in fields for plural in ("", "s")}
+    for parameter in _unknown_names(query, known):
+        if "".join(_words(parameter)).removeprefix("filter") in normalized and query[parameter] not in {
+            "",
+            implied.get(parameter),
+        }:
             accepted = ", ".join(sorted(known)) or "none"
             raise HTTPException(
-                400, f"unknown parameter: {given}; this list has no such filter; accepted parameters: {accepted}"
+                400, f"unknown parameter: {parameter}; this list has no such filter; accepted parameters: {accepted}"
             )
 
 
@@ -67,16 +75,16 @@ def _words(name: str) -> list[str]:
 
 
 def reject_unknown(query: QueryParams, known: Collection[str]) -> None:
-    """Refuses unknown and repeated parameters, for a change whose jobs are selected by filters."""
-    if unknown := _unknown(query, known):
+    """Rejects all unknown and repeated parameters. Used for writes, where an ignored filter would change too much."""
+    if unknown := _unknown_names(query, known):
         accepted = ", ".join(sorted(known)) or "none"
         raise HTTPException(400, f"unknown parameter: {', '.join(unknown)}; accepted parameters: {accepted}")
     if repeated := [name for name in known if name != "id" and len(query.getlist(name)) > 1]:
         raise HTTPException(400, f"{', '.join(repeated)}: given more than once")
 
 
-def _unknown(query: QueryParams, known: Collection[str]) -> list[str]:
-    """Returns the unknown names. Those that begin with `_` are left to clients, and never refused."""
-    if len(query) > _MOST_NAMES:
-        raise HTTPException(400, f"more than {_MOST_NAMES} parameters")
+def _unknown_names(query: QueryParams, known: Collection[str]) -> list[str]:
+    """Returns the unknown parameter names. Names that start with `_` are reserved for clients, and always ignored."""
+    if len(query) > _MAX_PARAMETERS:
+        raise HTTPException(400, f"more than {_MAX_PARAMETERS} parameters")
     return sorted(name for name in query if name not in known and not name.startswith("_"))

@@ -1,1 +1,1 @@
-"""The API and the pages for the endpoints of tenants."""
+"""The API routes and dashboard pages for tenants' webhook endpoints."""

@@ -1,4 +1,4 @@
-"""Serves the API for endpoints. It refuses more than the rest of the API, and its errors name the invalid `field`."""
+"""The router of the endpoints API. It validates more strictly than `ApiRouter`, and errors name the invalid `field`."""
 
 import math
 from collections.abc import Mapping
@@ -22,10 +22,13 @@ from relay.web.admin.unknown_params import reject_unknown
 
 def routes(guard: Guard) -> list[Route]:
     """Returns the routes below /admin/api."""
-    return [*_Serving(TenantApi(), extra_role="endpoints").routes(guard), *_Serving(OperatorApi()).routes(guard)]
+    return [
+        *_EndpointsRouter(TenantApi(), extra_role="endpoints").routes(guard),
+        *_EndpointsRouter(OperatorApi()).routes(guard),
+    ]
 
 
-class _Serving(ApiRouter):
+class _EndpointsRouter(ApiRouter):
     async def _handle(self, operation: ApiOperation, request: Request, role: Role) -> Response:
         try:
             with translate_text_errors(lambda: request_inputs(request)):
@@ -41,14 +44,14 @@ class _Serving(ApiRouter):
     async def _read_fields(self, request: Request, known: list[str]) -> dict[str, Any]:
         reject_unknown(request.query_params, ())
         try:
-            given = read_json(await read_body(request) or b"{}")
+            body = read_json(await read_body(request) or b"{}")
         except ValueError as error:
             raise InvalidFieldError("body", f"expected a JSON object ({error})") from None
-        if not isinstance(given, dict):
+        if not isinstance(body, dict):
             raise InvalidFieldError("body", "expected a JSON object")
-        if unknown := [name for name in given if name not in known]:
+        if unknown := [name for name in body if name not in known]:
             raise InvalidFieldError(unknown[0][:80], f"unknown field; expected {', '.join(sorted(known))}")
-        # Only the numbers within a filter need all their digits.
-        fields = {name: float(value.text) if isinstance(value, RawNumber) else value for name, value in given.items()}
+        # Convert top-level numbers to float. Only numbers nested in a payload filter need their full precision.
+        fields = {name: float(value.text) if isinstance(value, RawNumber) else value for name, value in body.items()}
         request.state.fields = fields
         return fields

@@ -1,4 +1,4 @@
-"""The routes of the API for endpoints. `relay.web.admin.operation` says how one is declared."""
+"""The handlers of the endpoints API. See `relay.web.admin.operation` for how routes are declared."""
 
 import asyncio
 from dataclasses import dataclass, replace
@@ -42,8 +42,8 @@ TAG = {
 _TENANT = "/v1/tenants/{tenant}"
 _ENDPOINT = _TENANT + "/endpoints/{name}"
 _JOB = _TENANT + "/jobs/{id}"
-# Test events are outside of the replica's connection budget, so only so many are sent at once.
-_TESTS_AT_ONCE = 16
+# Limits concurrent test deliveries, because they do not count toward the replica's connection limit.
+_MAX_CONCURRENT_TESTS = 16
 
 
 @dataclass(frozen=True)
@@ -64,11 +64,11 @@ class _Endpoints(InlineSchema):
 
 
 class TenantApi(DatabaseHandlers):
-    """The routes for the application that owns the tenants."""
+    """The routes that your application calls to manage its tenants' endpoints and jobs."""
 
     def __init__(self) -> None:
-        self._saving = EndpointEditor()
-        self._tests = asyncio.Semaphore(_TESTS_AT_ONCE)
+        self._editor = EndpointEditor()
+        self._test_slots = asyncio.Semaphore(_MAX_CONCURRENT_TESTS)
 
     def _scope(self, parameters: TenantParams, caller: Caller) -> TenantScope:
         return self._service.tenants.scope(parameters.tenant, caller.actor, caller.why)
@@ -77,7 +77,7 @@ class TenantApi(DatabaseHandlers):
     async def topics(self) -> _Topics:
         """The catalogue, which has the only topics that endpoints can receive."""
         topics = await catalog.list_topics(self._service.tenants.database)
-        return _Topics([_Topic(each.name, each.description, read_json(each.example or "null")) for each in topics])
+        return _Topics([_Topic(topic.name, topic.description, read_json(topic.example or "null")) for topic in topics])
 
     @get(f"{_TENANT}/endpoints", "listEndpoints")
     async def endpoints(self, parameters: TenantParams, caller: Caller) -> _Endpoints:
@@ -89,7 +89,7 @@ class TenantApi(DatabaseHandlers):
     async def add(self, parameters: TenantParams, body: inputs.AddBody, caller: Caller) -> changes.Added:
         """Add an endpoint."""
         scope = self._scope(parameters, caller)
-        return await self._saving.add(scope, body.to_fields(), secret=body.secret, idempotency_key=body.idempotency_key)
+        return await self._editor.add(scope, body.to_fields(), secret=body.secret, idempotency_key=body.idempotency_key)
 
     @get(_ENDPOINT, "showEndpoint")
     async def show(self, parameters: EndpointParams, caller: Caller) -> Endpoint:
@@ -102,7 +102,7 @@ class TenantApi(DatabaseHandlers):
 
         A `url` with another scheme, host or port removes the headers, unless `headers` is given too.
         """
-        return await self._saving.change(self._scope(parameters, caller), parameters.name, body.to_fields())
+        return await self._editor.change(self._scope(parameters, caller), parameters.name, body.to_fields())
 
     @delete(_ENDPOINT, "deleteEndpoint", body=AuditBody)
     async def remove(self, parameters: EndpointParams, caller: Caller) -> changes.Deleted:
@@ -144,7 +144,7 @@ class TenantApi(DatabaseHandlers):
         The request has the header `Relay-Test: true`. See `endpoints.tests_per_hour`. The status is 503 while
         `endpoints.proxy` does not work.
         """
-        async with self._tests:
+        async with self._test_slots:
             return await trial.send_test(self._scope(parameters, caller), parameters.name, topic=body.topic)
 
     @post(f"{_ENDPOINT}/resend", "resendDead")
@@ -179,23 +179,23 @@ class TenantApi(DatabaseHandlers):
         Continue until `cursor` is null. With `entity`, the first page has older unfinished and dead jobs in
         `open_jobs`.
         """
-        check_text(entity=parameters.entity, key=parameters.key)  # the filter has other names for these two
+        check_text(entity=parameters.entity, key=parameters.key)  # `JobFilter` would report errors under other names
         since = inputs.parse_time_field("since", parameters.since) if parameters.since else None
         until = inputs.parse_time_field("until", parameters.until) if parameters.until else None
-        wanted = history.JobFilter(
+        job_filter = history.JobFilter(
             parameters.endpoint, parameters.topic, parameters.entity, parameters.status, parameters.key, since, until
         )
         scope = self._scope(parameters, caller)
-        return await history.list_jobs(scope, wanted, limit=parameters.limit, cursor=parameters.cursor or None)
+        return await history.list_jobs(scope, job_filter, limit=parameters.limit, cursor=parameters.cursor or None)
 
     @get(_JOB, "showEndpointJob")
     async def job(self, parameters: JobParams, caller: Caller) -> history.EndpointJobDetails:
         """One job with its payload, its failed attempts and its earlier deliveries."""
-        shown = await history.show_job(self._scope(parameters, caller), parameters.id)
+        details = await history.show_job(self._scope(parameters, caller), parameters.id)
         if self._service.shows_payloads(caller.role):
-            return shown
-        attempts = [replace(each, response="") for each in shown.attempts]
-        return replace(shown, payload=None, payload_base64=None, attempts=attempts)
+            return details
+        attempts = [replace(attempt, response="") for attempt in details.attempts]
+        return replace(details, payload=None, payload_base64=None, attempts=attempts)
 
     @post(f"{_JOB}/resend", "resendJob", body=AuditBody)
     async def resend_job(self, parameters: JobParams, caller: Caller) -> EndpointJob:
@@ -257,9 +257,9 @@ class OperatorApi(DatabaseHandlers):
 
         One request scans at most 20,000 endpoints. Continue until `cursor` is null.
         """
-        database, most, cursor = self._service.tenants.database, parameters.limit, parameters.cursor or None
+        database, limit, cursor = self._service.tenants.database, parameters.limit, parameters.cursor or None
         return await administration.find(
-            database, parameters.search, condition=parameters.state, limit=most, cursor=cursor
+            database, parameters.search, condition=parameters.state, limit=limit, cursor=cursor
         )
 
     @post("/v1/endpoints/{name}/disable", "disableEndpoint", body=AuditBody)
@@ -268,11 +268,11 @@ class OperatorApi(DatabaseHandlers):
 
         The tenant can read `why`.
         """
-        owner = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
-        return await administration.disable(owner, parameters.name)
+        scope = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
+        return await administration.disable(scope, parameters.name)
 
     @post("/v1/endpoints/{name}/enable", "enableEndpoint", body=AuditBody)
     async def enable(self, parameters: NameParams, caller: Caller) -> Endpoint:
         """Make an endpoint active, whoever has paused or disabled it."""
-        owner = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
-        return await administration.enable(owner, parameters.name)
+        scope = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
+        return await administration.enable(scope, parameters.name)

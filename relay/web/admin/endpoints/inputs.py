@@ -1,4 +1,7 @@
-"""The parameters and bodies of the API for endpoints. They check types; the rules on values are the portal's too."""
+"""Input models for the endpoints API.
+
+The models check only types. Values are validated by the operations, which the portal shares.
+"""
 
 from datetime import datetime, timedelta
 from typing import Annotated, Any
@@ -16,35 +19,35 @@ from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, 
 
 
 def parse_time_field(name: str, text: str) -> datetime | timedelta:
-    """Returns the time or the age in the field `since` or `until`."""
+    """Parses the timestamp or relative age in the field `name`, which is `since` or `until`."""
     try:
         return parse_time(text, end=name == "until")
     except (ValueError, OverflowError) as error:
         raise InvalidFieldError(name, str(error)) from None
 
 
-def _decoded(segment: str) -> str:
+def _percent_decode(segment: str) -> str:
     try:
         return unquote(segment, errors="strict")
     except UnicodeDecodeError:
         raise ValueError("expected percent-encoded UTF-8") from None
 
 
-def _printable(name: str) -> str:
+def _validate_printable(name: str) -> str:
     if not name.strip().isprintable():
         raise ValueError("expected at most 80 characters, without control characters")
     return name
 
 
-# A path that names a tenant is still percent-encoded.
-_DECODED = BeforeValidator(_decoded)
+# Tenant paths reach the router still percent-encoded (see `public_path.py`), so their parameters are decoded here.
+_DECODED = BeforeValidator(_percent_decode)
 _NAME = schema_doc(pattern=r"^ep\.[0-9a-f]{20}$")
-_By = Annotated[By, AfterValidator(_printable)]
+_By = Annotated[By, AfterValidator(_validate_printable)]
 _Limit = Annotated[int, Field(ge=1, le=history.MAX_PAGE_SIZE), DIGITS]
 _Pattern = Annotated[str, schema_doc(examples=["*"])]
 _Url = Annotated[str, schema_doc(maxLength=2048, examples=["https://acme.example/hooks"])]
 _Secret = Annotated[Omissible[str], schema_doc("A signing secret to import. By default the relay makes one.")]
-_Next = Annotated[str | None, schema_doc("`cursor` of the previous response.")]
+_NextCursor = Annotated[str | None, schema_doc("`cursor` of the previous response.")]
 
 
 class TenantParams(Input):
@@ -100,19 +103,20 @@ class UpdateBody(AuditBody):
     description: Annotated[Omissible[str], schema_doc(maxLength=1024)] = None
     headers: Annotated[Omissible[dict[str, str]], schema_doc(maxProperties=20)] = None
     """Sent with each request. They replace all earlier ones, and their values are never shown."""
-    # Validation as a dict would make a copy without the repeated keys, which the syntax of filters must see to refuse.
+    # Validating as `dict` would copy the object and drop duplicate JSON keys, which the filter parser must see in order
+    # to reject them.
     filter: Annotated[InstanceOf[dict[str, Any]] | None, WithJsonSchema({"type": ["object", "null"]})] = None
     """Only payloads that pass it are sent, such as `{"path": "$.total", "gte": 100}`. Null removes it."""
     on_dead: Annotated[Omissible[str], schema_doc(enum=["skip", "block"])] = None
     """Whether a dead job blocks the later jobs of its entity. A new endpoint has `skip` by default."""
 
     def to_fields(self) -> EndpointFields:
-        """Returns what the body sets."""
+        """Converts the body to `EndpointFields`. Omitted fields are None."""
         try:
-            written = write_json(self.filter) if "filter" in self.model_fields_set else None
+            filter_json = write_json(self.filter) if "filter" in self.model_fields_set else None
         except RecursionError:
             raise InvalidFieldError("filter", "is nested too deeply") from None
-        return EndpointFields(self.url, self.topics, self.description, self.headers, written, self.on_dead)
+        return EndpointFields(self.url, self.topics, self.description, self.headers, filter_json, self.on_dead)
 
 
 class AddBody(UpdateBody):
@@ -137,7 +141,7 @@ class SendTestBody(AuditBody):
 class ResendBody(AuditBody):
     since: Annotated[str, schema_doc(examples=["2h"])]
     """Died since: ISO 8601, or an age such as 30m, 2h, 7d."""
-    cursor: _Next = None
+    cursor: _NextCursor = None
 
 
 class LinkBody(Input):
@@ -155,5 +159,5 @@ class LinkBody(Input):
 
 
 class EraseBody(AuditBody):
-    cursor: _Next = None
+    cursor: _NextCursor = None
     dry_run: DryRun = False

@@ -1,4 +1,4 @@
-"""The operator's pages for endpoints. They show no secret, and of a URL only the origin."""
+"""The dashboard's pages for tenants' endpoints. They never show secrets, and show only the origin of a URL."""
 
 from functools import partial
 from typing import Literal
@@ -16,7 +16,7 @@ from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["disable", "enable"]
 _FILTERS = ("search", "state")
-_SHOWN = 50
+_PAGE_SIZE = 50
 _RECENT_JOBS = 8
 
 
@@ -39,14 +39,14 @@ class EndpointPages(Pages):
     """The dashboard's pages about endpoints."""
 
     async def find(self, request: Request, session: Session) -> Response:
-        """Shows a page of the endpoints that match."""
+        """Shows one page of the endpoints that match the search and state filters."""
         filters = get_filters(request.query_params, _FILTERS)
-        found = await administration.find(
+        page = await administration.find(
             self._service.tenants.database,
             filters.get("search", ""),
             condition=filters.get("state"),
             exact=True,
-            limit=_SHOWN,
+            limit=_PAGE_SIZE,
             cursor=request.query_params.get("cursor") or None,
         )
         return self._templating.page(
@@ -54,12 +54,12 @@ class EndpointPages(Pages):
             "endpoints.html",
             filters=filters,
             conditions=administration.CONDITIONS,
-            endpoints=found.endpoints,
-            next_query=found.cursor and urlencode({**filters, "cursor": found.cursor}),
+            endpoints=page.endpoints,
+            next_query=page.cursor and urlencode({**filters, "cursor": page.cursor}),
         )
 
     async def endpoint(self, request: Request, session: Session) -> Response:
-        """Shows one endpoint, and all endpoints of its tenant with what they wait for."""
+        """Shows an endpoint with its recent jobs, and the delivery status of all endpoints of the same tenant."""
         name = request.path_params["name"]
         scope = await self._service.tenants.owner_scope(name)
         filters = {"destination": name, "tenant": scope.tenant}
@@ -77,15 +77,17 @@ class EndpointPages(Pages):
         )
 
     async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
-        """Shows what disabling or enabling would do, with the form that does it."""
+        """Shows the effect of disabling or enabling the endpoint, with a confirmation form."""
         name = request.path_params["name"]
-        shown = await viewing.show(await self._service.tenants.owner_scope(name), name, with_url=False)
-        return self._templating.page(session, "endpoint_state.html", verb=verb, endpoint=shown, cap=viewing.COUNT_CAP)
+        endpoint = await viewing.show(await self._service.tenants.owner_scope(name), name, with_url=False)
+        return self._templating.page(
+            session, "endpoint_state.html", verb=verb, endpoint=endpoint, cap=viewing.COUNT_CAP
+        )
 
     async def change(self, verb: Verb, request: Request, session: Session) -> Response:
         """Disables or enables an endpoint."""
-        name, given = request.path_params["name"], await self._guard.read_form(request, session)
-        scope = await self._service.tenants.owner_scope(name, session.actor, given.get("why") or None)
+        name, form = request.path_params["name"], await self._guard.read_form(request, session)
+        scope = await self._service.tenants.owner_scope(name, session.actor, form.get("why") or None)
         await (administration.disable if verb == "disable" else administration.enable)(scope, name)
         return self._guard.redirect(f"/endpoints/{name}")
 
@@ -96,11 +98,9 @@ class EndpointPages(Pages):
         return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=None)
 
     async def open_portal(self, request: Request, session: Session) -> Response:
-        """Shows a read-only link to that portal. `form-action` would forbid a redirect to another origin."""
-        name, given = request.path_params["name"], await self._guard.read_form(request, session)
+        """Shows a read-only link to the tenant's portal. The CSP's `form-action` forbids a cross-origin redirect."""
+        name, form = request.path_params["name"], await self._guard.read_form(request, session)
         tenants = self._service.tenants
         tenant = await administration.find_tenant(tenants.database, name)
-        link = await tenants.portal.create_operator_link(
-            tenant, name, actor=session.actor, why=given.get("why") or None
-        )
+        link = await tenants.portal.create_operator_link(tenant, name, actor=session.actor, why=form.get("why") or None)
         return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=link)

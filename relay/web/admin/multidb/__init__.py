@@ -1,1 +1,1 @@
-"""What the dashboard and the API have only with the section `databases`."""
+"""Dashboard pages and API routes for multi-database mode (the `databases` configuration section)."""

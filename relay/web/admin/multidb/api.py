@@ -1,4 +1,4 @@
-"""What the API has with several databases: their list, and the name of one in every other path below /v1."""
+"""API additions in multi-database mode: the database list, and the `database` path parameter of all other routes."""
 
 from typing import Annotated
 
@@ -14,7 +14,7 @@ DESCRIPTION = (
 
 
 class DatabaseParams(Input):
-    """Describes the parameter that each path gains. `DatabaseServices.for_request` checks it."""
+    """Documents the `database` path parameter for OpenAPI. `DatabaseServices.for_request` validates the value."""
 
     database: Annotated[str, schema_doc(pattern="^[a-z0-9][a-z0-9_-]{0,62}$")]
     """The name of a database. An unknown one is answered with 404, and a path without it with 400."""

@@ -1,4 +1,4 @@
-"""The overview of all databases, and the pause and resumption of a destination in all of them."""
+"""Multi-database pages: the overview of all databases, and pausing or resuming a destination in all databases."""
 
 from collections import Counter
 from functools import partial
@@ -22,7 +22,7 @@ from relay.web.admin.params import get_duration_s, get_filters, parse_int
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
 
-_SHOWN = 50
+_PAGE_SIZE = 50
 
 
 def page_routes(services: DatabaseServices, guard: Guard, templating: Templating) -> list[Route]:
@@ -47,62 +47,64 @@ class DatabasesPages:
         self._templating = templating
 
     async def overview(self, request: Request, session: Session) -> Response:
-        """Shows a page of the databases whose names match, troubled ones first, and each destination in all of them."""
+        """Shows a page of matching databases, unhealthy ones first, and each destination's totals across databases."""
         filters = get_filters(request.query_params, ("search",))
         page = parse_int(request.query_params.get("page", "1"), "page")
         listed = await self._services.list_databases()
-        matching = [each for each in listed.databases if filters.get("search", "").lower() in each.name]
+        matching = [database for database in listed.databases if filters.get("search", "").lower() in database.name]
         return self._templating.page(
             session,
             "databases.html",
             listed=listed,
             replica_codes=REPLICA_CODES,
-            states=Counter(each.state for each in listed.databases),
+            states=Counter(database.state for database in listed.databases),
             destinations=sum_by_destination(listed.databases),
             filters=filters,
-            shown=matching[(page - 1) * _SHOWN : page * _SHOWN],
+            shown=matching[(page - 1) * _PAGE_SIZE : page * _PAGE_SIZE],
             matching=len(matching),
             previous=urlencode({**filters, "page": page - 1}) if page > 1 else None,
-            next_query=urlencode({**filters, "page": page + 1}) if len(matching) > page * _SHOWN else None,
+            next_query=urlencode({**filters, "page": page + 1}) if len(matching) > page * _PAGE_SIZE else None,
         )
 
     async def to_overview(self, _: Request, __: Session) -> Response:
-        """Leads from a shortened address to the overview."""
+        """Redirects /databases, which users reach by truncating a database's URL, to the overview."""
         return self._guard.redirect("/")
 
     async def preview(self, verb: PauseAction, request: Request, session: Session) -> Response:
-        """Shows what a pause or resumption in all databases would do, with the form that does it."""
+        """Shows the effect of pausing or resuming a destination in all databases, with a confirmation form."""
         name, databases = request.path_params["name"], (await self._services.list_databases()).databases
-        known = {each.name: each for each in sum_by_destination(databases)}
+        known = {totals.name: totals for totals in sum_by_destination(databases)}
         if name not in known:
             raise HTTPException(404, f"in the databases that have answered, {unknown_destination_error(name, known)}")
-        outcome = _forecast(known[name], verb, len(databases), sum(each.backlog is None for each in databases))
+        outcome = _forecast(known[name], verb, len(databases), sum(database.backlog is None for database in databases))
         return self._templating.page(session, "confirm.html", verb=verb, name=name, outcome=outcome, all_databases=True)
 
     async def change(self, verb: PauseAction, request: Request, session: Session) -> Response:
-        """Pauses or resumes a destination in all databases, and names those that it has missed."""
-        name, given = request.path_params["name"], await self._guard.read_form(request, session)
-        why, for_s = given.get("why") or None, get_duration_s(given, "for")
+        """Pauses or resumes a destination in all databases, and lists the databases in which that failed."""
+        name, form = request.path_params["name"], await self._guard.read_form(request, session)
+        why, for_s = form.get("why") or None, get_duration_s(form, "for")
 
-        async def act(service: AdminService) -> object:
+        async def pause_or_resume(service: AdminService) -> object:
             registry = await service.registry(name, actor=session.actor)
             if verb == "pause":
                 return await registry.pause(name, why or DEFAULT_PAUSE_REASON, for_s=for_s)
             return await registry.resume(name, why=why)
 
-        faults = await self._services.change_all(act)
-        missed = {database: fault for database, fault in faults.items() if fault is not None}
-        return self._templating.page(session, "everywhere.html", verb=verb, name=name, total=len(faults), missed=missed)
+        errors = await self._services.change_all(pause_or_resume)
+        failures = {database: error for database, error in errors.items() if error is not None}
+        return self._templating.page(
+            session, "everywhere.html", verb=verb, name=name, total=len(errors), missed=failures
+        )
 
 
-def _forecast(found: DestinationTotals, verb: PauseAction, total: int, unanswered: int) -> Forecast:
-    parts = [f"{found.name} is paused in {found.paused:,} of {pluralize(total, 'database')}"]
-    if unanswered:
-        parts.append(f"its state in {unanswered:,} of them is unknown")
+def _forecast(totals: DestinationTotals, verb: PauseAction, total: int, unknown_count: int) -> Forecast:
+    parts = [f"{totals.name} is paused in {totals.paused:,} of {pluralize(total, 'database')}"]
+    if unknown_count:
+        parts.append(f"its state in {unknown_count:,} of them is unknown")
     if verb == "pause":
-        jobs = pluralize(found.backlog.due, "due job", cap=0 if "due" in found.backlog.capped else None)
+        jobs = pluralize(totals.backlog.due, "due job", cap=0 if "due" in totals.backlog.capped else None)
         parts.append(f"{jobs} and all new jobs would wait")
-        parts += ["the new pause would set its own reason and end"] if found.paused else []
-    elif found.paused:
+        parts += ["the new pause would set its own reason and end"] if totals.paused else []
+    elif totals.paused:
         parts.append("each of these pauses would end, whatever its reason")
-    return Forecast(changes=verb == "pause" or bool(found.paused or unanswered), sentence="; ".join(parts))
+    return Forecast(changes=verb == "pause" or bool(totals.paused or unknown_count), sentence="; ".join(parts))

@@ -1,4 +1,4 @@
-"""Gives each request the service of the database that its path names, and reaches all databases for the overview."""
+"""Provides the `AdminService` for the database in a request's path, and runs operations across all databases."""
 
 import asyncio
 import contextlib
@@ -32,12 +32,12 @@ from relay.web.multidb.paths import DATABASE_PARAM, database_path
 
 
 class DatabaseServices:
-    """The databases of `directory`. `pool` returns a pool that is not open yet, and connects only when it is used.
+    """Creates admin services for the databases in `directory`.
 
-    `create` returns the service for a pool and its name; a service keeps no state. The list of all databases waits
-    `wait_s` for their answers, and a change of all of them `change_s`.
+    `pool` returns an unopened connection pool that connects lazily. `create` builds a stateless service from a pool and
+    a database name. `list_timeout_s` limits the wait in `list_databases`, and `change_timeout_s` in `change_all`.
 
-    Unless there are `several`, it serves the single database. `sleeper` is None unless the databases may sleep.
+    If `multidb` is false, there is a single unnamed database. `sleep_view` is None unless idle databases may sleep.
     """
 
     def __init__(
@@ -58,104 +58,110 @@ class DatabaseServices:
         self.multidb = multidb
         self.sleep_view = sleep_view
         self._directory = directory
-        self._pool = pool
-        self._create = create
-        self._change_s = change_timeout_s
+        self._create_pool = pool
+        self._create_service = create
+        self._change_timeout_s = change_timeout_s
         self._pools = DatabasePools(directory, pool)
-        self._survey = SummaryCache(directory, self._summary, list_timeout_s)
+        self._summary_cache = SummaryCache(directory, self._read_summary, list_timeout_s)
         self._sampled_jobs: dict[str, frozenset[int]] = {}
 
     @contextlib.asynccontextmanager
     async def lifespan(self) -> AsyncIterator[None]:
-        """A context that closes all connections to the databases at its end."""
+        """Closes all database connections when the context exits."""
         async with self._pools.open():
             try:
                 yield
             finally:
-                await self._survey.clear()
+                await self._summary_cache.clear()
 
     async def for_request(self, base: str, request: Request) -> AdminService:
-        """Returns the service for a request below `base`. Raises HTTPException 400 or NotFoundError."""
+        """Returns the service for the database named in the request's path.
+
+        Raises HTTPException 400 if the path has no database name, and NotFoundError if the name is unknown.
+        """
         if (name := request.path_params.get(DATABASE_PARAM) if self.multidb else "") is None:
-            wanted = base + database_path(request.scope["path"].removeprefix(base), "NAME")
-            raise HTTPException(400, f"this relay has several databases, so the path must name one: {wanted}")
-        return self._create(await self._pools.get(name), name)
+            expected_path = base + database_path(request.scope["path"].removeprefix(base), "NAME")
+            raise HTTPException(400, f"this relay has several databases, so the path must name one: {expected_path}")
+        return self._create_service(await self._pools.get(name), name)
 
     async def list_databases(self) -> DatabaseList:
         """Returns the state of all databases."""
-        databases = await self._survey.summaries(self._sleeping())
+        databases = await self._summary_cache.summaries(self._cached_sleep_summaries())
         members = self._directory.members
         self._sampled_jobs = {name: jobs for name, jobs in self._sampled_jobs.items() if name in members}
-        jobs = {each.name: self._jobs_of(each) for each in databases if each.state != "unavailable"}
+        jobs = {
+            database.name: self._sampled_jobs_for(database) for database in databases if database.state != "unavailable"
+        }
         return build_database_list(self.replica, self._directory, databases, copy_findings(jobs))
 
-    def _jobs_of(self, database: DatabaseSummary) -> frozenset[int]:
+    def _sampled_jobs_for(self, database: DatabaseSummary) -> frozenset[int]:
         if self.sleep_view and database.asleep:
             return self.sleep_view.cached_findings(database.name).sampled_jobs
         return self._sampled_jobs.get(database.name, frozenset())
 
-    async def change_all(self, act: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
-        """Makes a change once in each database. Returns for each name why it has failed there, or None."""
+    async def change_all(self, action: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
+        """Runs `action` once per database. Returns each database's error message, or None on success."""
         members = self._directory.members
-        faults: dict[str, str | None] = dict.fromkeys(members, f"not finished within {self._change_s:g} s")
+        errors: dict[str, str | None] = dict.fromkeys(members, f"not finished within {self._change_timeout_s:g} s")
 
         async def change(section: DatabaseSection) -> object:
             try:
-                async with self._briefly(section) as service:
-                    return await act(service)
+                async with self._temporary_service(section) as service:
+                    return await action(service)
             finally:
                 if self.sleep_view:
                     self.sleep_view.wake(section.name)
 
-        def ended(name: str, outcome: Outcome[object]) -> None:
+        def record_outcome(name: str, outcome: Outcome[object]) -> None:
             if isinstance(outcome, Duplicate):
-                del faults[name]
+                del errors[name]
             else:
-                faults[name] = scope_to_database(str(outcome.error), name) if isinstance(outcome, Failed) else None
+                errors[name] = scope_to_database(str(outcome.error), name) if isinstance(outcome, Failed) else None
 
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._change_s):
-                await FanOut(members, change, on_outcome=ended).run()
-        await self._survey.clear()
-        return faults
+            async with asyncio.timeout(self._change_timeout_s):
+                await FanOut(members, change, on_outcome=record_outcome).run()
+        await self._summary_cache.clear()
+        return errors
 
-    def _sleeping(self) -> dict[str, DatabaseSummary]:
+    def _cached_sleep_summaries(self) -> dict[str, DatabaseSummary]:
         if self.sleep_view is None:
             return {}
-        known = {}
-        for name, each in self._directory.members.items():
-            if found := visit_times(self.sleep_view, name):
-                known[name] = summarize_sleeping(name, found, self.sleep_view, overdue_s=2 * each.visit_s + 30)
+        summaries = {}
+        for name, section in self._directory.members.items():
+            if times := visit_times(self.sleep_view, name):
+                summaries[name] = summarize_sleeping(name, times, self.sleep_view, overdue_s=2 * section.visit_s + 30)
             elif duplicate_of := self.sleep_view.cached_findings(name).duplicate_of:
-                # The survey could not tell, since it does not ask the twin while that sleeps.
-                known[name] = summarize_outcome(name, Duplicate(duplicate_of))
-        return known
+                # The summary cache cannot detect this duplicate itself, because it does not query the original database
+                # while the original sleeps.
+                summaries[name] = summarize_outcome(name, Duplicate(duplicate_of))
+        return summaries
 
-    async def _summary(self, section: DatabaseSection) -> DatabaseSummary:
-        async with self._briefly(section) as service:
+    async def _read_summary(self, section: DatabaseSection) -> DatabaseSummary:
+        async with self._temporary_service(section) as service:
             try:
                 overview = await service.overview()
             except SCHEMA_ERRORS:
-                await _refuse_unusable_schema(section)
+                await _check_schema(section)
                 raise
             if not overview.is_served:
-                await _refuse_unusable_schema(section)
+                await _check_schema(section)
             self._sampled_jobs[section.name] = await service.sampled_jobs()
             return summarize(section.name, overview)
 
     @contextlib.asynccontextmanager
-    async def _briefly(self, section: DatabaseSection) -> AsyncIterator[AdminService]:
-        """Yields a service for a limited time. Its connection ends with it, or hundreds would exhaust a server."""
-        limit_s = 2 * section.connect_timeout_s
+    async def _temporary_service(self, section: DatabaseSection) -> AsyncIterator[AdminService]:
+        """Yields a service with a timeout and a temporary pool. Hundreds of lasting pools would exhaust a server."""
+        timeout_s = 2 * section.connect_timeout_s
         try:
-            async with self._pool(section) as pool, asyncio.timeout(limit_s):
-                yield self._create(pool, section.name)
+            async with self._create_pool(section) as pool, asyncio.timeout(timeout_s):
+                yield self._create_service(pool, section.name)
         except TimeoutError:
-            raise DatabaseUnavailableError(f"the database did not answer within {limit_s:g} s") from None
+            raise DatabaseUnavailableError(f"the database did not answer within {timeout_s:g} s") from None
 
 
-async def _refuse_unusable_schema(section: DatabaseSection) -> None:
-    """Raises SchemaError if that is why no replica serves the database."""
+async def _check_schema(section: DatabaseSection) -> None:
+    """Raises SchemaError if the database's schema version is incompatible with this release."""
     if not (
         schema := await compare_schema_version(section.current_dsn(), connect_timeout_s=section.connect_timeout_s)
     ).usable:

@@ -1,4 +1,4 @@
-"""What the overview of all databases says about each of them, and about each destination in all of them."""
+"""Builds the summaries for the multi-database overview: one per database, and totals per destination."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,11 +16,11 @@ from relay.text.commands import scope_to_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.service import Overview
 
-#: In the order of the list.
+#: Database states, in the order in which the database list is sorted.
 State = Literal["unavailable", "awaited", "attention", "ok", "asleep"]
 STATES: tuple[State, ...] = get_args(State)
-_UNSEEN = "its visits fail or are overdue; the log of this replica says why"
-# The counts of a backlog, each with its gauge.
+_VISIT_OVERDUE_MESSAGE = "its visits fail or are overdue; the log of this replica says why"
+# Maps each count in `Backlog` to the name of its gauge.
 _GAUGES = {
     "due": "relay.backlog.due",
     "retrying": "relay.backlog.retrying",
@@ -32,7 +32,7 @@ _GAUGES = {
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A finding as one sentence, about a destination or about none. `jobs` is the path of what it counts, if any."""
+    """A one-sentence summary of a finding, with its `destination` if any. `jobs` is a related dashboard path."""
 
     destination: str | None
     sentence: str
@@ -41,10 +41,10 @@ class Remark:
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The unfinished jobs of configured destinations. `capped` names the counts that mean "or more".
+    """Counts of the unfinished jobs of configured destinations. `capped` lists the counts that are lower bounds.
 
-    All are `waiting` except the scheduled ones and the dead letters. The oldest is `late_s` late. Of a sleeping
-    database, that leaves out pauses and jobs behind a dead letter.
+    `waiting` counts all of these jobs except scheduled jobs and dead letters. `late_s` is how overdue the oldest job
+    is. For a sleeping database, `late_s` excludes paused destinations and jobs blocked by a dead letter.
     """
 
     due: int
@@ -70,14 +70,14 @@ class DestinationSummary:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSummary:
-    """A database as it was `age_s` seconds ago.
+    """The state of a database `age_s` seconds ago.
 
-    It is `unavailable` if it did not answer or cannot be used, and `awaited` while its answer is late. Without an
-    answer, `backlog` and `replicas` are None. `remarks` repeat the `findings`, except those about the replicas; their
-    paths are below the database's own on the dashboard.
+    `state` is `unavailable` if the database did not respond or cannot be used, and `awaited` while its response is
+    late. Without a response, `backlog` and `replicas` are None. `remarks` summarize the `findings`, except findings
+    about replicas. Their paths are relative to the database's dashboard path.
 
-    `asleep` is None unless it sleeps. Then it was not asked: its counts are those of its last sample, if it has one,
-    and its findings those of a recent visit.
+    `asleep` is None unless the database is sleeping. A sleeping database is not queried: its counts come from its last
+    sample, if any, and its findings from a recent visit.
     """
 
     name: str
@@ -93,9 +93,10 @@ class DatabaseSummary:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseList:
-    """All databases, troubled ones first, as the replica `here` finds them. `faults` are those of their list.
+    """All databases, unhealthy ones first, as seen by the replica named in `here`.
 
-    `findings` are those about the list and the configuration. Each database has its own.
+    `faults` are errors in the list of databases. `findings` concern that list and the configuration. Each database also
+    has its own findings.
     """
 
     here: str
@@ -106,7 +107,7 @@ class DatabaseList:
 
 @dataclass(frozen=True, slots=True)
 class DestinationTotals:
-    """A destination in the `databases` that have answered and know it. It is `paused` in so many of them."""
+    """A destination's totals across the databases that responded. `databases` and `paused` are counts of databases."""
 
     name: str
     databases: int
@@ -115,39 +116,44 @@ class DestinationTotals:
 
 
 def summarize(name: str, overview: Overview) -> DatabaseSummary:
-    """Returns the summary of a database that has answered."""
+    """Builds a database's summary from its overview."""
     destinations = [
-        DestinationSummary(each.name, each.paused_why is not None, _backlog(each))
-        for each in (view.status for view in overview.destinations)
+        DestinationSummary(status.name, status.paused_why is not None, _backlog(status))
+        for status in (view.status for view in overview.destinations)
     ]
-    backlog = _total([each.backlog for each in destinations])
-    found = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
-    return _with(found, overview.findings)
+    backlog = _sum_backlogs([destination.backlog for destination in destinations])
+    summary = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
+    return _add_findings(summary, overview.findings)
 
 
-def summarize_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: float) -> DatabaseSummary:
-    """Returns the summary of a sleeping database, as the replica last saw it. After `overdue_s` it is unavailable."""
+def summarize_sleeping(name: str, asleep: Resting, sleep_view: SleepView, *, overdue_s: float) -> DatabaseSummary:
+    """Builds a sleeping database's summary from cached data, without connecting.
+
+    The database is reported as unavailable if its last visit (periodic check) was more than `overdue_s` ago.
+    """
     if asleep.seen_age_s is None:
         return DatabaseSummary(name, "awaited", asleep=asleep)
     if asleep.seen_age_s > overdue_s:
-        return replace(summarize_unavailable(name, _UNSEEN), asleep=asleep)
-    gauges = sleeper.gauges(name)
-    sample = defaultdict[str, Counter[str]](Counter, {each: Counter() for each in sleeper.configured})
+        return replace(summarize_unavailable(name, _VISIT_OVERDUE_MESSAGE), asleep=asleep)
+    gauges = sleep_view.gauges(name)
+    sample = defaultdict[str, Counter[str]](Counter, {destination: Counter() for destination in sleep_view.configured})
     for gauge in gauges:
         if gauge.destination and gauge.destination != ALL_ENDPOINTS:
-            is_mark = gauge.name == "relay.count.capped"
-            sample[gauge.destination][f"capped {gauge.state}" if is_mark else gauge.name] += round(gauge.value)
-    cap = sleeper.cap_per_destination(len(sample))
-    destinations = [_sampled(each, values, cap) for each, values in sorted(sample.items())]
-    backlog = _total([each.backlog for each in destinations]) if gauges else None
-    found = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
-    return _with(found, [each.in_database(name) for each in sleeper.cached_findings(name).findings])
+            is_capped_flag = gauge.name == "relay.count.capped"
+            sample[gauge.destination][f"capped {gauge.state}" if is_capped_flag else gauge.name] += round(gauge.value)
+    cap = sleep_view.cap_per_destination(len(sample))
+    destinations = [_summarize_gauges(destination, values, cap) for destination, values in sorted(sample.items())]
+    backlog = _sum_backlogs([destination.backlog for destination in destinations]) if gauges else None
+    summary = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
+    return _add_findings(summary, [finding.in_database(name) for finding in sleep_view.cached_findings(name).findings])
 
 
-def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
+def _summarize_gauges(name: str, values: Counter[str], cap: int) -> DestinationSummary:
     counts = {count: values[gauge] for count, gauge in _GAUGES.items()}
-    # A replica of an earlier release marks no count.
-    capped = sorted(each for each, count in counts.items() if count == cap or values[f"capped {each}"])
+    # Replicas of older releases do not report `relay.count.capped`, so also treat a count equal to the cap as capped.
+    capped = sorted(
+        field_name for field_name, count in counts.items() if count == cap or values[f"capped {field_name}"]
+    )
     age_s = values["relay.backlog.age"] if counts["due"] else None
     late_s = values["relay.backlog.lateness"] or None
     waiting = counts["due"] + counts["retrying"] + counts["blocked"]
@@ -155,61 +161,81 @@ def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
     return DestinationSummary(name, bool(values["relay.destination.paused"]), backlog)
 
 
-def _with(database: DatabaseSummary, more: Iterable[Finding]) -> DatabaseSummary:
-    """Returns the summary with further findings. Those about the replicas concern all databases, and mark none."""
-    findings = sort_by_severity([*database.findings, *more])
+def _add_findings(database: DatabaseSummary, new_findings: Iterable[Finding]) -> DatabaseSummary:
+    """Returns the summary with findings added. Findings about replicas are global, and do not affect its state."""
+    findings = sort_by_severity([*database.findings, *new_findings])
     remarks = [
-        Remark(each.destination, each.message, finding_path(each))
-        for each in findings
-        if each.code not in REPLICA_CODES
+        Remark(finding.destination, finding.message, finding_path(finding))
+        for finding in findings
+        if finding.code not in REPLICA_CODES
     ]
     state = "attention" if remarks and database.state in {"ok", "asleep"} else database.state
     return replace(database, state=state, remarks=remarks, findings=findings)
 
 
 def summarize_outcome(name: str, outcome: Outcome[DatabaseSummary]) -> DatabaseSummary:
-    """Returns the summary that was read, or one that says why there is none."""
-    return outcome.result if isinstance(outcome, Done) else _unread(of_databases.unreadable_finding(name, outcome))
+    """Returns the summary from a successful read, or an `unavailable` summary that explains the failure."""
+    return (
+        outcome.result
+        if isinstance(outcome, Done)
+        else _unavailable_summary(of_databases.unreadable_finding(name, outcome))
+    )
 
 
-def summarize_unavailable(name: str, why: str) -> DatabaseSummary:
-    """Returns the summary of a database that did not answer, or cannot be used."""
-    return _unread(of_databases.unavailable_finding(name, why))
+def summarize_unavailable(name: str, reason: str) -> DatabaseSummary:
+    """Returns the summary of a database that did not respond or cannot be used."""
+    return _unavailable_summary(of_databases.unavailable_finding(name, reason))
 
 
-def _unread(why: Finding) -> DatabaseSummary:
-    name = why.subject
-    return _with(DatabaseSummary(name, "unavailable"), [replace(why, cause=scope_to_database(why.cause, name))])
+def _unavailable_summary(finding: Finding) -> DatabaseSummary:
+    name = finding.subject
+    return _add_findings(
+        DatabaseSummary(name, "unavailable"), [replace(finding, cause=scope_to_database(finding.cause, name))]
+    )
 
 
 def build_database_list(
-    here: str, directory: Directory, databases: Iterable[DatabaseSummary], copies: Mapping[str, Finding]
+    replica_name: str, directory: Directory, databases: Iterable[DatabaseSummary], copies: Mapping[str, Finding]
 ) -> DatabaseList:
-    """Returns the list, with the findings that no single database shows."""
-    databases = [_with(each, [copies[each.name]]) if each.name in copies else each for each in databases]
-    own = of_databases.list_findings(directory)
-    reported = {found.code: found for each in databases for found in each.findings if found.code in REPLICA_CODES}
-    # This replica knows more about its list than it reports.
-    findings = sort_by_severity([*own, *(each for each in reported.values() if not own or each.code != own[0].code)])
-    return DatabaseList(here, directory.faults, sort_by_state(databases), findings)
+    """Builds the database list, adding findings that span databases. `copies` reports databases that are clones."""
+    databases = [
+        _add_findings(database, [copies[database.name]]) if database.name in copies else database
+        for database in databases
+    ]
+    local_findings = of_databases.list_findings(directory)
+    reported = {
+        finding.code: finding
+        for database in databases
+        for finding in database.findings
+        if finding.code in REPLICA_CODES
+    }
+    # Prefer this replica's own findings about the database list: they are more detailed than the versions reported
+    # through the databases.
+    findings = sort_by_severity(
+        [
+            *local_findings,
+            *(finding for finding in reported.values() if not local_findings or finding.code != local_findings[0].code),
+        ]
+    )
+    return DatabaseList(replica_name, directory.faults, sort_by_state(databases), findings)
 
 
 def sort_by_state(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
     """Returns the databases by state, and then by name."""
-    return sorted(databases, key=lambda each: (STATES.index(each.state), each.name))
+    return sorted(databases, key=lambda database: (STATES.index(database.state), database.name))
 
 
 def sum_by_destination(databases: Iterable[DatabaseSummary]) -> list[DestinationTotals]:
-    """Returns the sums of each destination, by name."""
-    found = defaultdict[str, list[DestinationSummary]](list)
+    """Returns each destination's totals across the databases, sorted by destination name."""
+    by_name = defaultdict[str, list[DestinationSummary]](list)
     for database in databases:
-        for each in database.destinations:
-            found[each.name].append(each)
+        for destination in database.destinations:
+            by_name[destination.name].append(destination)
     return [
         DestinationTotals(
-            name, len(parts), sum(each.paused for each in parts), _total([each.backlog for each in parts])
+            name, len(parts), sum(part.paused for part in parts), _sum_backlogs([part.backlog for part in parts])
         )
-        for name, parts in sorted(found.items())
+        for name, parts in sorted(by_name.items())
     ]
 
 
@@ -224,12 +250,12 @@ def _backlog(status: DestinationStatus) -> Backlog:
     )
 
 
-def _total(parts: Sequence[Backlog]) -> Backlog:
+def _sum_backlogs(parts: Sequence[Backlog]) -> Backlog:
     return Backlog(
-        **{name: sum(getattr(each, name) for each in parts) for name in _GAUGES},
-        capped=sorted({name for each in parts for name in each.capped}),
-        oldest_due_age_s=max((age_s for each in parts if (age_s := each.oldest_due_age_s) is not None), default=None),
-        done_per_s=sum(each.done_per_s for each in parts),
-        late_s=max((each.late_s for each in parts if each.late_s is not None), default=None),
-        waiting=sum(each.waiting for each in parts),
+        **{name: sum(getattr(part, name) for part in parts) for name in _GAUGES},
+        capped=sorted({name for part in parts for name in part.capped}),
+        oldest_due_age_s=max((age_s for part in parts if (age_s := part.oldest_due_age_s) is not None), default=None),
+        done_per_s=sum(part.done_per_s for part in parts),
+        late_s=max((part.late_s for part in parts if part.late_s is not None), default=None),
+        waiting=sum(part.waiting for part in parts),
     )

@@ -1,4 +1,4 @@
-"""Keeps the last summary of each database, so that a page about hundreds of them answers in time."""
+"""Caches each database's summary, so that the overview loads quickly even with hundreds of databases."""
 
 import asyncio
 import logging
@@ -16,78 +16,78 @@ from relay.tasks import cancel
 from relay.telemetry import event
 from relay.web.admin.multidb.summary import DatabaseSummary, sort_by_state, summarize_outcome, summarize_unavailable
 
-# Reading a database takes time of the event loop, which deliveries need. So the pause between two rounds is a second
-# for each so many databases, however many browsers refresh the page.
+# Reading summaries competes with deliveries for the event loop. The pause between refresh rounds is therefore 1 s for
+# every 10 databases, regardless of how many browsers request the page.
 _READS_PER_S = 10
-# An answer is forgotten when it has been overdue for so long.
+# A cached summary is evicted once its refresh has been overdue for this long.
 _STALE_S = 60.0
 
 Read = Callable[[DatabaseSection], Awaitable[DatabaseSummary]]
 
 
 class SummaryCache:
-    """Reads all databases in rounds, one round at a time, and only when it is asked."""
+    """Refreshes summaries on demand, in rounds that read every database. Only one round runs at a time."""
 
     def __init__(self, directory: Directory, read: Read, wait_s: float) -> None:
         self._directory = directory
         self._read = read
         self._wait_s = wait_s
-        self._last: dict[str, tuple[float, DatabaseSummary]] = {}
+        self._entries: dict[str, tuple[float, DatabaseSummary]] = {}
         self._round: asyncio.Task[object] | None = None
-        self._unanswered: set[str] = set()
-        self._began_s = self._answered_s = -math.inf
+        self._pending: set[str] = set()
+        self._round_began_s = self._last_result_s = -math.inf
 
     async def summaries(self, known: Mapping[str, DatabaseSummary] | None = None) -> list[DatabaseSummary]:
-        """Returns all databases, troubled ones first, within `wait_s`. A later call has what arrives after that.
+        """Returns all summaries, unhealthy ones first. Waits at most `wait_s`; later results are cached for next time.
 
-        Those that are `known` are not asked.
+        The summaries in `known` are returned as they are, and their databases are not read.
         """
         known, now_s = known or {}, time.monotonic()
-        members = {name: each for name, each in self._directory.members.items() if name not in known}
+        members = {name: section for name, section in self._directory.members.items() if name not in known}
         pause_s = len(members) // _READS_PER_S
         overdue_s = 2 * pause_s + self._wait_s
-        self._last = {
-            name: last
-            for name, last in self._last.items()
-            if name not in known and now_s - last[0] < overdue_s + _STALE_S
+        self._entries = {
+            name: entry
+            for name, entry in self._entries.items()
+            if name not in known and now_s - entry[0] < overdue_s + _STALE_S
         }
-        has_all = members.keys() <= self._last.keys()
-        if self._round is None or (self._round.done() and (not has_all or now_s >= self._answered_s + pause_s)):
-            self._began_s, self._unanswered = now_s, set(members)
+        has_all = members.keys() <= self._entries.keys()
+        if self._round is None or (self._round.done() and (not has_all or now_s >= self._last_result_s + pause_s)):
+            self._round_began_s, self._pending = now_s, set(members)
             self._round = asyncio.create_task(
-                FanOut(members, self._guarded, on_outcome=self._keep).run(), name="survey"
+                FanOut(members, self._read_catching_bugs, on_outcome=self._store).run(), name="survey"
             )
-        # A request that finds an answer of each database waits no longer than the one that began the round.
-        await asyncio.wait([self._round], timeout=self._wait_s - (now_s - self._began_s if has_all else 0))
-        return sort_by_state([*known.values(), *(self._shown(name, overdue_s) for name in members)])
+        # If every database has a cached summary, wait only until `wait_s` after the start of the round.
+        await asyncio.wait([self._round], timeout=self._wait_s - (now_s - self._round_began_s if has_all else 0))
+        return sort_by_state([*known.values(), *(self._cached_summary(name, overdue_s) for name in members)])
 
     async def clear(self) -> None:
-        """Ends the round, and drops all answers."""
-        ending, self._round, self._last = self._round, None, {}
-        if ending is not None:
-            await cancel([ending])
+        """Cancels the running round, and empties the cache."""
+        task, self._round, self._entries = self._round, None, {}
+        if task is not None:
+            await cancel([task])
 
-    async def _guarded(self, section: DatabaseSection) -> DatabaseSummary:
+    async def _read_catching_bugs(self, section: DatabaseSection) -> DatabaseSummary:
         try:
             return await self._read(section)
         except (RelayError, *UNAVAILABLE_ERRORS, *SCHEMA_ERRORS, *PRIVILEGE_ERRORS):
             raise
-        except Exception as bug:  # noqa: BLE001 - a bug fails one row, and not the round
+        except Exception as bug:  # noqa: BLE001 - a bug must fail only this database's row, not the round
             event(logging.ERROR, "page_crashed", database=section.name, exc_info=bug)
             return summarize_unavailable(
                 section.name, f"{type(bug).__name__} in the relay; see its log for the traceback"
             )
 
-    def _keep(self, name: str, outcome: Outcome[DatabaseSummary]) -> None:
-        self._answered_s = time.monotonic()
-        self._last[name] = self._answered_s, summarize_outcome(name, outcome)
-        self._unanswered.discard(name)
+    def _store(self, name: str, outcome: Outcome[DatabaseSummary]) -> None:
+        self._last_result_s = time.monotonic()
+        self._entries[name] = self._last_result_s, summarize_outcome(name, outcome)
+        self._pending.discard(name)
 
-    def _shown(self, name: str, overdue_s: float) -> DatabaseSummary:
-        if name not in self._last:
+    def _cached_summary(self, name: str, overdue_s: float) -> DatabaseSummary:
+        if name not in self._entries:
             return DatabaseSummary(name, "awaited")
-        at_s, found = self._last[name]
+        at_s, summary = self._entries[name]
         age_s = time.monotonic() - at_s
-        # A database that has just gone silent keeps its last counts, but must not look well.
-        is_overdue = name in self._unanswered and age_s >= overdue_s and found.state != "unavailable"
-        return replace(found, age_s=age_s, state="awaited" if is_overdue else found.state)
+        # A database that has stopped responding keeps its last counts, but must not appear healthy.
+        is_overdue = name in self._pending and age_s >= overdue_s and summary.state != "unavailable"
+        return replace(summary, age_s=age_s, state="awaited" if is_overdue else summary.state)

@@ -1,11 +1,11 @@
-// Refreshes the overview and the list of attempts while the page is visible and the box is ticked, and continues a
-// search of the history. The dashboard works without JavaScript.
+// Auto-refreshes the overview and the attempt list while the page is visible and the refresh checkbox is selected, and
+// continues long job searches. The dashboard works without JavaScript.
 "use strict";
 
 const box = document.getElementById("refresh");
 const live = document.getElementById("live");
 const attempts = document.getElementById("attempts");
-// Lists of endpoints and databases have a field with the same id.
+// Match on the tag too, because the endpoint and database lists have an input with the same id.
 const search = document.querySelector("p#search");
 const KEY = "relay-refresh";
 const MOST_ATTEMPTS = 100;
@@ -25,7 +25,7 @@ function addAttempts(page) {
   while (attempts.children.length > MOST_ATTEMPTS) attempts.lastElementChild.remove();
 }
 
-// While the database sleeps, the answer is only a notice, and the page keeps what it shows.
+// While the database is asleep, a refresh returns only a notice. Show the notice, and keep the current content.
 function showSleep(page) {
   const notice = page.getElementById("asleep");
   document.getElementById("asleep")?.remove();
@@ -58,7 +58,7 @@ function refreshEvery(ms, show) {
   }, ms);
 }
 
-// The total is PostgreSQL's estimate, so a search may pass it.
+// The total is PostgreSQL's estimate, so `done` can exceed it.
 function showProgress(notice, done, seconds) {
   const total = Number(notice.dataset.total);
   const bar = notice.querySelector("progress");
@@ -74,8 +74,8 @@ function showProgress(notice, done, seconds) {
   notice.querySelector("span").textContent = text;
 }
 
-// Follows the link to the next page, and collects the matches, until the search ends or the list is full. Columns and
-// buttons depend on the rows, so the page that has the first match replaces this one.
+// Follows "next page" links and appends the matching jobs, until the search ends or the list is full. The columns and
+// buttons depend on the rows, so the first page with a match replaces the whole table.
 async function continueSearch(notice) {
   const stop = new AbortController();
   const began = Date.now();
@@ -90,7 +90,7 @@ async function continueSearch(notice) {
   try {
     while (matches(document).length < MOST_MATCHES) {
       const searching = `${matches(document).length} shown; still searching.`;
-      // A screen reader would read an unchanged text again.
+      // Update only on a change, or screen readers would announce the same text again.
       if (status.textContent !== searching) status.textContent = searching;
       const response = await fetch(next(document), { redirect: "error", signal: stop.signal });
       if (!response.ok) throw new Error(String(response.status));
@@ -122,7 +122,7 @@ for (const button of navigator.clipboard ? document.querySelectorAll("button[dat
   });
 }
 
-// On a phone, the current tab may be outside the visible part of its row.
+// On a phone, the tab bar can overflow, so scroll the current tab into view.
 for (const link of document.querySelectorAll("nav ul a[aria-current]")) {
   const row = link.closest("ul");
   row.scrollLeft = link.offsetLeft - (row.clientWidth - link.offsetWidth) / 2;
