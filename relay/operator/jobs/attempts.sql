@@ -1,4 +1,4 @@
--- The stored failed attempts of some jobs.
+-- Returns the stored failed attempts of the jobs in `ids`, with each response truncated to `response_bytes`.
 --
 -- locks   none.
 -- index   attempt_pkey.

@@ -1,4 +1,4 @@
--- What some jobs send: the body's bytes and the producer's headers.
+-- Returns the body, as bytes, and the producer's headers for each job in `ids`.
 --
 -- locks   none.
 -- index   job_pkey.

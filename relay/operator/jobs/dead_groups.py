@@ -17,8 +17,9 @@ from relay.operator.progress import ProgressCallback, no_progress
 class DeadGroup:
     """The dead letters of one destination and topic that have the same last error.
 
-    `blocking` of them block their entity. They died from `first_at` to `last_at`. `error` is the value of the filter
-    `exact_error` that selects them: `unknown` if no attempt of theirs is recorded.
+    `blocking` is the number of these jobs that block their entity. `first_at` and `last_at` are the earliest and latest
+    times at which one became a dead letter. To select the group, pass `error` as the `exact_error` filter. `error` is
+    `unknown` for jobs without a recorded attempt.
     """
 
     destination: str
@@ -32,7 +33,7 @@ class DeadGroup:
 
 @dataclass(frozen=True, slots=True)
 class DeadGroups:
-    """The largest `groups` of `total`."""
+    """The largest groups of dead letters. `total` is the number of all groups, including any that are omitted."""
 
     groups: list[DeadGroup]
     total: int
@@ -47,9 +48,9 @@ async def dead_groups(
     max_batches: int | None = None,
     progress: ProgressCallback = no_progress,
 ) -> tuple[DeadGroups, Position | None]:
-    """Returns the `most` largest groups of the selected dead letters after a position.
+    """Groups the selected dead letters, starting at the position `after`, and returns the `limit` largest groups.
 
-    If it has stopped after `max_batches`, it also returns the position of the dead letters that it has not counted.
+    Also returns the position to continue from if the scan stopped at `max_batches`, and otherwise None.
     """
     selection, _ = await resolve_range(database, selection)
     selection = replace(selection, without_endpoints=not (selection.destination or selection.tenant))
@@ -60,19 +61,17 @@ async def dead_groups(
     async for ids in search.batches():
         for row in await database.fetch("dead_groups", {"ids": ids}) if ids else ():
             group = row.into(DeadGroup, error=row.error or UNKNOWN_ERROR)
-            name = (group.destination, group.topic, group.error)
-            groups[name] = _joined(groups[name], group) if name in groups else group
-    largest = sorted(groups, key=lambda name: (-groups[name].jobs, name))[:limit]
-    return DeadGroups(
-        [groups[name] for name in largest], len(groups)
-    ), search.cursor.position if search.cursor else None
+            key = (group.destination, group.topic, group.error)
+            groups[key] = _merge_groups(groups[key], group) if key in groups else group
+    largest = sorted(groups, key=lambda key: (-groups[key].jobs, key))[:limit]
+    return DeadGroups([groups[key] for key in largest], len(groups)), search.cursor.position if search.cursor else None
 
 
-def _joined(one: DeadGroup, other: DeadGroup) -> DeadGroup:
+def _merge_groups(first: DeadGroup, second: DeadGroup) -> DeadGroup:
     return replace(
-        one,
-        jobs=one.jobs + other.jobs,
-        blocking=one.blocking + other.blocking,
-        first_at=min(one.first_at, other.first_at),
-        last_at=max(one.last_at, other.last_at),
+        first,
+        jobs=first.jobs + second.jobs,
+        blocking=first.blocking + second.blocking,
+        first_at=min(first.first_at, second.first_at),
+        last_at=max(first.last_at, second.last_at),
     )

@@ -1,7 +1,7 @@
--- Groups those of these jobs that are still dead by destination, topic and last error.
+-- Groups the jobs in `ids` by destination, topic and last error. Jobs that are no longer dead are ignored.
 --
 -- locks   none.
--- index   job_pkey; attempt_pkey. IS TRUE keeps job_dead out of the plan.
+-- index   job_pkey; attempt_pkey. IS TRUE prevents the planner from using the partial index job_dead.
 -- order   none.
 SELECT j.destination, j.topic, a.error, count(*) AS jobs, count(*) FILTER (WHERE j.holds_lane) AS blocking,
        min(j.finished_at) AS first_at, max(j.finished_at) AS last_at

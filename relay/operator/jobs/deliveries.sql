@@ -1,4 +1,4 @@
--- The earlier deliveries of some jobs: the newest `limit` of each.
+-- Returns the earlier deliveries of jobs that were resent: the newest `limit` deliveries for each job in `ids`.
 --
 -- locks   none.
 -- index   delivery_pkey.

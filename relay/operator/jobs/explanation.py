@@ -1,4 +1,7 @@
-"""Explains in one sentence why a job is not delivered yet, or how it ended. All times are the database's."""
+"""Explains in one sentence why a job is not delivered yet, or how it ended. All times use the database's clock.
+
+A lane is one entity's jobs for one destination. Its holder is the job that the rest of the lane waits for.
+"""
 
 from collections.abc import Sequence
 
@@ -22,42 +25,47 @@ _ASLEEP = f"the database is sleeping, so the job {WAITS_FOR_VISIT}"
 
 
 def explain_job(job: JobState, *, max_attempts: int | None, condition: Condition | None, replicas: int) -> str:
-    """Returns one sentence that says why a job is not delivered yet, or how it ended.
+    """Returns one sentence that explains why a job is not delivered yet, or how it ended.
 
-    `budget` is the destination's `max_attempts`, None if this configuration does not have the destination. `condition`
-    is what the live replicas know of the destination, None if no replica is connected or visits the database.
-    `replicas` is the number of live replicas, whether or not they have the destination.
+    `max_attempts` is the destination's setting, or None if the destination is not in this configuration. `condition` is
+    the destination's health as reported by the replicas, or None if no replica serves the database. `replicas` is the
+    number of live replicas, whether or not they are configured with the destination.
     """
-    return Message(_situation(job, max_attempts, condition, replicas), _expired_leases(job), _missed(job))
+    return Message(
+        _describe_status(job, max_attempts, condition, replicas),
+        _expired_leases_clause(job),
+        _missed_endpoints_clause(job),
+    )
 
 
 def explain_endpoint_job(
     job: JobState, endpoint: EndpointCondition | None, *, max_attempts: int | None, replicas: int, asleep: bool = False
 ) -> str:
-    """Returns the sentence for a job of an endpoint, which is None if the job's tenant no longer has it.
+    """Like `explain_job`, but for a job whose destination is a tenant's endpoint.
 
-    With `asleep`, no replica is connected, but one that serves endpoints visits the database.
+    `endpoint` is None if the endpoint was deleted. `asleep` is true if no replica is connected to the database, but a
+    replica that serves endpoints checks it periodically.
     """
     if job.status not in {"pending", "blocked"}:
         return explain_job(job, max_attempts=max_attempts, condition=None, replicas=replicas)
     if endpoint is None:
         return f"endpoint {job.destination} was deleted, so a replica will discard the job"
-    position, sendable = _position(job, max_attempts)
+    position, sendable = _describe_queue_position(job, max_attempts)
     if phrase := endpoint_explanation.blocked_reason(endpoint):
         position = f"endpoint {job.destination} {phrase}; {position}"
     elif sendable and asleep:
         position += f"; {_ASLEEP}"
     elif sendable:
-        position += f"; {_for_slot(job) if replicas else describe_blocker(None)}"
-    return Message(position, _expired_leases(job), _missed(job))
+        position += f"; {_describe_slot_wait(job) if replicas else describe_blocker(None)}"
+    return Message(position, _expired_leases_clause(job), _missed_endpoints_clause(job))
 
 
-def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
+def _describe_status(job: JobState, max_attempts: int | None, condition: Condition | None, replicas: int) -> str:
     match job.status:
         case "done":
-            return f"delivered at {format_time(job.finished_at)}{_longest_wait(job.story)}"
+            return f"delivered at {format_time(job.finished_at)}{_delay_clause(job.story)}"
         case "discarded":
-            return _discarded(job)
+            return _describe_discarded(job)
         case "dead":
             blocking = "; it blocks the later jobs of its entity" if job.holds_lane else ""
             detail = job.failures[-1].detail if job.failures else _NO_RECORD
@@ -66,16 +74,16 @@ def _situation(job: JobState, budget: int | None, condition: Condition | None, r
             missing = f"no destination subscribed to topic {job.topic} when the job was inserted"
             return Message(missing, format_message("; `relay route` sends it to the current subscribers"))
         case "running":
-            return _running(job, budget)
-    return _waiting(job, budget, condition, replicas)
+            return _describe_running(job, max_attempts)
+    return _describe_waiting(job, max_attempts, condition, replicas)
 
 
-def _longest_wait(story: Story) -> str:
-    """Returns a clause that says why a delivered job was late, unless it was not."""
-    deliveries = [each for each in story.requests if each.outcome == "delivered"]
+def _delay_clause(story: Story) -> str:
+    """Returns a clause with the main cause of a late delivery, or the time of a resent job's first delivery, or ""."""
+    deliveries = [request for request in story.requests if request.outcome == "delivered"]
     if len(deliveries) > 1:
         return f"; first delivered at {format_time(deliveries[0].ended_at)}"
-    longest = max(story.waits, key=lambda each: each.duration_s, default=None)
+    longest = max(story.waits, key=lambda wait: wait.duration_s, default=None)
     if longest is None or story.took_s is None:
         return ""
     if longest.reason == "unknown":
@@ -84,33 +92,35 @@ def _longest_wait(story: Story) -> str:
     return f"; delivery took {format_elapsed(story.took_s)}; {cause}: {longest.text}"
 
 
-def _expired_leases(job: JobState) -> str:
+def _expired_leases_clause(job: JobState) -> str:
     """Returns a clause such as "; 2 leases expired without a recorded outcome", or "" if no lease expired.
 
     Those attempts may or may not have reached the receiver. Advice follows if the last attempt of an undelivered job
     was one of them.
     """
-    expired = [each.error_class == "lease_expired" for each in job.failures]
+    expired = [failure.error_class == "lease_expired" for failure in job.failures]
     if not any(expired):
         return ""
     advice = f": {LEASE_ADVICE}" if expired[-1] and job.status not in {"done", "discarded"} else ""
     return f"; {pluralize(sum(expired), 'lease')} expired without a recorded outcome{advice}"
 
 
-def _missed(job: JobState) -> str:
+def _missed_endpoints_clause(job: JobState) -> str:
     if job.discard_reason == "no subscriber" or not job.missed_by:
         return ""
-    return f"; {_were_disabled(job.missed_by)} and did not receive a copy"
+    return f"; {_describe_disabled(job.missed_by)} and did not receive a copy"
 
 
-def _were_disabled(endpoints: Sequence[DisabledEndpoint]) -> str:
-    names = " and ".join(f"{each.name} ({each.origin})" for each in endpoints)
+def _describe_disabled(endpoints: Sequence[DisabledEndpoint]) -> str:
+    names = " and ".join(f"{endpoint.name} ({endpoint.origin})" for endpoint in endpoints)
     return f"endpoint {names} was disabled" if len(endpoints) == 1 else f"endpoints {names} were disabled"
 
 
-def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
+def _describe_rule_discard(job: JobState, reason: DiscardReason) -> str:
     if reason == "no subscriber":
-        cause = _were_disabled(job.missed_by) if job.missed_by else "none of the tenant's endpoints subscribed to it"
+        cause = (
+            _describe_disabled(job.missed_by) if job.missed_by else "none of the tenant's endpoints subscribed to it"
+        )
         return f"discarded at {format_time(job.finished_at)}: no subscriber, because {cause}"
     if reason == "endpoint deleted":
         return f"discarded at {format_time(job.finished_at)}, because its endpoint was deleted"
@@ -134,9 +144,9 @@ def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
     )
 
 
-def _discarded(job: JobState) -> str:
+def _describe_discarded(job: JobState) -> str:
     if job.discard_reason is not None:
-        return _discarded_by_rule(job, job.discard_reason)
+        return _describe_rule_discard(job, job.discard_reason)
     operation = job.operation
     if operation is None:
         return f"discarded at {format_time(job.finished_at)}"
@@ -145,37 +155,43 @@ def _discarded(job: JobState) -> str:
     return f"{verb} at {format_time(operation.at)} by {operation.actor}{reason}"
 
 
-def _running(job: JobState, budget: int | None) -> str:
-    left_s = job.lease_left_s or 0.0
-    if left_s > 0:
-        lease = f"its lease expires in {format_duration(left_s)}"
+def _describe_running(job: JobState, max_attempts: int | None) -> str:
+    remaining_s = job.lease_left_s or 0.0
+    if remaining_s > 0:
+        lease = f"its lease expires in {format_duration(remaining_s)}"
     else:
-        lease = f"its lease expired {format_duration(-left_s)} ago, and the next sweep will reclaim the job"
-    return f"running on replica {job.locked_by}, {_attempt(job.attempts, job.max_attempts, budget)}; {lease}"
+        lease = f"its lease expired {format_duration(-remaining_s)} ago, and the next sweep will reclaim the job"
+    return (
+        f"running on replica {job.locked_by}, {_format_attempt(job.attempts, job.max_attempts, max_attempts)}; {lease}"
+    )
 
 
-def _waiting(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
+def _describe_waiting(job: JobState, max_attempts: int | None, condition: Condition | None, replicas: int) -> str:
     reasons = [] if job.paused_why is None else [f"destination {job.destination} is paused: {job.paused_why}"]
-    position, sendable = _position(job, budget)
+    position, sendable = _describe_queue_position(job, max_attempts)
     reasons.append(position)
     if sendable and job.paused_why is None:
-        return Message(position, "; ", _unsent(job, budget, condition, replicas))
+        return Message(position, "; ", _explain_unsent(job, max_attempts, condition, replicas))
     return "; ".join(reasons)
 
 
-def _position(job: JobState, budget: int | None) -> tuple[str, bool]:
-    """Returns where a waiting job stands, and whether it or the holder of its lane is due."""
+def _describe_queue_position(job: JobState, max_attempts: int | None) -> tuple[str, bool]:
+    """Describes what a job is waiting for, and returns whether the next job to send in its lane is due."""
     holder = job.holder
     if holder is not None and holder.id != job.id:
-        behind = f"waiting for job {holder.id} of the same entity, which {_holding(holder, budget)}"
+        behind = f"waiting for job {holder.id} of the same entity, which {_describe_holder(holder, max_attempts)}"
         return behind, holder.status == "pending" and holder.due_in_s <= 0
-    return (f"due for {format_duration(-job.due_in_s)}", True) if job.due_in_s <= 0 else (_later(job), False)
+    return (
+        (f"due for {format_duration(-job.due_in_s)}", True)
+        if job.due_in_s <= 0
+        else (_describe_not_yet_due(job), False)
+    )
 
 
-def _holding(holder: Holder, budget: int | None) -> str:
+def _describe_holder(holder: Holder, max_attempts: int | None) -> str:
     match holder.status:
         case "running":
-            attempt = _attempt(holder.attempts, holder.max_attempts, budget)
+            attempt = _format_attempt(holder.attempts, holder.max_attempts, max_attempts)
             return f"is running on replica {holder.locked_by}, {attempt}"
         case "dead":
             return (
@@ -191,7 +207,7 @@ def _holding(holder: Holder, budget: int | None) -> str:
     return retry + (f"; last error: {holder.detail}" if holder.detail else "")
 
 
-def _later(job: JobState) -> str:
+def _describe_not_yet_due(job: JobState) -> str:
     # A replayed job keeps the failures from before its delivery, which do not explain why it waits now.
     was_delivered = bool(job.story.requests) and job.story.requests[-1].outcome == "delivered"
     if job.attempts or (job.failures and not was_delivered):
@@ -200,8 +216,8 @@ def _later(job: JobState) -> str:
     return f"scheduled for {format_time(job.run_at)}, in {format_duration(job.due_in_s)}"
 
 
-def _unsent(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
-    if budget is None and not job.registered:
+def _explain_unsent(job: JobState, max_attempts: int | None, condition: Condition | None, replicas: int) -> str:
+    if max_attempts is None and not job.registered:
         if job.destination == ERROR_DESTINATION:
             return format_message(
                 "the captured row has no usable key or tenant, or cannot be sent in full; run `relay capture` for "
@@ -210,22 +226,22 @@ def _unsent(job: JobState, budget: int | None, condition: Condition | None, repl
         return f"destination {job.destination} is neither registered nor in this configuration: check the spelling"
     if condition and condition.asleep:
         return describe_blocker(condition) or _ASLEEP
-    everywhere = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
-    if everywhere and (reason := describe_blocker(condition)):
+    applies_to_all = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
+    if applies_to_all and (reason := describe_blocker(condition)):
         return reason
-    where = ""
+    replicas_clause = ""
     if condition is not None and condition.replicas < replicas:
-        where = f"; configured on only {condition.replicas} of {replicas} replicas"
-    return _for_slot(job) + where
+        replicas_clause = f"; configured on only {condition.replicas} of {replicas} replicas"
+    return _describe_slot_wait(job) + replicas_clause
 
 
-def _for_slot(job: JobState) -> str:
+def _describe_slot_wait(job: JobState) -> str:
     behind = f", behind {pluralize(job.ahead, 'due job')} with the same priority" if job.ahead else ""
     return f"waiting for a free slot at {job.destination}{behind}"
 
 
-def _attempt(attempts: int, own: int | None, budget: int | None) -> str:
-    most = own if own is not None else budget
-    if most is not None and attempts > most:
-        return f"attempt {attempts}, beyond its limit of {most}"
-    return f"attempt {attempts}" if most is None else f"attempt {attempts} of {most}"
+def _format_attempt(attempts: int, job_max_attempts: int | None, max_attempts: int | None) -> str:
+    limit = job_max_attempts if job_max_attempts is not None else max_attempts
+    if limit is not None and attempts > limit:
+        return f"attempt {attempts}, beyond its limit of {limit}"
+    return f"attempt {attempts}" if limit is None else f"attempt {attempts} of {limit}"

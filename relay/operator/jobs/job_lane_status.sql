@@ -1,4 +1,4 @@
--- The destination, entity key and status of a job. The first two never change once they are set.
+-- Returns a job's destination, entity key and status. The destination and entity key never change once set.
 --
 -- locks   none.
 -- index   job_pkey.

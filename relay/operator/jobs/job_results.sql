@@ -1,5 +1,5 @@
--- The latest result of each job: its delivery if it is done, otherwise its last failed request. `waiting_for` is the
--- first job of a waiting job's lane, unless that is the job itself.
+-- Returns the latest result of each job in `ids`: its delivery if the job is done, otherwise its last failed request.
+-- For a job that is queued behind other jobs of its entity, `waiting_for` is the id of the first job in that lane.
 --
 -- locks   none.
 -- index   job_pkey, attempt_pkey, response_pkey and job_lane, at most one row of each per job.

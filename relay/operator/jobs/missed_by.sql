@@ -1,5 +1,6 @@
--- For each of these jobs, the endpoints of its tenant that subscribe to its topic, but were disabled at its INSERT and
--- so did not get it. An endpoint remembers only the current and the last such period.
+-- For each job in `ids`, returns the tenant's endpoints that subscribe to the job's topic but received no copy, because
+-- they were disabled when the job was inserted. Only an endpoint's current and previous disabled periods are stored, so
+-- older misses are not found.
 --
 -- locks   none.
 -- index   job_pkey; topic_pkey; endpoint_slot.

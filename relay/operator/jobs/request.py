@@ -1,4 +1,4 @@
-"""The request that the present configuration makes of a stored job, for people."""
+"""Previews the HTTP request that the current configuration would build for a stored job."""
 
 import base64
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from relay.rules.requests.method_and_path import find_template, render_path
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What a job sends. The body is in `text` if it is UTF-8, else in `base64`."""
+    """A job's body and headers. The body is in `text` if it is valid UTF-8, and otherwise in `base64`."""
 
     text: str | None
     base64: str | None
@@ -24,14 +24,17 @@ class Content:
 
 @dataclass(frozen=True, slots=True)
 class JobRequest:
-    """The method of a job, and the path after the destination's URL. The path keeps its fields if one is unusable.
+    """A preview of the HTTP request for a job.
 
-    `content_type` is None unless the entry of `requests` sets one. `body` is what is sent in place of the payload,
-    without secrets; it is empty if none is sent, and None if the payload is sent or is not shown. `fault` says why the
-    job would become a dead letter; only a reader of the payload learns that of a body.
+    `path` is appended to the destination's URL. It keeps its placeholders if one of them cannot be filled.
+    `content_type` is None unless the matching entry of the `requests` setting specifies one.
 
-    If the entry has `when` and the payload is not shown or cannot be evaluated, the request is unknown. `otherwise`
-    then contains the method and path of the second request.
+    `body` is the rendered body template, without secrets. It is empty if the request has no body, and None if the
+    payload is sent unchanged or is not shown. `fault` is the error that prevents building the request and would make
+    the job a dead letter. Errors in the body are reported only if the payload is shown.
+
+    An entry with a `when` condition selects one of two requests. If the payload is not shown or the condition cannot be
+    evaluated, both are returned: `otherwise` contains the method and path of the second request.
     """
 
     method: str
@@ -45,38 +48,40 @@ class JobRequest:
 async def preview_request(
     job: JobState, content: Content | None, destination: Destination, database: str
 ) -> JobRequest:
-    """Returns the request as a replica would make it. It has a body only if the job's `content` is given."""
+    """Returns the request that a replica would build for the job. The body is included only if `content` is given."""
     entry = find_template(destination.requests, job.topic)
     if content is None and entry.otherwise:
-        return _either_request(entry, job, database)
-    claimed = None if content is None else _claimed(job, content, database)
-    form = entry if claimed is None else choose_request(entry, claimed.body)
-    if isinstance(form, RequestError):
-        return _either_request(entry, job, database, form.detail)
-    found = render_path(form, job, database)
-    if isinstance(found, RequestError):
-        return JobRequest(form.method, form.path, form.content_type, fault=found.detail)
-    if form.body is None or claimed is None:
-        return JobRequest(form.method, found.path, form.content_type)
+        return _preview_both_branches(entry, job, database)
+    claimed = None if content is None else _as_claimed_job(job, content, database)
+    template = entry if claimed is None else choose_request(entry, claimed.body)
+    if isinstance(template, RequestError):
+        return _preview_both_branches(entry, job, database, template.detail)
+    rendered = render_path(template, job, database)
+    if isinstance(rendered, RequestError):
+        return JobRequest(template.method, template.path, template.content_type, fault=rendered.detail)
+    if template.body is None or claimed is None:
+        return JobRequest(template.method, rendered.path, template.content_type)
     try:
-        sent = await run_cooperatively(render_body(claimed, form, destination.key_suffix, with_secrets=False))
-    except UnusableBodyError as why:
-        return JobRequest(form.method, found.path, form.content_type, fault=str(why))
-    return JobRequest(form.method, found.path, form.content_type, sent.body.decode())
+        sent = await run_cooperatively(render_body(claimed, template, destination.key_suffix, with_secrets=False))
+    except UnusableBodyError as error:
+        return JobRequest(template.method, rendered.path, template.content_type, fault=str(error))
+    return JobRequest(template.method, rendered.path, template.content_type, sent.body.decode())
 
 
-def _either_request(entry: RequestTemplate, job: JobState, database: str, fault: str | None = None) -> JobRequest:
-    path, second = _shown_path(entry, job, database), entry.otherwise
-    otherwise = f"{second.method} {_shown_path(second, job, database)}".strip() if second else None
-    return JobRequest(entry.method, path, entry.content_type, fault=fault, otherwise=otherwise)
+def _preview_both_branches(
+    entry: RequestTemplate, job: JobState, database: str, error: str | None = None
+) -> JobRequest:
+    path, second = _display_path(entry, job, database), entry.otherwise
+    otherwise = f"{second.method} {_display_path(second, job, database)}".strip() if second else None
+    return JobRequest(entry.method, path, entry.content_type, fault=error, otherwise=otherwise)
 
 
-def _shown_path(form: RequestTemplate, job: JobState, database: str) -> str:
-    found = render_path(form, job, database)
-    return form.path if isinstance(found, RequestError) else found.path
+def _display_path(template: RequestTemplate, job: JobState, database: str) -> str:
+    rendered = render_path(template, job, database)
+    return template.path if isinstance(rendered, RequestError) else rendered.path
 
 
-def _claimed(job: JobState, content: Content, database: str) -> Job:
+def _as_claimed_job(job: JobState, content: Content, database: str) -> Job:
     return Job(
         id=job.id,
         destination=job.destination or "",

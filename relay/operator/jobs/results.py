@@ -13,7 +13,7 @@ _RESPONSE_BYTES = 600
 
 @dataclass(frozen=True, slots=True)
 class JobResult:
-    """A row of job_results.sql. `excerpt` is empty if the response is missing, binary or withheld."""
+    """A job's latest result, from job_results.sql. `excerpt` is empty if the response is missing, binary or hidden."""
 
     id: int
     status: JobStatus

@@ -8,7 +8,8 @@ from relay.errors import RelayError
 from relay.model.endpoints import ALL_ENDPOINTS, PREFIX
 from relay.text.times import TimeRange
 
-#: The `exact_error` of a job without a recorded attempt. A real error has a colon.
+#: The `exact_error` value that selects jobs without a recorded attempt. It cannot match a real error, because those
+#: always contain a colon.
 UNKNOWN_ERROR = "unknown"
 
 
@@ -43,7 +44,7 @@ class Selection:
 
     @property
     def one_destination(self) -> str | None:
-        """The destination, unless it stands for all endpoints."""
+        """The selected destination, or None if there is no destination filter or it is the wildcard `ep.*`."""
         return None if self.destination == ALL_ENDPOINTS else self.destination
 
     @property
@@ -52,7 +53,7 @@ class Selection:
         return PREFIX if self.destination == ALL_ENDPOINTS else self.destination or ""
 
     def reject_all_endpoints(self) -> None:
-        """Raises RelayError if a change of the selected jobs would reach the endpoints of all tenants by a pattern."""
+        """Raises RelayError for `ep.*` without a tenant, so that a bulk change cannot affect every tenant's jobs."""
         if self.destination == ALL_ENDPOINTS and self.tenant is None:
             raise RelayError(
                 f"{ALL_ENDPOINTS} selects the endpoints of all tenants and can only be used for listing; to change "
@@ -60,22 +61,25 @@ class Selection:
             )
 
     def bounds(self, now: datetime) -> tuple[datetime | None, datetime | None]:
-        """Returns `since` and `until` as times; a timedelta counts back from `now`."""
+        """Returns `since` and `until` as absolute times. A timedelta is subtracted from `now`."""
         since, until = (now - at if isinstance(at, timedelta) else at for at in (self.since, self.until))
         return since, until
 
     def time_range(self, now: datetime) -> TimeRange | None:
-        """Returns the `bounds` to show to the operator; None if there are none."""
+        """Returns the absolute time range for display, or None if neither `since` nor `until` is set."""
         return None if self.since is None and self.until is None else TimeRange(*self.bounds(now))
 
     @property
     def filters(self) -> dict[str, object]:
-        """The fields as statement parameters."""
-        return {each.name: getattr(self, each.name) for each in fields(self)} | {"ids": list(self.ids)}
+        """The selection's fields as SQL parameters."""
+        return {field.name: getattr(self, field.name) for field in fields(self)} | {"ids": list(self.ids)}
 
 
 async def resolve_range(database: Database, selection: Selection) -> tuple[Selection, TimeRange | None]:
-    """Returns the selection with its ages as times of the database's clock, and its range if it has one."""
+    """Converts a relative `since` or `until` to an absolute time, using the database's clock.
+
+    Returns the converted selection, and its time range if it has one.
+    """
     if selection.since is None and selection.until is None:
         return selection, None
     [[(now,)]] = await database.transact(("now", {}))
@@ -84,7 +88,7 @@ async def resolve_range(database: Database, selection: Selection) -> tuple[Selec
 
 
 async def pin_range(database: Database, selection: Selection) -> Selection:
-    """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
+    """Returns the selection with an absolute time range that ends no later than now, which excludes future matches."""
     [[(now,)]] = await database.transact(("now", {}))
     since, until = selection.bounds(now)
     return replace(selection, since=since, until=min(until or now, now))

@@ -1,6 +1,11 @@
--- Jobs by id with everything that explains why they wait: the lane's holder and its last failure, the destination, the
--- number of jobs due before them in their range (up to `cap`), and the last operation on them. `locked_by` is the
--- replica's name without the number of its statement.
+-- Returns the jobs in `ids`, with the details needed to explain why each job is waiting:
+--
+-- - `holder_*`: the job that the rest of the lane waits for (running, or else first), and its last error.
+-- - `registered`, `paused_why`: the state of the destination.
+-- - `ahead`: the number of due jobs queued before this job in the same range of job_due, up to `cap`.
+-- - `operation_*`: the job's latest audit log entry.
+--
+-- `locked_by` is returned as the replica's name, without the statement number that is stored after it.
 --
 -- locks   none.
 -- index   job_pkey; job_running and job_lane for the holder; attempt_pkey, job_due, operation_job.
@@ -34,7 +39,8 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
                 LIMIT 1),
               (SELECT k.id
                  FROM outbox.job k
-                WHERE k.holds_lane AND k.destination = j.destination AND k.entity_key BETWEEN j.entity_key AND j.entity_key
+                WHERE k.holds_lane AND k.destination = j.destination
+                  AND k.entity_key BETWEEN j.entity_key AND j.entity_key
                 ORDER BY k.destination, k.entity_key, k.id
                 LIMIT 1)) AS id
        ) holder ON j.holds_lane AND j.entity_key IS NOT NULL

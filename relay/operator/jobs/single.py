@@ -29,21 +29,22 @@ from relay.replay.backfills import backfilling_destinations
 from relay.rules.diagnosis.destination_condition import summarize
 from relay.text.messages import format_message
 
-# How many jobs with the same key are explained at a time.
-_SHOWN_AT_ONCE = 20
+# The number of jobs whose details are loaded together when many jobs share an idempotency key.
+_DETAILS_BATCH_SIZE = 20
 _AHEAD_CAP = 10_000
 _RESPONSE_BYTES = 4_096
-# How many operations on a job are shown, the newest.
-_OPERATIONS = 100
-#: The same for its earlier deliveries.
+# The maximum number of audit log entries shown for one job. The newest entries are shown.
+_MAX_OPERATIONS = 100
+#: The maximum number of earlier deliveries shown for a job that was resent.
 MAX_DELIVERIES = 100
 
 
 @dataclass(frozen=True, slots=True)
 class JobDetails:
-    """A job, why it is in its state, and what happened to it. `content` is None unless requested.
+    """A job, an explanation of its status (`why`), and its timeline. `content` is None unless requested.
 
-    `request` is how this configuration sends it; None unless its destination has the setting `requests` there.
+    `request` previews the job's HTTP request. It is None unless the destination has a `requests` setting in this
+    configuration.
     """
 
     why: str
@@ -58,7 +59,7 @@ _Details = TypeVar("_Details", bound=JobDetails)
 
 @dataclass(frozen=True, slots=True)
 class Cancelled:
-    """A cancelled job, and its status before."""
+    """A canceled job. `was` is its status before the cancellation."""
 
     id: int
     destination: str | None
@@ -67,7 +68,7 @@ class Cancelled:
 
 
 class Jobs:
-    """Finds, explains and cancels jobs. The audit log names `actor` for each cancellation."""
+    """Finds, explains and cancels jobs. Cancellations are recorded in the audit log under the name `actor`."""
 
     def __init__(self, database: Database, *, actor: str) -> None:
         self._database = database
@@ -75,19 +76,19 @@ class Jobs:
 
     async def show(
         self,
-        sought: str,
+        id_or_key: str,
         *,
         by_key: bool,
         budgets: Mapping[str, int],
         content: bool,
     ) -> list[JobDetails]:
-        """Returns all jobs that `search` finds, by id."""
-        found = self.search(sought, by_key=by_key, budgets=budgets, content=content, in_id_order=True)
-        return [each async for some in found for each in some]
+        """Returns all results of `search` as one list, ordered by id."""
+        batches = self.search(id_or_key, by_key=by_key, budgets=budgets, content=content, in_id_order=True)
+        return [details async for batch in batches for details in batch]
 
     async def search(
         self,
-        sought: str,
+        id_or_key: str,
         *,
         by_key: bool,
         budgets: Mapping[str, int],
@@ -95,18 +96,21 @@ class Jobs:
         in_id_order: bool = False,
         progress: ProgressCallback = no_progress,
     ) -> AsyncIterator[list[JobDetails]]:
-        """Yields the job with this id or, if there is none, the jobs with this idempotency key as it finds them.
+        """Yields the job with this id or, if there is none, batches of the jobs with this idempotency key.
 
-        `by_key` skips the search by id. `budgets` is that of `Settings.budgets`. Raises RelayError if no job matches.
+        If `by_key` is true, the lookup by id is skipped. `budgets` maps each destination to its `max_attempts`. Raises
+        RelayError if no job matches.
         """
-        is_id = sought.isascii() and sought.isdecimal() and len(sought) < 20 and int(sought) <= MAX_ID
-        if is_id and not by_key and (found := await self.details([int(sought)], budgets=budgets, content=content)):
+        is_id = id_or_key.isascii() and id_or_key.isdecimal() and len(id_or_key) < 20 and int(id_or_key) <= MAX_ID
+        if is_id and not by_key and (found := await self.details([int(id_or_key)], budgets=budgets, content=content)):
             yield found
             return
         missing = True
-        async for ids in find_ids_by_key(self._database, sought, progress, in_id_order=in_id_order):
-            for start in range(0, len(ids), _SHOWN_AT_ONCE):
-                if found := await self.details(ids[start : start + _SHOWN_AT_ONCE], budgets=budgets, content=content):
+        async for ids in find_ids_by_key(self._database, id_or_key, progress, in_id_order=in_id_order):
+            for start in range(0, len(ids), _DETAILS_BATCH_SIZE):
+                if found := await self.details(
+                    ids[start : start + _DETAILS_BATCH_SIZE], budgets=budgets, content=content
+                ):
                     missing = False
                     yield found
         if missing:
@@ -114,45 +118,45 @@ class Jobs:
                 format_message(
                     "no job has the id or idempotency key {key!r}; to search by entity, run "
                     "`relay job list --entity KEY`",
-                    key=sought,
+                    key=id_or_key,
                 )
             )
 
     async def details(self, ids: Sequence[int], *, budgets: Mapping[str, int], content: bool) -> list[JobDetails]:
-        """Returns those of the jobs that exist, by id."""
-        if not (states := await self._states(ids)):
+        """Returns the details of the given jobs, ordered by id. Jobs that do not exist are omitted."""
+        if not (states := await self._load_states(ids)):
             return []
         ids = [state.id for state in states]
-        contents = await self._contents(ids) if content else {}
+        contents = await self._load_contents(ids) if content else {}
         names = sorted({state.destination for state in states if state.destination})
         replicas, visits, published, *operations = await self._database.transact(
             ("replicas", {}),
             ("last_visit", {}),
             ("conditions", {"destinations": names}),
-            *(("operations", {"destination": None, "job_id": job_id, "limit": _OPERATIONS}) for job_id in ids),
+            *(("operations", {"destination": None, "job_id": job_id, "limit": _MAX_OPERATIONS}) for job_id in ids),
         )
-        known = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
+        conditions = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
         sleep = sleep_status(visits, replicas)
         states = await add_stories(self._database, states)
-        found = []
+        results = []
         for state, rows in zip(states, operations, strict=True):
             name = state.destination or ""
-            condition = known.get(name) or fallback_condition(name, visits, replicas)
+            condition = conditions.get(name) or fallback_condition(name, visits, replicas)
             if is_endpoint(name):
-                endpoint, visited = await self._endpoint(state), bool(sleep and sleep.endpoints)
+                endpoint, visited = await self._load_endpoint_condition(state), bool(sleep and sleep.endpoints)
                 reason = explain_endpoint_job(
                     state, endpoint, max_attempts=budgets.get(PREFIX), replicas=len(replicas), asleep=visited
                 )
             else:
                 reason = explain_job(state, max_attempts=budgets.get(name), condition=condition, replicas=len(replicas))
             history = build_timeline(state, [row.into(Operation) for row in rows], reason)
-            found.append(JobDetails(reason, state, history, contents.get(state.id)))
-        return found
+            results.append(JobDetails(reason, state, history, contents.get(state.id)))
+        return results
 
     async def load_with_content(self, ids: Sequence[int]) -> list[tuple[JobState, Content]]:
-        """Returns those of the jobs that exist, by id, each with its content."""
-        states, contents = await self._states(ids), await self._contents(ids)
-        return [(each, contents[each.id]) for each in states if each.id in contents]
+        """Returns each job's state and content, ordered by id. Jobs that do not exist are omitted."""
+        states, contents = await self._load_states(ids), await self._load_contents(ids)
+        return [(state, contents[state.id]) for state in states if state.id in contents]
 
     async def cancel(self, job_id: int, reason: str | None, *, dry_run: bool = False) -> Cancelled:
         """Discards a pending, blocked, dead or unrouted job, and advances its lane in the same transaction.
@@ -167,33 +171,33 @@ class Jobs:
             raise RelayError(f"job {job_id} or its entity is locked by another session; try again") from conflict
 
     async def _cancel(self, job_id: int, reason: str | None, *, dry_run: bool) -> Cancelled:
-        [found] = await self._database.transact(("job_lane_status", {"id": job_id}))
-        if not found:
+        [rows] = await self._database.transact(("job_lane_status", {"id": job_id}))
+        if not rows:
             raise RelayError(f"there is no job {job_id}")
-        [(destination, entity_key, was)] = found
+        [(destination, entity_key, was)] = rows
         if destination in await backfilling_destinations(self._database):
             raise RelayError(
                 f"a backfill of {destination} would copy job {job_id} again; cancel the job after the backfill finishes"
             )
         if dry_run:
             if was in {"running", "done", "discarded"}:
-                raise RelayError(_refusal(job_id, was))
+                raise RelayError(_cancel_error(job_id, was))
             return Cancelled(job_id, destination, entity_key, was)
         lane = {(destination, entity_key)} if destination is not None and entity_key is not None else set()
         async with lanes.lock(self._database, lane) as transaction:
             cancel = {"verb": "cancel", "statuses": [*CANCELLABLE, "dead"], "actor": self._actor, "why": reason or None}
             cancelled = await transaction.fetch("discard", {"ids": [job_id], "destinations": [destination], **cancel})
             if not cancelled:
-                found = await transaction.fetch("job_lane_status", {"id": job_id})
-                raise RelayError(_refusal(job_id, found[0].status if found else "deleted"))
+                rows = await transaction.fetch("job_lane_status", {"id": job_id})
+                raise RelayError(_cancel_error(job_id, rows[0].status if rows else "deleted"))
         return cancelled[0].into(Cancelled)
 
-    async def _endpoint(self, job: JobState) -> EndpointCondition | None:
-        found = await fetch_endpoint_rows(self._database, job.tenant, job.destination, cap=0)
-        return found[0].condition if found else None
+    async def _load_endpoint_condition(self, job: JobState) -> EndpointCondition | None:
+        rows = await fetch_endpoint_rows(self._database, job.tenant, job.destination, cap=0)
+        return rows[0].condition if rows else None
 
-    async def _states(self, ids: Sequence[int]) -> list[JobState]:
-        found, attempts, deliveries, disabled, responses = await self._database.transact(
+    async def _load_states(self, ids: Sequence[int]) -> list[JobState]:
+        job_rows, attempts, deliveries, disabled, responses = await self._database.transact(
             ("show", {"ids": list(ids), "cap": _AHEAD_CAP}),
             ("attempts", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
             ("deliveries", {"ids": list(ids), "limit": MAX_DELIVERIES}),
@@ -210,18 +214,18 @@ class Jobs:
         earlier: dict[int, list[EarlierDelivery]] = {}
         for row in deliveries:
             earlier.setdefault(row.job_id, []).append(row.into(EarlierDelivery))
-        states = [_state(row, failures.get(row.id, []), earlier.get(row.id, [])) for row in found]
+        states = [_job_state_from_row(row, failures.get(row.id, []), earlier.get(row.id, [])) for row in job_rows]
         bodies = {row.job_id: row.body for row in responses}
-        states = [_with_response(each, bodies[each.id]) if each.id in bodies else each for each in states]
-        return [replace(each, missed_by=missed_by.get(each.id, [])) for each in states]
+        states = [_with_response(state, bodies[state.id]) if state.id in bodies else state for state in states]
+        return [replace(state, missed_by=missed_by.get(state.id, [])) for state in states]
 
-    async def _contents(self, ids: Sequence[int]) -> dict[int, Content]:
-        [found] = await self._database.transact(("body", {"ids": list(ids)}))
-        return {job_id: Content(*text_or_base64(body), headers or {}) for job_id, body, headers in found}
+    async def _load_contents(self, ids: Sequence[int]) -> dict[int, Content]:
+        [rows] = await self._database.transact(("body", {"ids": list(ids)}))
+        return {job_id: Content(*text_or_base64(body), headers or {}) for job_id, body, headers in rows}
 
 
-def _refusal(job_id: int, status: str) -> str:
-    """Returns why a job with this status cannot be cancelled."""
+def _cancel_error(job_id: int, status: str) -> str:
+    """Returns the error message for a job whose status prevents its cancellation."""
     match status:
         case "running":
             return f"job {job_id} is running: an in-flight request cannot be cancelled; try again later"
@@ -233,21 +237,24 @@ def _refusal(job_id: int, status: str) -> str:
 
 
 async def add_request_preview(details: _Details, destinations: Mapping[str, Destination], database: str) -> _Details:
-    """Returns the same job with its `request`, which has a body only if the job has its `content`."""
-    own = destinations.get(details.job.destination or "")
-    if own is None or not own.requests or details.job.is_erased:
+    """Returns the details with `request` filled in. The preview includes a body only if `content` was loaded."""
+    destination = destinations.get(details.job.destination or "")
+    if destination is None or not destination.requests or details.job.is_erased:
         return details
-    return replace(details, request=await preview_request(details.job, details.content, own, database))
+    return replace(details, request=await preview_request(details.job, details.content, destination, database))
 
 
 def strip_responses(details: JobDetails) -> JobDetails:
-    """Returns the same job without what receivers responded."""
-    failures = [replace(each, response=None, response_base64=None) for each in details.job.failures]
+    """Returns a copy of the details with all response bodies removed."""
+    failures = [replace(failure, response=None, response_base64=None) for failure in details.job.failures]
     return replace(details, job=replace(details.job, failures=failures, response=None, response_base64=None))
 
 
 def text_or_base64(data: bytes, *, truncated: bool = False) -> tuple[str | None, str | None]:
-    """Returns (text, None) for UTF-8, else (None, base64). `cut` data can end within a character, which is dropped."""
+    """Returns (text, None) if `data` is valid UTF-8, and otherwise (None, base64).
+
+    If `truncated` is true, an incomplete character at the end of `data` is dropped.
+    """
     try:
         return codecs.getincrementaldecoder("utf-8")().decode(data, final=not truncated), None
     except UnicodeDecodeError:
@@ -259,7 +266,7 @@ def _with_response(job: JobState, body: bytes) -> JobState:
     return replace(job, response=text, response_base64=encoded)
 
 
-def _state(row: Row, failures: list[FailedAttempt], earlier: list[EarlierDelivery]) -> JobState:
+def _job_state_from_row(row: Row, failures: list[FailedAttempt], earlier: list[EarlierDelivery]) -> JobState:
     """Converts a row of show.sql."""
     holder = None if row.holder_id is None else row.into(Holder, prefix="holder_")
     operation = None if row.operation_at is None else row.into(LastOperation, prefix="operation_")

@@ -1,4 +1,4 @@
-"""Follows attempts as they end, and jobs as rules discard them."""
+"""Streams finished delivery attempts and rule-based discards by polling the database, like `tail -f`."""
 
 import asyncio
 import contextlib
@@ -14,17 +14,19 @@ from relay.model.endpoints import EndpointLabel
 from relay.rules.matching.discard import describe_discard
 
 _POLL_S = 1.0
-# Attempts are dated when their transaction begins, and seen after its commit.
+# Successive polls overlap by this much, because an attempt is timestamped when its transaction begins but becomes
+# visible only when it commits.
 _OVERLAP = timedelta(seconds=5)
-# How many failed and how many delivered ones are read each time.
+# The maximum number of failed attempts, and separately of finished jobs, that one poll reads.
 BATCH_SIZE = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class EndedAttempt:
-    """An attempt that ended at this time. `error` is None if the job was delivered.
+    """A delivery attempt that finished at the time `at`. `error` is None if the job was delivered.
 
-    With a `discard_reason` it is no attempt: that rule has discarded the job, and `error` says so.
+    If `discard_reason` is set, the entry is not an attempt. It records that a rule discarded the job, and `error`
+    describes the discard.
     """
 
     at: datetime
@@ -49,10 +51,10 @@ class EndedAttempt:
 async def recent_attempts(
     database: Database, *, destination: str | None, entity_key: str | None, limit: int
 ) -> list[EndedAttempt]:
-    """Returns at most `most` of the last attempts that match, the newest first."""
+    """Returns up to `limit` of the most recent attempts that match the filters, newest first."""
     filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "batch_size": BATCH_SIZE}
     [rows] = await database.transact(("tail", filters))
-    return await add_endpoint_labels(database, [_ended(row) for row in reversed(rows[-limit:])])
+    return await add_endpoint_labels(database, [_attempt_from_row(row) for row in reversed(rows[-limit:])])
 
 
 async def tail(
@@ -63,10 +65,10 @@ async def tail(
     entity_key: str | None,
     warn: Callable[[str], None],
 ) -> AsyncIterator[EndedAttempt]:
-    """Yields the attempts that match and end from now on, until `stop` is set. Calls `warn` if it skips some."""
-    [[(began,)]] = await database.transact(("now", {}))
-    since, known = began, set[str]()
-    polled_at, was_skipping = began, False
+    """Yields matching attempts as they finish, until `stop` is set. Calls `warn` if a poll has to skip attempts."""
+    [[(started_at,)]] = await database.transact(("now", {}))
+    since, seen_keys = started_at, set[str]()
+    polled_at, was_skipping = started_at, False
     while not stop.is_set():
         filters = {"since": since, "destination": destination, "entity_key": entity_key, "batch_size": BATCH_SIZE}
         [[(now,)], rows, [(is_skipping,)]] = await database.transact(
@@ -74,19 +76,21 @@ async def tail(
         )
         if is_skipping and not was_skipping:
             warn(
-                f"some attempts are not shown: more than {BATCH_SIZE:,} ended between two polls, across all destinations; "
-                "use `relay job list` for a complete list"
+                f"some attempts are not shown: more than {BATCH_SIZE:,} ended between two polls, across all "
+                "destinations; use `relay job list` for a complete list"
             )
         polled_at, was_skipping = now, is_skipping
-        ended = [_ended(row) for row in rows]
-        for each in await add_endpoint_labels(database, [each for each in ended if each.key not in known]):
-            yield each
-        since, known = max(began, now - _OVERLAP), {each.key for each in ended}
+        ended = [_attempt_from_row(row) for row in rows]
+        for attempt in await add_endpoint_labels(
+            database, [attempt for attempt in ended if attempt.key not in seen_keys]
+        ):
+            yield attempt
+        since, seen_keys = max(started_at, now - _OVERLAP), {attempt.key for attempt in ended}
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(stop.wait(), _POLL_S)
 
 
-def _ended(row: Row) -> EndedAttempt:
+def _attempt_from_row(row: Row) -> EndedAttempt:
     if row.discard_reason is None:
         return row.into(EndedAttempt)
     return row.into(EndedAttempt, error=f"discarded as {describe_discard(row.discard_reason, row.superseded_by)}")

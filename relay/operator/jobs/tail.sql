@@ -1,10 +1,10 @@
--- The attempts that ended since `since`: failed ones, and the last one of each delivered job. Jobs that a rule has
--- discarded are returned like the latter. At most `batch_size` failed attempts and as many finished jobs are read, the newest.
--- `destination` and `entity_key` select some; null selects all, and the destination `ep.*` all endpoints.
+-- Returns the failed attempts, deliveries and rule-based discards since `since`. Reads at most the newest `batch_size`
+-- failed attempts and the newest `batch_size` finished jobs, and then filters them by `destination` and `entity_key`. A
+-- null filter matches everything, and the destination `ep.*` matches all endpoints.
 --
 -- locks   none.
 -- index   attempt_failed_at, job_finished; job_pkey.
--- order   their end.
+-- order   end time, then job id.
 SELECT ended.*
   FROM ((SELECT a.failed_at AS at, a.job_id, a.claim, j.destination, j.tenant, j.topic, j.entity_key, a.attempt,
                 a.error_class || ': ' || a.detail AS error, NULL AS discard_reason, NULL::bigint AS superseded_by
@@ -14,7 +14,8 @@ SELECT ended.*
                   ORDER BY k.failed_at DESC
                   LIMIT %(batch_size)s) a
           CROSS JOIN LATERAL (
-                SELECT i.destination, i.tenant, i.topic, i.entity_key FROM outbox.job i WHERE i.id = a.job_id LIMIT 1) j)
+                SELECT i.destination, i.tenant, i.topic, i.entity_key
+                  FROM outbox.job i WHERE i.id = a.job_id LIMIT 1) j)
          UNION ALL
         (SELECT d.finished_at, d.id, d.claims, d.destination, d.tenant, d.topic, d.entity_key, d.attempts, NULL,
                 d.discard_reason, d.superseded_by

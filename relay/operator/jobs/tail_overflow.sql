@@ -1,5 +1,5 @@
--- Whether more than `batch_size` attempts have failed, or more than `batch_size` jobs have finished, since `since`. If so, tail.sql
--- cannot return them all.
+-- Returns whether more than `batch_size` attempts have failed, or more than `batch_size` jobs have finished, since
+-- `since`. If so, tail.sql cannot return them all.
 --
 -- locks   none.
 -- index   attempt_failed_at, job_finished.

@@ -17,9 +17,10 @@ _NEARLY_FULL_BYTES = 3_800
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """One entry of a job's timeline. `at` is None for its current state.
+    """One entry of a job's timeline. `at` is None for the entry that describes the job's current state.
 
-    Only requests have a duration, and as `request` their number in the job's story. `claim` identifies a failed one.
+    Only entries for HTTP requests have `duration_s` and `request`, the request's number in the job's `story`. For a
+    failed request, `claim` identifies the matching entry in the job's `failures`.
     """
 
     at: datetime | None
@@ -33,27 +34,27 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class TimelineRow:
-    """One row of a history for people: a moment, or several `moments` whose `requests` have failed alike."""
+    """One displayed row of a timeline: a single entry, or consecutive requests that failed with the same error."""
 
     moments: Sequence[Moment]
     requests: Sequence[SentRequest]
 
     @property
     def event(self) -> str:
-        """What happened."""
+        """The text that describes the row."""
         if not self.requests:
             return self.moments[0].event
         return f"{wording.request_range(self.requests)} {wording.describe_outcome(self.requests[0])}"
 
     @property
     def attempts(self) -> str | None:
-        """Which of its requests used an attempt."""
+        """The attempt numbers of the row's requests, as text, or None if the row has no requests."""
         return wording.attempts_used(self.requests) if self.requests else None
 
 
 @dataclass(frozen=True, slots=True)
 class ResponseGroup:
-    """The start of a response, in base64 unless it `is_text`, and the numbers of the requests that got it."""
+    """A stored response body and the numbers of the requests that received it. A binary `body` is base64-encoded."""
 
     body: str
     is_text: bool
@@ -66,7 +67,7 @@ class ResponseGroup:
 
     @property
     def requests(self) -> str:
-        """Such as `request 2`, `requests 1 to 8` or `requests 1, 4`."""
+        """The request numbers as text, such as `request 2`, `requests 1 to 8` or `requests 1, 4`."""
         first, *rest = self.numbers
         if len(rest) > 1 and rest[-1] == first + len(rest):
             return f"requests {first} to {rest[-1]}"
@@ -74,16 +75,23 @@ class ResponseGroup:
 
 
 def build_timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[Moment]:
-    """Returns the history of a job: its insert, requests and operations, and its end or `why` it waits now."""
+    """Returns a job's events in time order: its insertion, requests, operator actions and final outcome.
+
+    If the job is unfinished, the last entry is `why`, the explanation of its current status.
+    """
     moments = [Moment(job.created_at, "inserted", trace_id=producer_trace_id(job))]
     if job.scheduled_at and (job.attempts or job.due_in_s <= 0):
-        is_replayed = any(each.reason == "replay" for each in job.story.waits)
+        is_replayed = any(wait.reason == "replay" for wait in job.story.waits)
         moments.append(
             Moment(job.scheduled_at, "became due for a replay" if is_replayed else "became due as scheduled")
         )
-    failures = {each.claim: each for each in job.failures}
-    moments += [_sent(each, failures.get(each.claim or 0)) for each in job.story.requests if each.outcome != "running"]
-    moments += [_operated(each) for each in operations]
+    failures = {failure.claim: failure for failure in job.failures}
+    moments += [
+        _request_moment(request, failures.get(request.claim or 0))
+        for request in job.story.requests
+        if request.outcome != "running"
+    ]
+    moments += [_operation_moment(operation) for operation in operations]
     if job.status == "dead":
         moments.append(Moment(job.finished_at, "became a dead letter"))
     elif job.discard_reason is not None:
@@ -92,50 +100,53 @@ def build_timeline(job: JobState, operations: Sequence[Operation], why: str) -> 
         )
     elif job.status == "discarded" and not operations:
         moments.append(Moment(job.finished_at, "discarded"))
-    moments.sort(key=lambda each: each.at or job.created_at)
+    moments.sort(key=lambda moment: moment.at or job.created_at)
     return moments if job.finished_at else [*moments, Moment(None, why)]
 
 
 def producer_trace_id(job: JobState) -> str | None:
-    """Returns the id of the producer's trace."""
+    """Returns the trace id from the job's `traceparent`, or None if that is missing or invalid."""
     return job.traceparent.split("-")[1] if job.traceparent and valid_traceparent(job.traceparent) else None
 
 
 def collapse_timeline(job: JobState, moments: Sequence[Moment]) -> list[TimelineRow]:
-    """Returns the rows of a timeline. Equal failures with nothing between them share one."""
-    by_number = {each.number: each for each in job.story.requests}
+    """Converts timeline entries to display rows, merging consecutive identical failures into one row."""
+    by_number = {request.number: request for request in job.story.requests}
     entries: list[TimelineRow] = []
-    for each in moments:
-        request, last = by_number.get(each.request or 0), entries[-1] if entries else None
+    for moment in moments:
+        request, last = by_number.get(moment.request or 0), entries[-1] if entries else None
         if request and last and last.requests and wording.is_repeat_failure(last.requests[-1], request):
-            entries[-1] = TimelineRow([*last.moments, each], [*last.requests, request])
+            entries[-1] = TimelineRow([*last.moments, moment], [*last.requests, request])
         else:
-            entries.append(TimelineRow([each], [request] if request else []))
+            entries.append(TimelineRow([moment], [request] if request else []))
     return entries
 
 
 def group_responses(job: JobState) -> list[ResponseGroup]:
     """Returns each distinct stored response body. The latest one comes last."""
-    numbers = {each.claim: each.number for each in job.story.failed}
-    found: dict[tuple[str, bool], list[int]] = {}
-    for each in job.failures:
-        if (body := each.response or each.response_base64) and each.claim in numbers:
-            found.setdefault((body, bool(each.response)), []).append(numbers[each.claim])
+    numbers = {request.claim: request.number for request in job.story.failed}
+    by_body: dict[tuple[str, bool], list[int]] = {}
+    for failure in job.failures:
+        if (body := failure.response or failure.response_base64) and failure.claim in numbers:
+            by_body.setdefault((body, bool(failure.response)), []).append(numbers[failure.claim])
     if (body := job.response or job.response_base64) and job.story.requests:
-        found.setdefault((body, bool(job.response)), []).append(job.story.requests[-1].number)
-    return sorted((ResponseGroup(*key, got) for key, got in found.items()), key=lambda each: each.numbers[-1])
+        by_body.setdefault((body, bool(job.response)), []).append(job.story.requests[-1].number)
+    return sorted(
+        (ResponseGroup(*key, request_numbers) for key, request_numbers in by_body.items()),
+        key=lambda group: group.numbers[-1],
+    )
 
 
-def _sent(request: SentRequest, failure: FailedAttempt | None) -> Moment:
+def _request_moment(request: SentRequest, failure: FailedAttempt | None) -> Moment:
     event = f"request {request.number} {wording.describe_outcome(request)}"
     if failure is not None:
         at, took_s = failure.failed_at, failure.duration_s
         return Moment(at, event, took_s, failure.replica, failure.trace_id, failure.claim, request.number)
-    # A replica that does not record the answer does not record the duration either.
+    # A delivery without a recorded HTTP status has no recorded duration either.
     duration_s = (request.ended_at - request.began_at).total_seconds() if request.status else None
     return Moment(request.ended_at, event, duration_s, request=request.number)
 
 
-def _operated(each: Operation) -> Moment:
-    reason = f": {each.detail['why']}" if each.detail.get("why") else ""
-    return Moment(each.at, f"{each.verb} by {each.actor}{reason}")
+def _operation_moment(operation: Operation) -> Moment:
+    reason = f": {operation.detail['why']}" if operation.detail.get("why") else ""
+    return Moment(operation.at, f"{operation.verb} by {operation.actor}{reason}")

@@ -11,9 +11,9 @@ from relay.model.endpoints import ALL_ENDPOINTS
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One entry of the audit log: what `actor`, a person or a replica, did to a job or a destination.
+    """One audit log entry: an action (`verb`) that `actor`, a person or a replica, took on a job or destination.
 
-    The keys of `detail` depend on the verb: `why`, `was`, `marked`, `topics`, `generation` …
+    The keys of `detail` depend on the verb. Examples are `why`, `was`, `marked`, `topics` and `generation`.
     """
 
     id: int
@@ -26,8 +26,8 @@ class Operation:
 
 
 async def audit_log(database: Database, *, destination: str | None, job_id: int | None, limit: int) -> list[Operation]:
-    """Returns at most `limit` entries, newest first. None matches everything."""
-    if destination == ALL_ENDPOINTS:  # it would be compared as a name, and match nothing
+    """Returns up to `limit` audit log entries, newest first. A filter that is None matches every entry."""
+    if destination == ALL_ENDPOINTS:  # the query would treat the wildcard as a literal name and match nothing
         raise InvalidFieldError(
             "destination", f"the audit log cannot be filtered by {ALL_ENDPOINTS}; name one endpoint"
         )

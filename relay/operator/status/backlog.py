@@ -1,4 +1,4 @@
-"""Stores and reads the full count of unfinished jobs and dead letters that replicas share."""
+"""Serializes the full count of unfinished jobs and dead letters, which replicas share through outbox.backlog."""
 
 from collections.abc import Sequence
 from dataclasses import asdict, fields
@@ -7,31 +7,35 @@ from relay.database.row import Row
 from relay.database.statements import Parameters, as_jsonb
 from relay.rules.diagnosis.backlog import BacklogCount, JobCounts, TrendPoint
 
-#: Where a count stops: at twice the largest backlog that it is meant for, so that dead letters fit in too.
+#: A full count stops at this number of jobs: twice the largest supported backlog, to leave room for dead letters.
 MAX_COUNTED_JOBS = 10_000_000
-#: The name under which a count has the unrouted jobs.
+#: The placeholder destination name under which unrouted jobs are counted.
 UNROUTED = ""
-# These fields of a `BacklogCount` have no columns. They are keys of the unrouted jobs, which older replicas ignore.
-_EXTRAS = ("took_before_s", "stranded", "stamp", "changes_at_s", "counting_at_s")
-_FIELDS = frozenset(each.name for each in fields(JobCounts))
+# The `BacklogCount` fields that have no column in outbox.backlog. They are stored as extra JSON keys in the UNROUTED
+# entry, where older replicas ignore them.
+_EXTRA_FIELDS = ("took_before_s", "stranded", "stamp", "changes_at_s", "counting_at_s")
+_JOB_COUNTS_FIELDS = frozenset(field.name for field in fields(JobCounts))
 
 
 def deserialize(rows: Sequence[Row]) -> BacklogCount | None:
-    """Converts the result of backlog.sql. Another version may have written keys that this one does not know."""
+    """Converts the result of backlog.sql to a `BacklogCount`. Ignores unknown keys written by other relay versions."""
     if not rows:
         return None
     [row] = rows
-    counts = {name: JobCounts(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in row.counts.items()}
-    extras = {key: value for key, value in row.counts.get(UNROUTED, {}).items() if key in _EXTRAS}
+    counts = {
+        name: JobCounts(**{key: stored[key] for key in _JOB_COUNTS_FIELDS & stored.keys()})
+        for name, stored in row.counts.items()
+    }
+    extras = {key: value for key, value in row.counts.get(UNROUTED, {}).items() if key in _EXTRA_FIELDS}
     extras.setdefault("took_before_s", row.took_s)
-    earlier = [TrendPoint(*each) for each in row.earlier]
+    earlier = [TrendPoint(*point) for point in row.earlier]
     return BacklogCount(row.counted_at, row.age_s, row.took_s, row.complete, counts, earlier, **extras)
 
 
 def serialize(count: BacklogCount) -> Parameters:
     """Returns the parameters of backlog_write.sql."""
-    by_name = {name: asdict(each) for name, each in count.counts.items()}
-    by_name.setdefault(UNROUTED, {}).update({key: getattr(count, key) for key in _EXTRAS})
+    by_name = {name: asdict(counts) for name, counts in count.counts.items()}
+    by_name.setdefault(UNROUTED, {}).update({key: getattr(count, key) for key in _EXTRA_FIELDS})
     return {
         "counted_at": count.counted_at,
         "took_s": count.took_s,

@@ -1,7 +1,7 @@
--- The latest count of the backlog, and its age. No row before the first.
+-- Returns the latest stored full count of the backlog, and its age. Returns no row if none has been stored yet.
 --
--- The age is taken at this statement, since the count may have begun after the reader's transaction did. A negative age
--- would stand for a clock that was set back, and cause a second count.
+-- The age uses statement_timestamp() instead of now(), because the count may have started after the reader's
+-- transaction did. A negative age would be mistaken for a clock that was set back, and would trigger a second count.
 --
 -- locks   none.
 -- index   none: at most one row.

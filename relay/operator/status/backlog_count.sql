@@ -1,48 +1,60 @@
--- One step of the full count of unfinished jobs and dead letters; relay/operator/status/full_count.py adds the steps up.
--- Returns one row for each destination, and each reason for which its lanes wait; without any, one row of nulls. All
--- endpoints count as `ep.*`, and unrouted jobs as ''. Of the unregistered destinations only the first 200 by name are
--- returned, which include those of status.sql. In the first row, `others` has their names, with those of earlier steps.
+-- Counts one batch of unfinished jobs and dead letters. relay/operator/status/full_count.py sums the batches into the
+-- full count. Run backlog_settings.sql first. A lane is one entity's jobs for one destination.
 --
--- Every job belongs to one of the `parts`: a job that holds a lane to `lanes`, and another to that of its status. The
--- step reads `limit` entries of each part's index after a position, up to the destination `until`, or else up to the
--- last one: no constant sorts after every name in every collation. `rests` has the last position of each part that may
--- have more.
+-- Returns one row per destination and wait reason (`why`), or a single row of nulls if there are no jobs. All endpoints
+-- are counted under the name `ep.*`, and unrouted jobs under ''. Only the first 200 unregistered destinations by name
+-- are returned, which include all that status.sql returns. In the first row, `others` lists their names, merged with
+-- the names from earlier batches.
 --
--- Counting a job by its lane costs several times as much, so a pending job that `is_alone` there counts as one without.
+-- Batching:
 --
--- A step may end within a lane. That lane has a row of its own, with its sums so far in `open_lane`. The next step
--- gets these as a parameter, and replaces the row.
+-- - Every job belongs to exactly one of the `parts`: `lanes` if the job is in a lane, otherwise the part for its
+--   status.
+-- - A batch reads `limit` index entries per part, from the given keyset position up to the destination `until`. If
+--   `until` is null, it reads up to the last destination, because no constant sorts after every name in every
+--   collation.
+-- - `rests` contains the last position read in each part that may have more rows.
+-- - A batch can end in the middle of a lane. That lane gets a separate row, with its partial sums in `open_lane`. The
+--   next batch receives these sums as a parameter, and its result replaces the row.
+-- - Grouping by lane costs several times as much, so a pending job that is the only job in its lane (`is_alone`) is
+--   counted as if it had no lane.
 --
--- `why` is `dead`, `backoff` or `scheduled` if the lane's first job is in that state and others wait behind it.
--- Otherwise it is `moving`, as for jobs without a lane. `held_s` is the age of the oldest such first job. `queues` are
--- the lanes with several jobs, of which so many wait `behind` the first; `queued` of those are due or blocked.
+-- Time:
 --
--- `due_retries` are among the due jobs, and `due_early` are those of them whose planned attempt is still to come.
--- `postponed` are among the scheduled ones, but have been put off by a replica, as after a failure that is not charged.
--- `retry_in_s` is the time until the last retry or postponed job is due, and `next_retry_in_s` until the first.
+-- - A job is due if its `run_at` is not after statement_timestamp(). now() would miss jobs that were made due after
+--   this transaction began. All ages are relative to `at`, the start of the full count.
+-- - A job's lateness is measured from when it could first be sent, or from its last redrive. A replay resets it by
+--   setting `scheduled_at`. No job is late while the first job in its lane is scheduled for later.
 --
--- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
--- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
--- stood behind a dead job that has been redriven, and is not yet finished.
+-- Result columns:
 --
--- `has_bulk` says that a job of priority 3 is due, and `urgent_s` is the longest wait of a more urgent job that is due or
--- blocked. An untried due job counts from its `run_at`, since it may be an old one that has just inherited its priority.
---
--- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
--- what is due. All ages are those at the time `at`, when the count began.
---
--- `stranded` lanes are those of stranded.sql. `changes_in_s` is the time until the first pending job's time comes.
---
--- `late_id` is the last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are
--- at least half as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each.
--- `failing`, `death` and `lease` are arrays that end with the id of the oldest retry among those with the most attempts,
--- of the newest dead letter, and of the job whose lease expired first.
---
--- Runs after backlog_settings.sql. `took_s` is the statement's time on the server.
+-- - `why`: `dead`, `backoff` or `scheduled` if the lane's first job is in that state and other jobs wait behind it.
+--   `held_s` is the age of the oldest such first job. All other lanes, and jobs without a lane, are `moving`.
+-- - `queues`: the number of lanes with more than one job. `behind` counts the jobs after the first in those lanes, and
+--   `queued` counts the subset that is due or blocked.
+-- - `due_retries`: due jobs that have failed before. `due_early`: the subset whose planned attempt is still in the
+--   future.
+-- - `postponed`: jobs in `scheduled` that a replica deferred, for example after a failure that does not count as an
+--   attempt.
+-- - `next_retry_in_s`, `retry_in_s`: the time until the first and the last retry or postponed job is due.
+-- - `late_s`: the maximum lateness. `free_s`: the same, but excluding the time that a lane was blocked by a dead letter
+--   that has since been redriven and is still unfinished.
+-- - `queued_s`: like `free_s`, but only for lanes with more than one job. `late_id` is the last job in the most delayed
+--   of those lanes.
+-- - `has_bulk`: whether a job with priority 3 is due.
+-- - `urgent_s`: the longest wait of a due or blocked job with priority 0 to 2. For a due job without attempts, the wait
+--   starts at `run_at`, because an old job may have only just inherited its priority.
+-- - `stranded`: the number of lanes whose first job is blocked although no job is running; see stranded.sql.
+-- - `changes_in_s`: the time until the next pending job becomes due.
+-- - `busy`: the lengths of the lanes that have at least `busy_from` jobs and are at least half as long as the `longest`
+--   lane. `busy_ids` contains the last job in each of them.
+-- - `failing`, `death`, `lease`: sort keys, as arrays whose last element is a job id. They identify, respectively, the
+--   oldest of the retries with the most attempts, the newest dead letter, and the job whose lease expired first.
+-- - `took_s`: this statement's execution time on the server.
 --
 -- locks   none.
--- index   job_lane, job_due, job_dead and job_unrouted, each for `limit` entries and the dead ones between them;
---         job_running, which has only the jobs in flight; operation_job.
+-- index   job_lane, job_due, job_dead and job_unrouted: `limit` entries each, plus any dead tuples between them;
+--         job_running, which contains only in-flight jobs; operation_job.
 -- order   none.
 WITH job AS NOT MATERIALIZED (
     SELECT j.id, j.destination, j.entity_key, j.status, j.holds_lane, j.priority, j.attempts, j.run_at, j.planned_at,
@@ -69,7 +81,8 @@ entry AS (
       ORDER BY k.destination, k.entity_key, k.id
       LIMIT %(limit)s)
      UNION ALL
-    (SELECT 'pending', row_number() OVER (ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id), true, k.*
+    (SELECT 'pending', row_number() OVER (ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id),
+            true, k.*
        FROM job k
       WHERE 'pending' = ANY (%(parts)s::text[])
         AND k.status = 'pending'
@@ -77,7 +90,8 @@ entry AS (
                                       (SELECT z.destination FROM job z WHERE z.status = 'pending' AND z.destination > ''
                                         ORDER BY z.destination DESC LIMIT 1))
         AND (k.destination, k.priority, (k.attempts > 0), k.run_at, k.id)
-            > (%(destination)s::text, %(priority)s::smallint, %(retries)s::boolean, %(run_at)s::timestamptz, %(id)s::bigint)
+            > (%(destination)s::text, %(priority)s::smallint, %(retries)s::boolean,
+               %(run_at)s::timestamptz, %(id)s::bigint)
       ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id
       LIMIT %(limit)s)
      UNION ALL
@@ -98,8 +112,9 @@ entry AS (
       ORDER BY k.id
       LIMIT %(limit)s)
      UNION ALL
-    -- The jobs that route_skipped.sql has yet to make unrouted.
-    (SELECT 'skipped', row_number() OVER (ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id), true, k.*
+    -- Pending jobs without a destination, which route_skipped.sql has not yet marked as unrouted.
+    (SELECT 'skipped', row_number() OVER (ORDER BY k.destination, k.priority, (k.attempts > 0), k.run_at, k.id),
+            true, k.*
        FROM job k
       WHERE 'skipped' = ANY (%(parts)s::text[]) AND k.status = 'pending' AND k.destination IS NULL
         AND (k.priority, (k.attempts > 0), k.run_at, k.id)
@@ -123,7 +138,7 @@ rest AS MATERIALIZED (
       FROM scanned k
      WHERE k.place = %(limit)s
 ),
--- Each job is written as a lane of one job, so that the sums of the open lane can be added like a job.
+-- Each job is represented as a one-job lane, so that the partial sums in `open_lane` can be added as one more row.
 piece AS (
     SELECT j.destination, j.entity_key, 1 AS jobs, (j.state = 'due')::integer AS due,
            (j.state = 'backoff')::integer AS retrying, (j.state = 'scheduled')::integer AS scheduled,
@@ -144,13 +159,16 @@ piece AS (
            CASE WHEN j.entity_key IS NOT NULL THEN j.redriven_at END AS redriven_at,
            j.priority = 3 AND j.state = 'due' AS has_bulk,
            CASE WHEN j.priority < 3 AND j.state IN ('due', 'blocked')
-                THEN greatest(j.since, CASE WHEN j.state = 'due' AND j.attempts = 0 THEN j.run_at END) END AS urgent_since,
-           CASE WHEN j.attempts > 0 AND j.state IN ('due', 'backoff') THEN ARRAY[j.attempts, -j.id, j.id] END AS failing,
+                THEN greatest(j.since, CASE WHEN j.state = 'due' AND j.attempts = 0 THEN j.run_at END)
+           END AS urgent_since,
+           CASE WHEN j.attempts > 0 AND j.state IN ('due', 'backoff') THEN ARRAY[j.attempts, -j.id, j.id] END
+           AS failing,
            CASE WHEN j.state = 'dead' THEN ARRAY[date_part('epoch', j.finished_at)::bigint, j.id] END AS death,
            CASE WHEN j.locked_until < now() THEN ARRAY[date_part('epoch', j.locked_until)::bigint, j.id] END AS lease
       FROM (SELECT k.id, k.priority, k.attempts, k.run_at, k.planned_at, k.finished_at, k.locked_until,
                    coalesce(k.destination, '') COLLATE "C" AS destination,
-                   CASE WHEN k.part = 'lanes' AND (k.status <> 'pending' OR k.place = %(limit)s OR k.is_alone IS NOT TRUE)
+                   CASE WHEN k.part = 'lanes'
+                             AND (k.status <> 'pending' OR k.place = %(limit)s OR k.is_alone IS NOT TRUE)
                         THEN k.entity_key END COLLATE "C" AS entity_key,
                    CASE WHEN k.status <> 'pending' THEN k.status
                         WHEN k.run_at <= statement_timestamp() THEN 'due'
@@ -194,7 +212,8 @@ summed AS (
 ),
 lane AS (
     SELECT s.*, s.entity_key IS NOT NULL AS is_lane,
-           CASE WHEN (s.destination, s.entity_key) = (SELECT r.destination, r.entity_key FROM rest r WHERE r.part = 'lanes')
+           CASE WHEN (s.destination, s.entity_key)
+                     = (SELECT r.destination, r.entity_key FROM rest r WHERE r.part = 'lanes')
                 THEN to_json(s)::text END AS open_lane,
            CASE WHEN s.entity_key IS NULL OR s.jobs = 1 THEN 'moving'
                 WHEN s.first_id = s.first_dead THEN 'dead'

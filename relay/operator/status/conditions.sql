@@ -1,5 +1,6 @@
--- What the live replicas publish about each destination that they send to: how many replicas these are, and the states
--- of those that have a problem there. `destinations` selects some; null selects all.
+-- Returns the destination health that live replicas publish. Each row has the number of `replicas` that serve the
+-- destination, and the `states` of the replicas that report a problem with it. `destinations` filters by name; null
+-- selects all.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.
@@ -9,7 +10,7 @@ SELECT n.name, count(*) FILTER (WHERE n.state IS NULL)::integer AS replicas,
        extract(epoch FROM now())::float8 AS now_epoch_s
   FROM outbox.replica r
  CROSS JOIN LATERAL (
-       -- A look-up in `state` for each name would decompress the whole value each time.
+       -- Expand `state` once. Looking up each name separately would decompress the whole JSONB value every time.
        SELECT d.name, NULL::jsonb AS state FROM unnest(r.destinations) AS d (name)
         UNION ALL
        SELECT s.key, s.value FROM jsonb_each(r.state) s

@@ -1,19 +1,23 @@
--- The lanes that have waited longest: the holder, why it does not finish, and the number of jobs behind it.
+-- Returns the lanes that have waited longest. A lane is one entity's jobs for one destination, and its holder is the
+-- job that the rest of the lane waits for. Each row has the holder, the reason it is unfinished (`why`), and the number
+-- of jobs behind it, up to `cap`. The reason `retired` is reported only if the `retired` parameter is true.
 --
--- Walks from lane to lane in job_lane, at most `max_lanes` lanes of each destination, so that no destination hides another.
--- Dead holders are looked up separately, since they need a person. The lanes of the jobs in `late_ids` are added, which
--- a full count has found to be the latest. Lanes with a dead holder or with jobs behind the holder remain, and `show` of
--- them are returned, or all if that is null. Dead holders and the others take turns in the result, and so do the
--- destinations. Dead holders with nothing behind them come last, since `followed` is null for them.
--- Jobs behind a holder are counted up to `cap`. A retired destination is reported as the reason only if `retired` is
--- true.
+-- Candidate lanes come from three sources:
 --
--- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark
--- (relay/engine/vacuum/watermarks.py) gives the id of each lane's first job in `first_ids`, which replaces the walk
--- except for the destinations that the mark has `left_out`.
+-- - A skip scan of job_lane, limited to `max_lanes` per destination so that one destination cannot crowd out the rest.
+-- - A separate lookup of holders that are dead letters, because those need an operator's attention.
+-- - The lanes of the jobs in `late_ids`, which the full count found to be the most delayed.
+--
+-- A candidate qualifies if its holder is dead or has jobs behind it. Up to `show` lanes are returned, or all if `show`
+-- is null. They are picked alternately from dead and other holders, and round-robin across destinations. Dead holders
+-- with no jobs behind them are picked last, because their `followed` is null.
+--
+-- The skip scan has to read past dead tuples. To avoid that, a caller that has listed the lanes from a watermark
+-- (relay/engine/vacuum/watermarks.py) passes each lane's first job in `first_ids`. The skip scan then runs only for the
+-- destinations in `left_out`, which the watermark does not cover.
 --
 -- locks   none.
--- index   job_lane, one step per lane; job_standing; job_running for holders that run out of order; job_pkey;
+-- index   job_lane, one lookup per lane; job_standing; job_running for holders that run out of order; job_pkey;
 --         destination_pkey.
 -- order   the holder's age, oldest first.
 WITH RECURSIVE step AS (
@@ -41,7 +45,7 @@ WITH RECURSIVE step AS (
      WHERE s.number < %(max_lanes)s
 ),
 lane AS MATERIALIZED (
-    -- A lane that was found both ways keeps the lower id.
+    -- If several sources found the same lane, keep the row with the lowest job id.
     SELECT DISTINCT ON (f.destination, f.entity_key) f.destination, f.entity_key, f.id
       FROM (SELECT s.destination, s.entity_key, s.id FROM step s
              UNION ALL
@@ -79,14 +83,15 @@ lane AS MATERIALIZED (
      ORDER BY f.destination, f.entity_key, f.id
 ),
 candidate AS MATERIALIZED (
-    -- LIMIT keeps each look-up at one index step per lane, whatever the planner estimates.
+    -- The LIMITs force one index lookup per lane, regardless of the planner's estimates.
     SELECT s.destination, s.entity_key, h.*, l.followed,
            row_number() OVER (PARTITION BY s.destination, h.status = 'dead' ORDER BY l.followed, h.since) AS place
       FROM lane s
      CROSS JOIN LATERAL (
            SELECT coalesce((SELECT r.id
                               FROM outbox.job r
-                             WHERE r.status = 'running' AND r.destination = s.destination AND r.entity_key = s.entity_key
+                             WHERE r.status = 'running' AND r.destination = s.destination
+                               AND r.entity_key = s.entity_key
                              LIMIT 1), s.id) AS holder_id,
                   (SELECT true
                      FROM outbox.job f
@@ -111,14 +116,15 @@ waiting AS MATERIALIZED (
 SELECT w.destination, w.entity_key, w.id AS holder,
        CASE WHEN w.status = 'dead' THEN 'dead'
             WHEN w.status = 'running' THEN 'running'
-            -- First, since a job of a retired destination is sent only by a replica that still has the destination.
+            -- Takes precedence over the reasons below, because a retired destination's jobs are sent only by a replica
+            -- that is still configured with that destination.
             WHEN %(retired)s::boolean AND d.retired_at IS NOT NULL THEN 'retired'
             WHEN d.paused_at IS NOT NULL THEN 'paused'
             WHEN w.run_at > now() AND w.attempts > 0 THEN 'backoff'
             WHEN w.run_at > now() THEN 'scheduled'
             ELSE 'due' END AS why,
        behind.jobs AS behind,
-       -- A holder that is scheduled for later does not wait yet.
+       -- A holder that is scheduled for the future would have a negative age, so clamp the age to 0.
        greatest(extract(epoch FROM now() - w.since)::float8, 0) AS age_s
   FROM waiting w
   LEFT JOIN outbox.destination d ON d.name = w.destination

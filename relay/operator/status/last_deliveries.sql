@@ -1,9 +1,13 @@
--- When each of the `destinations` last delivered a job; `ep.*` stands for all endpoints.
+-- Returns when each of the `destinations` last had a successful delivery. `ep.*` stands for all endpoints.
 --
--- No index has the finished jobs of one destination. So `exact_s` is the age of its newest delivery among the newest
--- 1,000 finished jobs of the last two hours. The traffic knows the others, and those whose jobs are deleted at once:
--- `step_age_s` is the age of its newest step with a delivery, and `step_s` that step's length. Of the hours only the
--- newest 5,000 rows are read, which cover the last `covered_s`. `last_minute` has the deliveries of the last whole minute.
+-- Finished jobs are not indexed by destination, so two sources are combined:
+--
+-- - `exact_s` is the age of the destination's newest delivery among the newest 1,000 finished jobs of the last 2 hours.
+-- - outbox.traffic covers older deliveries, and jobs that are deleted immediately. `step_age_s` is the age of the
+--   newest time bucket with a delivery, and `step_s` is that bucket's length. Only the newest 5,000 hourly rows are
+--   read, which cover the last `covered_s` seconds.
+--
+-- `last_minute` is the number of deliveries in the last complete minute.
 --
 -- locks   none.
 -- index   job_finished and traffic_pkey, backwards from their ends.
@@ -27,7 +31,8 @@ minutes AS MATERIALIZED (
      GROUP BY t.destination
 ),
 hours AS MATERIALIZED (
-    SELECT h.destination AS name, max(h.at) FILTER (WHERE h.delivered > 0) AS at, min(h.at) AS first_at, count(*) AS steps
+    SELECT h.destination AS name, max(h.at) FILTER (WHERE h.delivered > 0) AS at,
+           min(h.at) AS first_at, count(*) AS steps
       FROM (SELECT t.destination, t.at, t.delivered
               FROM outbox.traffic t
              WHERE t.step = 'hour'

@@ -8,13 +8,17 @@ from relay.model.traffic import LastDelivery
 
 
 async def last_deliveries(database: Database, names: Iterable[str]) -> dict[str, LastDelivery]:
-    """Returns an entry for each of these destinations."""
-    return {row.name: _converted(row) for row in await database.fetch("last_deliveries", {"destinations": list(names)})}
+    """Returns the age of the last delivery and the recent delivery rate for each destination in `names`."""
+    return {
+        row.name: _last_delivery_from_row(row)
+        for row in await database.fetch("last_deliveries", {"destinations": list(names)})
+    }
 
 
-def _converted(row: Row) -> LastDelivery:
+def _last_delivery_from_row(row: Row) -> LastDelivery:
     per_s = row.last_minute / 60
-    # Replicas write their traffic some seconds after a delivery, which may be in the next step.
+    # Allow 60 s of slack: replicas write traffic statistics a few seconds late, so a delivery may be recorded in the
+    # next time bucket.
     if row.exact_s is not None and (row.step_age_s is None or row.exact_s <= row.step_age_s + 60):
         return LastDelivery(max(0.0, row.exact_s), max(0.0, row.exact_s), per_s)
     if row.step_age_s is None:

@@ -1,8 +1,11 @@
--- The last visit of a replica, unless the visits have stopped: one may fail, and the next may be 30 s late.
--- last_heartbeats.sql has the same limit. A visit that is as far in the future is from before the clock was set back.
+-- Returns the latest visit, which is a replica's brief periodic connection to a sleeping database. Returns no row if
+-- the visit is older than two intervals plus 30 s, which allows for one failed visit and one late visit.
+-- last_heartbeats.sql uses the same limit. A visit equally far in the future predates a clock reset, and is also
+-- ignored.
 --
--- `breakers` are those of visit_breakers.sql, unless an operator has ended the wait since. `others` are the
--- visitors with other destinations whose visits have not stopped either (visit.sql).
+-- `breakers` contains the circuit breaker states saved by visit_breakers.sql, except for destinations that an operator
+-- has resumed since. `others` lists the replicas with a different set of destinations that are also still visiting; see
+-- visit.sql.
 --
 -- locks   none.
 -- index   visit_pkey: at most one row; destination_pkey.
@@ -10,7 +13,8 @@ SELECT v.seen_at, greatest(0, extract(epoch FROM now() - v.seen_at))::float8 AS 
        v.every_s, v.destinations, v.endpoints, extract(epoch FROM now())::float8 AS now_epoch_s,
        (SELECT coalesce(jsonb_object_agg(b.key, b.value), '{}')
           FROM jsonb_each(v.findings #> '{(breakers),destinations}') b
-         WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.resumed_at > v.seen_at)) AS breakers,
+         WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.resumed_at > v.seen_at))
+       AS breakers,
        (SELECT coalesce(jsonb_agg(f.value), '[]')
           FROM jsonb_each(v.findings) f
          WHERE (f.value ->> 'until')::float8 - extract(epoch FROM now())

@@ -1,8 +1,7 @@
--- The recorded operations on jobs and destinations, the newest `limit` that match. A filter that is null matches
--- everything.
+-- Returns the newest `limit` audit log entries that match `job_id` and `destination`. A null filter matches everything.
 --
--- Three queries in one, of which the parameters select one. A single query for all filters would get a plan that reads
--- the whole table for the few rows of one job.
+-- The parameters enable exactly one of the three branches. A single query for all filter combinations would get a plan
+-- that scans the whole table to find the few entries of one job.
 --
 -- locks   none.
 -- index   operation_job, operation_destination or operation_pkey, read backwards.

@@ -1,7 +1,8 @@
--- The live replicas.
+-- Returns the live replicas: those with a heartbeat within the `alive` interval.
 --
--- A heartbeat in the future is from before the clock was set back, and does not count: any living replica corrects it
--- with its own (heartbeat.sql). Every other statement repeats this condition word for word, which a test checks.
+-- A heartbeat far in the future was written before the clock was set back, and is ignored. A replica that is still
+-- running overwrites it with its next heartbeat (heartbeat.sql). A test checks that every other statement about live
+-- replicas repeats this condition verbatim.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

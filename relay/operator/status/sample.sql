@@ -1,7 +1,8 @@
--- The latest sample of the gauges, its age and its mark (relay/engine/vacuum/watermarks.py). No row before the first, or if
--- the clock was set back since.
+-- Returns the latest stored sample of the gauges, with its age and its watermark (relay/engine/vacuum/watermarks.py).
+-- Returns no row if there is no sample yet, or if the clock was set back after the sample was taken.
 --
--- Runs after sample_lock.sql as a statement of its own, so that it sees what the previous owner of the lock committed.
+-- This must be a separate statement after sample_lock.sql, so that its snapshot includes what the previous owner of the
+-- lock committed.
 --
 -- locks   none.
 -- index   none: at most one row.

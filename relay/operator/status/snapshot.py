@@ -1,4 +1,8 @@
-"""A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas."""
+"""A snapshot of the outbox: every destination, the lanes that have waited longest, and the live replicas.
+
+To keep the snapshot cheap, its counts stop at a cap. Capped numbers are then replaced from the *full count*, a slower
+count of all unfinished jobs and dead letters that replicas compute periodically and share; see full_count.py.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -28,39 +32,43 @@ from relay.rules.diagnosis.backlog import BacklogCount, JobCounts, Outlook, buil
 from relay.rules.diagnosis.destination_condition import Condition, LastError, describe_blocker, summarize
 from relay.text.counts import pluralize
 
-# The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted
-# row can be on a page of its own, and there are five such counts: with 100 destinations, status.sql reads fewer than
-# 20,000 pages.
+# Each count in status.sql stops at a cap. COUNT_CAP is divided among the destinations, but each destination gets at
+# least the minimum. There are five such counts, and each counted row can be on a different page, so with 100
+# destinations status.sql reads fewer than 20,000 pages.
 COUNT_CAP = 2_000
 MIN_CAP_PER_DESTINATION = 20
-# How many lanes lanes.sql scans for all destinations together, at least one for each, and how many of them it returns.
+# The number of lanes that lanes.sql scans in total (but at least one per destination), and the number that it returns.
 MAX_LANES_SCANNED = 250
 MAX_LANES_SHOWN = 10
-# The limits of a full count that the caller takes itself. While no number has reached its cap, every caller counts
-# so many jobs, for so many seconds. Otherwise only a command counts, for longer.
-_SMALL_COUNT, _SMALL_COUNT_S = 50_000, 5.0
-_OWN_COUNT_S = 15.0
-# A backlog of so many jobs takes seconds to count, so its count can be many minutes old.
+# Limits for a full count that is run on demand. If no number has reached its cap, any caller runs a small count with
+# these job and time limits. Otherwise, only CLI commands run a count, with the longer timeout.
+_SMALL_COUNT, _SMALL_COUNT_TIMEOUT_S = 50_000, 5.0
+_COMMAND_COUNT_TIMEOUT_S = 15.0
+# A backlog of this many jobs takes seconds to count, so its stored count can be many minutes old.
 _LARGE_BACKLOG = 50_000
-# The counts that are taken from a full count together, so that a job that has changed its state is counted once.
-_UNFINISHED = ("due", "later", "retrying", "scheduled", "running", "blocked")
-_DEAD = ("dead", "standing_lanes")
-_FAULTS = "unusable rows of captured tables; see `relay capture`"
+# The fields in each group are replaced from the full count together, so that a job whose status has changed in the
+# meantime is not counted twice.
+_UNFINISHED_FIELDS = ("due", "later", "retrying", "scheduled", "running", "blocked")
+_DEAD_FIELDS = ("dead", "standing_lanes")
+_CAPTURE_ERRORS_NOTE = "unusable rows of captured tables; see `relay capture`"
 
 
 @dataclass(frozen=True, slots=True)
 class DestinationStatus:
-    """The state of one destination. Ages are in seconds, rates per second.
+    """The state of one destination. Ages are in seconds, and rates are per second.
 
-    `later` jobs are `retrying` or `scheduled`. `standing_lanes` are blocked by a dead job. `capped` names the
-    numbers that mean "or more"; `blocked_more` says the same of `blocked`. `outlook` is None if no job waits or runs,
-    and without a full count. `condition` is what the live replicas know of it,
-    None if no replica is connected or visits. `last_5_min` and `last_hour` have the attempts of all replicas,
-    None without any. `disagreement` is None unless live replicas have had different URLs or secrets for longer than a
-    rollout. `discarded_last_hour` has the number of jobs for each rule that has discarded any.
+    `later` is the total of `retrying` and `scheduled` jobs. `standing_lanes` is the number of entities blocked by a
+    dead letter. `capped` lists the fields whose values are lower bounds, and `blocked_more` is true if `blocked` is a
+    lower bound. `outlook` estimates when the backlog will drain. It is None if there are no unfinished jobs or no full
+    count of the backlog is available.
 
-    Since `failing_since`, attempts have failed and none has succeeded. `last_error` is the newest one of the last 10
-    minutes, or of a job that is still not delivered.
+    `condition` is the destination's health as reported by the replicas, or None if no replica serves the database.
+    `last_5_min` and `last_hour` summarize the attempts of all replicas, and are None if there were no attempts.
+    `disagreement` is None unless live replicas have used different URLs or secrets for longer than a rollout takes.
+    `discarded_last_hour` is the number of discarded jobs per rule.
+
+    `failing_since` is the time since which all attempts have failed. `last_error` is the newest error that occurred in
+    the last 10 minutes or belongs to a job that is still undelivered.
     """
 
     name: str
@@ -91,37 +99,40 @@ class DestinationStatus:
 
     @property
     def unfinished(self) -> int:
-        """The jobs that wait or run."""
+        """The number of pending, blocked and running jobs."""
         return self.due + self.later + self.running + self.blocked
 
     @property
     def waiting(self) -> int:
-        """The unfinished jobs, except those that are scheduled for later."""
+        """The number of unfinished jobs, excluding jobs that are scheduled for later."""
         return self.outlook.waiting if self.outlook else self.due + self.retrying + self.running + self.blocked
 
     @property
     def is_waiting_capped(self) -> bool:
-        """Whether `waiting` means "or more"."""
+        """Whether `waiting` is only a lower bound."""
         return self.display_cap("due", "retrying", "running", "blocked") is not None
 
     def display_cap(self, *names: str) -> int | None:
-        """The `cap` with which these numbers or their sum are printed: 0 if one means "or more", otherwise None."""
+        """Returns the `cap` argument for `pluralize`: 0 if any named field is a lower bound, otherwise None.
+
+        A cap of 0 makes every number print as a lower bound.
+        """
         return 0 if any(name in self.capped for name in names) else None
 
     @property
     def delay_reason(self) -> str | None:
-        """Why replicas send nothing to it, or less than they could; None if nothing is wrong."""
-        remarks = [
+        """The reason why deliveries to this destination are stopped or slowed, or None if they are not."""
+        reasons = [
             f"paused: {self.paused_why}" if self.paused_why else "",
             "retired" if self.retired else "",
-            "" if self.registered else _FAULTS if self.name == ERROR_DESTINATION else "not registered",
+            "" if self.registered else _CAPTURE_ERRORS_NOTE if self.name == ERROR_DESTINATION else "not registered",
         ]
-        return ", ".join(filter(None, remarks)) or describe_blocker(self.condition)
+        return ", ".join(filter(None, reasons)) or describe_blocker(self.condition)
 
 
 @dataclass(frozen=True, slots=True)
 class LiveReplica:
-    """A live replica, and for how many seconds it has been running."""
+    """A live replica. `connected_s` is the number of seconds since it started."""
 
     name: str
     version: str
@@ -130,10 +141,12 @@ class LiveReplica:
 
 @dataclass(frozen=True, slots=True)
 class WaitingLane:
-    """A lane with jobs behind its holder, or with a dead holder.
+    """A stalled or queued lane (one entity's jobs for one destination).
 
-    `why` tells what keeps the holder: dead, running, retired, paused, backoff, scheduled or due. `behind` counts the
-    jobs behind it; `cap` means "or more".
+    `holder` is the id of the job that the rest of the lane waits for. A lane is listed if its holder is a dead letter
+    or has jobs behind it. `why` is the reason that the holder is unfinished: dead, running, retired, paused, backoff,
+    scheduled or due. `behind` is the number of jobs behind the holder, and is a lower bound if it equals the status's
+    `cap`.
     """
 
     destination: str
@@ -148,13 +161,18 @@ class WaitingLane:
 class Status:
     """Everything that `relay status` shows.
 
-    Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
-    `outlook`. Without a full count they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind`
-    always stops at `cap`. `lanes` are those with the oldest holders, among each destination's most delayed lanes and a
-    sample of its others. `vacuum_holder` is None unless somebody holds back vacuum. `destinations` and `lanes` leave
-    the endpoints out. `endpoints` has them all together, and is None if they are not enabled and none exists. `asleep`
-    is None unless the database sleeps: then it has no `replicas`, and is served nevertheless. Only
-    `relay.operator.findings.diagnosis.examine` fills `findings` and `next_timer_at`. `count_age_s` is the count's age.
+    Live counts stop at `cap`. Numbers of unfinished or dead jobs that reach it are taken from the periodic full count
+    of the backlog, as is each `outlook`. `counted_at` and `count_age_s` are the time and age of that count. If no full
+    count is available, `capped` and `unrouted_more` mark the numbers that are lower bounds. A lane's `behind` always
+    stops at `cap`.
+
+    `lanes` lists the lanes that have waited longest, chosen from each destination's most delayed lanes and a sample of
+    its other lanes. `destinations` and `lanes` exclude endpoints. `endpoints` summarizes all endpoints, and is None if
+    they are disabled and none exist.
+
+    `vacuum_holder` is None unless something is blocking vacuum. `asleep` is None unless the database is sleeping, in
+    which case `replicas` is empty but the database is still served. `findings` and `next_timer_at` are filled in only
+    by `relay.operator.findings.diagnosis.diagnose`.
     """
 
     cap: int
@@ -174,53 +192,54 @@ class Status:
 
     @property
     def is_served(self) -> bool:
-        """Whether a replica is connected, or visits the database while it sleeps."""
+        """Whether a replica is connected to the database, or checks it periodically while it sleeps."""
         return bool(self.replicas or self.asleep)
 
     @property
     def reaches_cap(self) -> bool:
-        """Whether a number has reached `cap`, and so may be that of `counted_at`."""
-        numbers = [self.unrouted, *(max(each.unfinished, each.dead) for each in self.destinations)]
+        """Whether any number has reached `cap`, and may therefore come from the older full count at `counted_at`."""
+        numbers = [self.unrouted, *(max(destination.unfinished, destination.dead) for destination in self.destinations)]
         if self.endpoints:
             numbers += [self.endpoints.counts.waiting, self.endpoints.counts.dead]
         return max(numbers) >= self.cap
 
     @property
     def has_unfinished(self) -> bool:
-        """Whether any job waits, runs, is unrouted or is a dead letter."""
+        """Whether there are any pending, blocked, running, unrouted or dead jobs."""
         if self.unrouted or (self.endpoints and (self.endpoints.counts.waiting or self.endpoints.counts.dead)):
             return True
-        return any(each.due or each.later or each.running or each.blocked or each.dead for each in self.destinations)
+        return any(row.due or row.later or row.running or row.blocked or row.dead for row in self.destinations)
 
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """The effect that a change would have. `changes` is false if nothing would change."""
+    """The dry-run result of a pause or resume. `sentence` describes it, and `changes` is false if it has no effect."""
 
     changes: bool
     sentence: str
 
 
 async def load_status(database: Database, registered: int, *, may_count: bool = False) -> Status:
-    """Returns the snapshot; see `load_status_and_count`."""
-    found, _ = await load_status_and_count(database, registered, may_count=may_count)
-    return found
+    """Like `load_status_and_count`, but returns only the snapshot."""
+    snapshot, _ = await load_status_and_count(database, registered, may_count=may_count)
+    return snapshot
 
 
 async def load_status_and_count(
     database: Database, registered: int, *, may_count: bool, progress: ProgressCallback = no_progress
 ) -> tuple[Status, BacklogCount | None]:
-    """Returns the snapshot, and the full count that it has used. `registered` is the number of destinations.
+    """Returns the snapshot and the full count that it used. `registered` is the number of registered destinations.
 
-    The cost does not grow with the table, unless the caller `may_count` and the replicas have no count that helps.
+    The cost is independent of the table's size, with one exception: if `may_count` is true and the stored full count is
+    missing, stale or insufficient, this function runs its own full count.
     """
     cap = per_destination(COUNT_CAP, registered, minimum=MIN_CAP_PER_DESTINATION)
     samples, [vacuum], setting, counts = await database.transact(
         ("sample", {}), ("vacuum", {}), ("endpoint_setting", {}), ("backlog", {})
     )
-    mark = watermarks.deserialize(samples[0].mark) if samples else None
-    listing = await watermarks.list_unfinished_since(database, mark)
-    found, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
+    watermark = watermarks.deserialize(samples[0].mark) if samples else None
+    listing = await watermarks.list_unfinished_since(database, watermark)
+    rows, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
         ("status", status_parameters(listing, cap=cap, running=True)),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
@@ -229,90 +248,108 @@ async def load_status_and_count(
         ("traffic_recent", {}),
         FINGERPRINTS_STATEMENT,
     )
-    known = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
+    conditions = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
     traffic, discards = parse_recent_traffic(attempts), parse_discards(attempts)
     disagreeing, sleep = find_disagreements(fingerprints), sleep_status(visits, replicas)
-    last = await last_deliveries(database, [ALL_ENDPOINTS, *(row.name for row in found)])
+    last_delivery_by_name = await last_deliveries(database, [ALL_ENDPOINTS, *(row.name for row in rows)])
     destinations = [
         replace(
-            each,
-            last_delivery=last[each.name],
-            condition=known.get(each.name) or fallback_condition(each.name, visits, replicas),
-            last_5_min=traffic.get((each.name, 5)),
-            last_hour=traffic.get((each.name, 60)),
-            disagreement=disagreeing.get(each.name),
-            discarded_last_hour=discards.get(each.name, {}),
+            destination,
+            last_delivery=last_delivery_by_name[destination.name],
+            condition=conditions.get(destination.name) or fallback_condition(destination.name, visits, replicas),
+            last_5_min=traffic.get((destination.name, 5)),
+            last_hour=traffic.get((destination.name, 60)),
+            disagreement=disagreeing.get(destination.name),
+            discarded_last_hour=discards.get(destination.name, {}),
         )
-        for each in build_destination_statuses(found, listing, cap=cap)
+        for destination in build_destination_statuses(rows, listing, cap=cap)
     ]
     enabled = any(row.enabled for row in setting)
-    endpoints = replace(await load_summary(database, traffic), last_delivery=last[ALL_ENDPOINTS]) if setting else None
+    endpoints = (
+        replace(await load_summary(database, traffic), last_delivery=last_delivery_by_name[ALL_ENDPOINTS])
+        if setting
+        else None
+    )
     snapshot = Status(
         cap=cap,
         destinations=destinations,
         lanes=[],
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
-        vacuum_holder=vacuum_holder(vacuum, has_watermark=mark is not None),
+        vacuum_holder=vacuum_holder(vacuum, has_watermark=watermark is not None),
         endpoints_enabled=enabled,
         endpoints=endpoints if endpoints and (enabled or endpoints.counts.total) else None,
         asleep=sleep,
         unrouted_more=unrouted >= cap,
     )
-    count = await _count_for(
-        database, snapshot, backlog.deserialize(counts), may_count=may_count, marked=mark is not None, progress=progress
+    count = await _get_full_count(
+        database,
+        snapshot,
+        backlog.deserialize(counts),
+        may_count=may_count,
+        has_watermark=watermark is not None,
+        progress=progress,
     )
-    some = lanes_parameters([each.name for each in destinations], listing, MAX_LANES_SCANNED, count)
-    [lanes] = await database.transact(("lanes", {**some, "show": MAX_LANES_SHOWN, "cap": cap, "retired": True}))
-    return replace(_corrected(snapshot, count), lanes=[row.into(WaitingLane) for row in lanes]), count
+    parameters = lanes_parameters([destination.name for destination in destinations], listing, MAX_LANES_SCANNED, count)
+    [lanes] = await database.transact(("lanes", {**parameters, "show": MAX_LANES_SHOWN, "cap": cap, "retired": True}))
+    return replace(_uncap_snapshot(snapshot, count), lanes=[row.into(WaitingLane) for row in lanes]), count
 
 
-async def _count_for(
+async def _get_full_count(
     database: Database,
     snapshot: Status,
-    shared: BacklogCount | None,
+    stored: BacklogCount | None,
     *,
     may_count: bool,
-    marked: bool,
+    has_watermark: bool,
     progress: ProgressCallback,
 ) -> BacklogCount | None:
-    """Returns the full count for a snapshot. While vacuum is held back, even a small backlog is slow to count."""
-    recent = shared if shared and shared.is_recent else None
+    """Returns the full count to use for a snapshot: the stored count, a new count, or None.
+
+    `has_watermark` means that vacuum is blocked. Dead tuples then make even a small backlog slow to count.
+    """
+    recent = stored if stored and stored.is_recent else None
     if not _is_capped(snapshot):
         if not snapshot.has_unfinished:
             return None
-        if marked:
+        if has_watermark:
             return recent
-        return await full_count.count_with_timeout(database, shared, max_jobs=_SMALL_COUNT, timeout_s=_SMALL_COUNT_S)
-    if may_count and _is_capped(_corrected(snapshot, recent)):
         return await full_count.count_with_timeout(
-            database, shared, max_jobs=backlog.MAX_COUNTED_JOBS, timeout_s=_OWN_COUNT_S, progress=progress
+            database, stored, max_jobs=_SMALL_COUNT, timeout_s=_SMALL_COUNT_TIMEOUT_S
+        )
+    if may_count and _is_capped(_uncap_snapshot(snapshot, recent)):
+        return await full_count.count_with_timeout(
+            database, stored, max_jobs=backlog.MAX_COUNTED_JOBS, timeout_s=_COMMAND_COUNT_TIMEOUT_S, progress=progress
         )
     return recent
 
 
 def _is_capped(snapshot: Status) -> bool:
-    """Whether a count of jobs is only a lower bound."""
-    census = snapshot.endpoints.counts if snapshot.endpoints else None
-    of_destinations = any(each.display_cap(*_UNFINISHED, *_DEAD) is not None for each in snapshot.destinations)
-    return of_destinations or snapshot.unrouted_more or bool(census and (census.waiting_more or census.dead_more))
+    """Whether any job count in the snapshot is only a lower bound."""
+    counts = snapshot.endpoints.counts if snapshot.endpoints else None
+    is_destination_capped = any(
+        destination.display_cap(*_UNFINISHED_FIELDS, *_DEAD_FIELDS) is not None for destination in snapshot.destinations
+    )
+    return is_destination_capped or snapshot.unrouted_more or bool(counts and (counts.waiting_more or counts.dead_more))
 
 
-def _corrected(snapshot: Status, count: BacklogCount | None) -> Status:
+def _uncap_snapshot(snapshot: Status, count: BacklogCount | None) -> Status:
     if count is None:
         return snapshot
-    unrouted, more = uncap_unrouted(snapshot.unrouted, count) if snapshot.unrouted_more else (snapshot.unrouted, False)
+    unrouted, is_capped = (
+        uncap_unrouted(snapshot.unrouted, count) if snapshot.unrouted_more else (snapshot.unrouted, False)
+    )
     if endpoints := snapshot.endpoints:
-        census, own = merge_full_count(endpoints.counts, count), count.for_destination(ALL_ENDPOINTS)
-        is_known = count.complete and census.waiting and not census.waiting_more
-        known = build_outlook(own, census.waiting + own.running, is_sending=False) if is_known else None
-        endpoints = replace(endpoints, counts=census, outlook=known)
-    destinations = [uncap_destination(each, count) for each in snapshot.destinations]
+        counts, counted = merge_full_count(endpoints.counts, count), count.for_destination(ALL_ENDPOINTS)
+        is_known = count.complete and counts.waiting and not counts.waiting_more
+        outlook = build_outlook(counted, counts.waiting + counted.running, is_sending=False) if is_known else None
+        endpoints = replace(endpoints, counts=counts, outlook=outlook)
+    destinations = [uncap_destination(destination, count) for destination in snapshot.destinations]
     return replace(
         snapshot,
         destinations=destinations,
         unrouted=unrouted,
-        unrouted_more=more,
+        unrouted_more=is_capped,
         endpoints=endpoints,
         counted_at=count.counted_at,
         count_age_s=count.age_s,
@@ -320,74 +357,80 @@ def _corrected(snapshot: Status, count: BacklogCount | None) -> Status:
 
 
 def uncap_unrouted(at_least: int, count: BacklogCount | None) -> tuple[int, bool]:
-    """Returns the number of unrouted jobs, whose count has reached its cap, and whether it still means "or more"."""
+    """Replaces `at_least`, a capped number of unrouted jobs, with the number from the full count if possible.
+
+    Also returns whether the result is still a lower bound.
+    """
     if count is None or (jobs := count.for_destination(UNROUTED).unrouted) < at_least:
         return at_least, True
     return jobs, not count.complete
 
 
-def uncap_destination(each: DestinationStatus, count: BacklogCount | None) -> DestinationStatus:
-    """Returns a destination with its `outlook`, and the numbers of a full count in place of those that are capped.
+def uncap_destination(destination: DestinationStatus, count: BacklogCount | None) -> DestinationStatus:
+    """Replaces a destination's capped numbers with the numbers from the full count, and adds its `outlook`.
 
-    A count that has fewer jobs than have just been seen is out of date, and corrects nothing. So is one whose
-    large backlog of due jobs has gone since.
+    The numbers are not replaced if the full count is stale: if it has fewer jobs than the live counts, or if it shows a
+    large backlog of due jobs that has since drained.
     """
     if count is None:
-        return each
-    own = count.for_destination(each.name)
-    has_drained = "due" not in each.capped and own.due >= each.due + _LARGE_BACKLOG
-    is_still_valid = own.unfinished >= each.unfinished and not has_drained
-    for names, is_current in ((_UNFINISHED, is_still_valid), (_DEAD, own.dead >= each.dead)):
-        if is_current and each.display_cap(*names) is not None:
-            numbers = {name: getattr(own, name) for name in names}
-            capped = {*each.capped} - {*names} if count.complete else {*each.capped, *names}
-            each = replace(each, **numbers, capped=sorted(capped), blocked_more="blocked" in capped)
-    if not (count.complete and each.unfinished and each.display_cap(*_UNFINISHED) is None):
-        return each
-    if each.unfinished == each.scheduled and own.unfinished != own.scheduled:
-        own = JobCounts()  # the late jobs were delivered since the count
-    own = replace(own, retrying=each.retrying, scheduled=each.scheduled)
-    is_sending = each.delay_reason is None and each.failing_since is None
-    attempt_s = each.last_5_min.p50_s if each.last_5_min else None
-    return replace(each, outlook=build_outlook(own, each.unfinished, is_sending=is_sending, attempt_s=attempt_s))
+        return destination
+    counted = count.for_destination(destination.name)
+    has_drained = "due" not in destination.capped and counted.due >= destination.due + _LARGE_BACKLOG
+    is_still_valid = counted.unfinished >= destination.unfinished and not has_drained
+    for names, is_current in ((_UNFINISHED_FIELDS, is_still_valid), (_DEAD_FIELDS, counted.dead >= destination.dead)):
+        if is_current and destination.display_cap(*names) is not None:
+            numbers = {name: getattr(counted, name) for name in names}
+            capped = {*destination.capped} - {*names} if count.complete else {*destination.capped, *names}
+            destination = replace(destination, **numbers, capped=sorted(capped), blocked_more="blocked" in capped)
+    if not (count.complete and destination.unfinished and destination.display_cap(*_UNFINISHED_FIELDS) is None):
+        return destination
+    if destination.unfinished == destination.scheduled and counted.unfinished != counted.scheduled:
+        counted = JobCounts()  # only scheduled jobs remain, so the full count's backlog has been delivered
+    counted = replace(counted, retrying=destination.retrying, scheduled=destination.scheduled)
+    is_sending = destination.delay_reason is None and destination.failing_since is None
+    attempt_s = destination.last_5_min.p50_s if destination.last_5_min else None
+    return replace(
+        destination, outlook=build_outlook(counted, destination.unfinished, is_sending=is_sending, attempt_s=attempt_s)
+    )
 
 
 def status_parameters(
     listing: UnfinishedListing | None, *, cap: int, running: bool, count: BacklogCount | None = None
 ) -> Parameters:
-    """Returns the parameters of status.sql, which does not count what the `listing` already has.
+    """Returns the parameters for status.sql, which skips the counts that `listing` already provides.
 
-    The listing has the unfinished jobs as read from a mark, which skips dead rows; see `relay.engine.vacuum.watermarks`.
+    `listing` contains the unfinished jobs, read from a watermark to avoid scanning dead tuples; see
+    `relay.engine.vacuum.watermarks`.
     """
-    known = count.counts if count and count.complete else {}
-    large = [name for name, each in known.items() if each.unfinished >= max(_LARGE_BACKLOG, 2 * cap)]
+    by_destination = count.counts if count and count.complete else {}
+    large = [name for name, counts in by_destination.items() if counts.unfinished >= max(_LARGE_BACKLOG, 2 * cap)]
     return {"cap": cap, "running": running, "left_out": list(listing.excluded) if listing else None, "large": large}
 
 
 def build_destination_statuses(
     rows: Sequence[Row], listing: UnfinishedListing | None, *, cap: int
 ) -> list[DestinationStatus]:
-    """Returns the rows of status.sql, with the counts that it left to the `listing`."""
+    """Converts the rows of status.sql, and fills in the counts that the statement skipped from `listing`."""
     counts = unfinished_jobs.count_by_destination(listing.jobs, cap=cap) if listing else {}
 
-    def filled(each: DestinationStatus) -> DestinationStatus:
-        if listing is None or each.name in listing.excluded:
-            return each
-        return replace(each, **counts.get(each.name, unfinished_jobs.JobCounts())._asdict())
+    def with_listed_counts(status: DestinationStatus) -> DestinationStatus:
+        if listing is None or status.name in listing.excluded:
+            return status
+        return replace(status, **counts.get(status.name, unfinished_jobs.JobCounts())._asdict())
 
-    def with_capped(each: DestinationStatus, row: Row) -> DestinationStatus:
-        caps = dict.fromkeys(_UNFINISHED, row.cap) | dict.fromkeys(_DEAD, cap)
-        capped = {name for name, most in caps.items() if getattr(each, name) >= most}
-        capped |= {name for name, more in (("blocked", each.blocked_more), ("done_per_s", row.rate_more)) if more}
-        return replace(each, capped=sorted(capped))
+    def with_capped(status: DestinationStatus, row: Row) -> DestinationStatus:
+        caps = dict.fromkeys(_UNFINISHED_FIELDS, row.cap) | dict.fromkeys(_DEAD_FIELDS, cap)
+        capped = {name for name, limit in caps.items() if getattr(status, name) >= limit}
+        capped |= {name for name, more in (("blocked", status.blocked_more), ("done_per_s", row.rate_more)) if more}
+        return replace(status, capped=sorted(capped))
 
-    return [with_capped(filled(row.into(DestinationStatus)), row) for row in rows]
+    return [with_capped(with_listed_counts(row.into(DestinationStatus)), row) for row in rows]
 
 
 def lanes_parameters(
     names: Sequence[str], listing: UnfinishedListing | None, lanes: int, count: BacklogCount | None
 ) -> Parameters:
-    """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
+    """Returns the parameters for lanes.sql. `lanes` is the total number of lanes to scan, divided among `names`."""
     max_lanes = per_destination(lanes, len(names))
     first_ids = None if listing is None else unfinished_jobs.blocking_head_ids(listing.jobs, limit=max_lanes)
     late_ids = [job_id for name in names for job_id in count.for_destination(name).lane_ids] if count else []
@@ -402,15 +445,18 @@ def lanes_parameters(
 
 
 def forecast(status: Status, destination: str, verb: Literal["pause", "resume"], *, now: bool) -> Forecast:
-    """Returns what a pause or resumption of the destination would do. With `now`, replicas also end their own waits."""
-    found = next((each for each in status.destinations if each.name == destination), None)
-    paused_why, due = (found.paused_why, found.due) if found else (None, 0)
-    jobs, effects = pluralize(due, "due job", cap=found.display_cap("due") if found else None), []
+    """Predicts the effect of pausing or resuming a destination.
+
+    `now` corresponds to `relay resume --now`, which also makes replicas end their own waits, such as an open breaker.
+    """
+    current = next((row for row in status.destinations if row.name == destination), None)
+    paused_why, due = (current.paused_why, current.due) if current else (None, 0)
+    jobs, effects = pluralize(due, "due job", cap=current.display_cap("due") if current else None), []
     if verb == "pause":
         waits = f"{jobs} and all new jobs would wait"
         effects.append("pausing again would replace the reason and the end time" if paused_why else waits)
     if verb == "resume" and paused_why:
-        reason = None if now else describe_blocker(found.condition if found else None)
+        reason = None if now else describe_blocker(current.condition if current else None)
         when = " at the next visit or wake request" if status.asleep else ""
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
     if now:
@@ -421,5 +467,5 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
 
 
 def per_destination(total: int, destinations: int, *, minimum: int = 1) -> int:
-    """Returns the share of `total` for each destination, at least `least`."""
+    """Divides `total` evenly among the destinations, giving each at least `minimum`."""
     return max(minimum, total // max(1, destinations))

@@ -1,25 +1,30 @@
--- The state of each destination that is registered or has unfinished jobs, one row each.
+-- Returns one row of job counts and state for each destination that is registered or has unfinished or dead jobs.
 --
--- Of the unregistered destinations only the first 100 by name are returned. Producers may have made up any number of
--- them, and each costs about 60 pages. One step skips all endpoints.
+-- Only the first 100 unregistered destinations by name are returned, because producers can invent any number of names,
+-- and each costs about 60 page reads. The scan skips all endpoints in one jump.
 --
--- Every count stops at `cap`, so that the cost does not grow with the table; a count of `cap` means "or more". Blocked
--- jobs have no index of their own. They are counted among the first `cap` jobs with `holds_lane`, and `blocked_more`
--- says that there are others. The rate covers the newest 2,000 finished jobs of all destinations, at most one minute.
--- If those finished within a second, it is a lower bound, and `rate_more` is set.
+-- Every count stops at `cap`, so that the cost does not grow with the table. A count equal to `cap` is a lower bound.
+-- Blocked jobs have no index of their own, so they are counted among the first `cap` jobs with `holds_lane`, and
+-- `blocked_more` is true if there may be more. `done_per_s` is computed from the newest 2,000 finished jobs across all
+-- destinations, within the last minute. If all 2,000 finished within one second, the rate is a lower bound, and
+-- `rate_more` is true.
 --
--- The `large` destinations have so many unfinished jobs that their numbers come from the full count anyway. Their counts
--- of these jobs stop at a tenth of the cap, which is returned as their `cap`.
+-- `large` lists the destinations whose backlog is so large that the caller will use the full count (backlog_count.sql)
+-- anyway. Their counts of unfinished jobs stop at a tenth of the cap. The `cap` column is the cap that was applied.
 --
--- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
--- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
--- and unregistered destinations, and returns 0 for the others. A caller that knows unfinished jobs from a mark
--- (relay/engine/vacuum/watermarks.py) gives the destinations that it has `left_out`; otherwise that is null. Of all others
--- the statement then counts no pending, running or blocked job, and passes no dead entry if they are registered.
+-- While vacuum is blocked, job_due and job_running keep a dead tuple for every delivered job. This statement reads past
+-- the dead tuples in job_due once. Two parameters avoid further work:
+--
+-- - If `running` is false, running jobs are counted only for retired and unregistered destinations, and are 0
+--   elsewhere.
+-- - `left_out` is null unless the caller has already listed the unfinished jobs from a watermark
+--   (relay/engine/vacuum/watermarks.py). It then names the destinations that the watermark does not cover. For all
+--   other destinations, no pending, running or blocked jobs are counted, and no dead tuples are read if they are
+--   registered.
 --
 -- locks   none.
--- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are found by
---         stepping from one to the next in job_due, job_running and job_dead, in the gaps between the registered ones.
+-- index   one per count: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are
+--         found by a skip scan of job_due, job_running and job_dead, in the gaps between registered names.
 -- order   name.
 WITH RECURSIVE step AS (
     SELECT '' AS name
@@ -36,11 +41,14 @@ WITH RECURSIVE step AS (
                   WHERE j.status = 'dead' AND j.destination > s.name ORDER BY 1 LIMIT 1))
            ELSE least(
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'pending' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                  WHERE j.status = 'pending' AND j.destination > s.name AND j.destination < gap.until
+                  ORDER BY 1 LIMIT 1),
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'running' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                  WHERE j.status = 'running' AND j.destination > s.name AND j.destination < gap.until
+                  ORDER BY 1 LIMIT 1),
                 (SELECT j.destination FROM outbox.job j
-                  WHERE j.status = 'dead' AND j.destination > s.name AND j.destination < gap.until ORDER BY 1 LIMIT 1),
+                  WHERE j.status = 'dead' AND j.destination > s.name AND j.destination < gap.until
+                  ORDER BY 1 LIMIT 1),
                 gap.until)
            END
       FROM step s
@@ -50,7 +58,8 @@ WITH RECURSIVE step AS (
 ),
 finished AS MATERIALIZED (
     SELECT f.destination, count(*) FILTER (WHERE f.status = 'done') AS jobs,
-           -- If the limit is reached within the minute, the span of all destinations is the time it covers.
+           -- If the LIMIT was reached, the rows cover less than a minute. Use the time since the oldest row of any
+           -- destination.
            CASE WHEN sum(count(*)) OVER () < 2000 THEN interval '1 minute'
                 ELSE now() - min(min(f.finished_at)) OVER () END AS span
       FROM (SELECT j.destination, j.finished_at, j.status
@@ -72,9 +81,11 @@ SELECT n.name, own.cap, d.name IS NOT NULL AS registered, d.retired_at IS NOT NU
         (SELECT s.name FROM step s
           WHERE s.name <> '' AND s.name NOT IN (SELECT r.name FROM outbox.destination r)
             AND NOT starts_with(s.name, 'ep.')
-            -- The step behind the endpoints is no destination, unless a producer has named it.
+            -- The name that the scan jumps to after the endpoints is artificial. Exclude it, unless a producer has
+            -- actually used it as a destination.
             AND (s.name <> \ir endpoints_end.sql
-                 OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination = \ir endpoints_end.sql))
+                 OR EXISTS (SELECT FROM outbox.job j
+                             WHERE j.status = 'pending' AND j.destination = \ir endpoints_end.sql))
           LIMIT 100)) n
  CROSS JOIN LATERAL (
        SELECT (n.name <> ALL (%(left_out)s::text[])) IS TRUE AS is_listed,
@@ -83,8 +94,9 @@ SELECT n.name, own.cap, d.name IS NOT NULL AS registered, d.retired_at IS NOT NU
   LEFT JOIN outbox.destination d ON d.name = n.name
   LEFT JOIN finished f ON f.destination = n.name
  CROSS JOIN LATERAL (
-       -- The first pending job of each range, where the counts start. A count that stops early has not seen the later
-       -- ranges, and the oldest job may be a retry or of low priority.
+       -- Finds the first pending job in each index range (per priority, for first attempts and for retries). The counts
+       -- below start from these jobs. They also supply the oldest age, because a capped count may never reach the range
+       -- with the oldest job, which can be a retry or have a low priority.
        SELECT array_agg(level.priority) AS priorities, array_agg(kind.retries) AS retries,
               array_agg(j.run_at) AS run_ats, array_agg(j.id) AS ids,
               max(now() - coalesce(j.scheduled_at, j.created_at)) FILTER (WHERE j.run_at <= now()) AS oldest_age
@@ -101,7 +113,8 @@ SELECT n.name, own.cap, d.name IS NOT NULL AS registered, d.retired_at IS NOT NU
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs, max(now() - coalesce(c.scheduled_at, c.created_at)) AS oldest_age
          FROM (SELECT j.scheduled_at, j.created_at
-                 FROM unnest(first.priorities, first.retries, first.run_ats, first.ids) AS r (priority, retries, run_at, id)
+                 FROM unnest(first.priorities, first.retries, first.run_ats, first.ids)
+                      AS r (priority, retries, run_at, id)
                 CROSS JOIN LATERAL (
                       SELECT k.scheduled_at, k.created_at
                         FROM outbox.job k

@@ -1,6 +1,7 @@
-"""The table of destinations that `relay status` and the dashboard show. No I/O.
+"""Builds the table of destinations that `relay status` and the dashboard show. No I/O.
 
-It answers an operator's questions. The engine's states do not: a due job may have failed, or wait behind its entity.
+The table regroups jobs in terms that are useful to an operator. The engine's statuses are too coarse for that: a due
+job may be a retry, or may be queued behind another job of its entity.
 """
 
 import math
@@ -21,7 +22,8 @@ from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
 Tone = Literal["bad", "warn", "good", ""]
-#: What a destination does, in a word. The worst comes first, and so do its rows.
+#: The states that a destination can be shown in, each with its display tone. Ordered worst first, which is also the
+#: sort order of the table's rows.
 STATES: Mapping[str, Tone] = {
     "failing": "bad",
     "not served": "bad",
@@ -39,7 +41,7 @@ STATES: Mapping[str, Tone] = {
     "retired": "",
 }
 _RANKS = {state: rank for rank, state in enumerate(STATES)}
-_BY_CODE: Mapping[FindingCode, str] = {
+_STATE_BY_FINDING: Mapping[FindingCode, str] = {
     **dict.fromkeys(OUTAGE_CODES, "not served"),
     "destination_unserved": "not served",
     "destination_failing": "failing",
@@ -51,7 +53,7 @@ _BY_CODE: Mapping[FindingCode, str] = {
     "jobs_expired": "jobs expiring",
     "dead_letters": "dead letters",
 }
-_OF_ENDPOINTS: Mapping[FindingCode, str] = {
+_ENDPOINTS_STATE_BY_FINDING: Mapping[FindingCode, str] = {
     **dict.fromkeys(OUTAGE_CODES, "not served"),
     "proxy_down": "failing",
     "endpoints_failing": "failing",
@@ -59,9 +61,13 @@ _OF_ENDPOINTS: Mapping[FindingCode, str] = {
     "endpoints_unusable": "degraded",
     "endpoints_overdue": "late",
 }
-# In these states a backlog has no end, whatever its trend was.
-_STOPPED = {"failing": "stalled while failing", "paused": "stalled while paused", "not served": "stalled: no replica"}
-# Somebody who is about to remove a destination must see that it is not finished.
+# In these states the backlog is not draining, so this text replaces the estimate, regardless of the recent trend.
+_STALLED_TEXTS = {
+    "failing": "stalled while failing",
+    "paused": "stalled while paused",
+    "not served": "stalled: no replica",
+}
+# Shown when only scheduled jobs remain, so that an operator does not remove the destination believing it is empty.
 _ONLY_SCHEDULED = DrainEta(-1.0, "no backlog, only scheduled jobs")
 
 
@@ -77,9 +83,10 @@ class CappedNumber(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DestinationRow:
-    """One destination, or all endpoints together. `note` explains the `state`.
+    """A table row for one destination, or for all endpoints combined. `note` explains `state`.
 
-    `waiting` are the unfinished jobs except those that are scheduled for later. The oldest of them is `late_s` late.
+    `waiting` counts the unfinished jobs, excluding jobs that are scheduled for later. `late_s` is how overdue the
+    oldest waiting job is.
     """
 
     name: str
@@ -94,177 +101,190 @@ class DestinationRow:
 
     @property
     def tone(self) -> Tone:
-        """How bad the state is."""
+        """The severity of the row's state, which determines its color."""
         return STATES[self.state]
 
     @property
     def delivered(self) -> str:
-        """When the last delivery was."""
+        """The time since the last delivery, as display text."""
         if (last := self.last_delivery) is None:
             return "not known"
         if last.max_age_s is None:
             return f"none in {format_duration(last.min_age_s)}"
         if last.min_age_s == last.max_age_s:
-            return f"{_age(last.min_age_s)} ago"
+            return f"{_format_age(last.min_age_s)} ago"
         unit_s = 60 if last.max_age_s - last.min_age_s <= 60 else 3_600
         return f"about {format_duration(unit_s * max(1, round((last.min_age_s + last.max_age_s) / 2 / unit_s)))} ago"
 
     @property
     def late(self) -> str | None:
-        """How late the oldest waiting job is."""
-        return None if self.late_s is None else f"{_age(self.late_s)} late"
+        """How overdue the oldest waiting job is, as display text."""
+        return None if self.late_s is None else f"{_format_age(self.late_s)} late"
 
     @property
     def rate(self) -> str:
-        """The deliveries a second. One in a minute must not look like none."""
+        """Deliveries per second, as display text. Low rates get more decimals, so one per minute is not shown as 0."""
         per_s = self.per_s.value
         digits = 0 if per_s == 0 or per_s >= 100 else 1 if per_s >= 0.1 else 2
         return f"{per_s:,.{digits}f}{'+' * self.per_s.more}/s"
 
 
-def _age(seconds: float) -> str:
+def _format_age(seconds: float) -> str:
     return format_duration(seconds if seconds < 60 else seconds // 60 * 60)
 
 
 def build_rows(
     destinations: Sequence[DestinationStatus], endpoints: EndpointSummary | None, findings: Sequence[Finding]
 ) -> list[DestinationRow]:
-    """Returns the table, the worst state first."""
+    """Returns one row per destination and one for all endpoints, sorted with the worst state first."""
     codes = defaultdict[str | None, set[FindingCode]](set)
-    for each in findings:
-        codes[each.destination].add(each.code)
-    found = [_row(each, codes[each.name] | codes[None]) for each in destinations]
-    return _worst_first([*found, *([_endpoints_row(endpoints, codes[None])] if endpoints else [])])
+    for finding in findings:
+        codes[finding.destination].add(finding.code)
+    rows = [_destination_row(destination, codes[destination.name] | codes[None]) for destination in destinations]
+    return _sort_worst_first([*rows, *([_endpoints_row(endpoints, codes[None])] if endpoints else [])])
 
 
-def _worst_first(found: Sequence[DestinationRow]) -> list[DestinationRow]:
-    return sorted(found, key=lambda each: (_RANKS[each.state], each.name))
+def _sort_worst_first(rows: Sequence[DestinationRow]) -> list[DestinationRow]:
+    return sorted(rows, key=lambda row: (_RANKS[row.state], row.name))
 
 
-def _row(it: DestinationStatus, codes: Collection[FindingCode]) -> DestinationRow:
-    state, outlook, condition = _state(it, codes), it.outlook, it.condition
-    waiting = CappedNumber(it.waiting, it.is_waiting_capped)
-    per_s = CappedNumber(it.done_per_s, "done_per_s" in it.capped)
-    if not it.done_per_s and it.last_delivery and it.last_delivery.min_age_s != it.last_delivery.max_age_s:
-        per_s = CappedNumber(it.last_delivery.per_s)  # its finished jobs are deleted, or hidden by those of others
+def _destination_row(status: DestinationStatus, codes: Collection[FindingCode]) -> DestinationRow:
+    state, outlook, condition = _display_state(status, codes), status.outlook, status.condition
+    waiting = CappedNumber(status.waiting, status.is_waiting_capped)
+    per_s = CappedNumber(status.done_per_s, "done_per_s" in status.capped)
+    if (
+        not status.done_per_s
+        and status.last_delivery
+        and status.last_delivery.min_age_s != status.last_delivery.max_age_s
+    ):
+        # Use the traffic statistics: the finished jobs were deleted, or were crowded out by other destinations' jobs.
+        per_s = CappedNumber(status.last_delivery.per_s)
     is_held = condition is not None and not condition.sifts and condition.affected >= condition.replicas
     wait_s = condition.wait_s if condition and is_held else 0.0
-    ends = estimate_drain(outlook, per_s.value, has_dead=bool(it.standing_lanes), wait_s=wait_s)
-    if why := _STOPPED.get(state if condition and (condition.replicas or condition.asleep) else "not served"):
-        when = _next_try(it) if why == _STOPPED["failing"] else None
-        ends = DrainEta(math.inf, f"{why}; {when}" if when else why)
+    drain_eta = estimate_drain(outlook, per_s.value, has_dead=bool(status.standing_lanes), wait_s=wait_s)
+    if stalled_text := _STALLED_TEXTS.get(
+        state if condition and (condition.replicas or condition.asleep) else "not served"
+    ):
+        when = _next_try_text(status) if stalled_text == _STALLED_TEXTS["failing"] else None
+        drain_eta = DrainEta(math.inf, f"{stalled_text}; {when}" if when else stalled_text)
     return DestinationRow(
-        name=it.name,
+        name=status.name,
         state=state,
-        note=_note(it, state),
-        last_delivery=it.last_delivery,
+        note=_state_note(status, state),
+        last_delivery=status.last_delivery,
         per_s=per_s,
         waiting=waiting,
-        late_s=_late_s(it),
-        dead=CappedNumber(it.dead, "dead" in it.capped),
-        drain_eta=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if it.scheduled else None,
+        late_s=_late_s(status),
+        dead=CappedNumber(status.dead, "dead" in status.capped),
+        drain_eta=drain_eta if waiting.value or waiting.more else _ONLY_SCHEDULED if status.scheduled else None,
     )
 
 
-def _next_try(it: DestinationStatus) -> str | None:
-    condition = it.condition
+def _next_try_text(status: DestinationStatus) -> str | None:
+    condition = status.condition
     wait_s = condition.wait_s if condition and condition.affected >= condition.replicas else 0.0
-    when = describe_next_try(it.outlook, has_due=bool(it.due or it.running), wait_s=wait_s)
-    # Nobody is connected who could report a wait, and between two runs nobody comes back for a retry.
+    when = describe_next_try(status.outlook, has_due=bool(status.due or status.running), wait_s=wait_s)
+    # While the database sleeps, no replica is connected to report a wait or to send a retry on time. The retry may have
+    # to wait for a replica's next periodic visit.
     return f"{when}, or at a later visit" if when and condition and condition.asleep else when
 
 
-def _note(it: DestinationStatus, state: str) -> str:
-    if it.delay_reason:
-        return it.delay_reason
-    if it.last_error and state in {"failing", "degraded"}:
-        return f"last error: {it.last_error.detail}"
-    return f"asleep: a due job {WAITS_FOR_VISIT}" if it.due and it.condition and it.condition.asleep else ""
+def _state_note(status: DestinationStatus, state: str) -> str:
+    if status.delay_reason:
+        return status.delay_reason
+    if status.last_error and state in {"failing", "degraded"}:
+        return f"last error: {status.last_error.detail}"
+    return f"asleep: a due job {WAITS_FOR_VISIT}" if status.due and status.condition and status.condition.asleep else ""
 
 
-def _late_s(it: DestinationStatus) -> float | None:
-    if not it.waiting:
+def _late_s(status: DestinationStatus) -> float | None:
+    if not status.waiting:
         return None
-    if it.outlook is None:
-        return it.oldest_due_age_s
-    if it.outlook.late_s is None and not it.outlook.stuck:
-        return it.oldest_due_age_s or 0.0  # the jobs are newer than the count
-    return it.outlook.late_s
+    if status.outlook is None:
+        return status.oldest_due_age_s
+    if status.outlook.late_s is None and not status.outlook.stuck:
+        return status.oldest_due_age_s or 0.0  # these jobs arrived after the last full count
+    return status.outlook.late_s
 
 
-def _state(it: DestinationStatus, codes: Collection[FindingCode]) -> str:
-    if it.paused_why:
+def _display_state(status: DestinationStatus, codes: Collection[FindingCode]) -> str:
+    if status.paused_why:
         return "paused"
-    if it.retired or not it.registered:
-        return "retired" if it.retired else "unknown"
-    states = [_BY_CODE[code] for code in codes if code in _BY_CODE]
-    if it.delay_reason:
-        states.append("throttled" if it.condition and (it.condition.replicas or it.condition.asleep) else "not served")
-    return min(states, key=_RANKS.__getitem__, default="asleep" if it.condition and it.condition.asleep else "ok")
-
-
-def _endpoints_row(it: EndpointSummary, codes: Collection[FindingCode]) -> DestinationRow:
-    census, outlook = it.counts, it.outlook
-    states = [_OF_ENDPOINTS[code] for code in codes if code in _OF_ENDPOINTS]
-    states += ["degraded" if census.failing else "dead letters" if census.dead else "ok"]
-    state = min(states, key=_RANKS.__getitem__)
-    waiting = CappedNumber(outlook.waiting) if outlook else CappedNumber(census.waiting, census.waiting_more)
-    per_s = it.last_delivery.per_s if it.last_delivery else 0.0
-    ends = (
-        DrainEta(math.inf, _STOPPED[state])
-        if state in _STOPPED
-        else estimate_drain(outlook, per_s, has_dead=bool(census.dead))
+    if status.retired or not status.registered:
+        return "retired" if status.retired else "unknown"
+    states = [_STATE_BY_FINDING[code] for code in codes if code in _STATE_BY_FINDING]
+    if status.delay_reason:
+        states.append(
+            "throttled" if status.condition and (status.condition.replicas or status.condition.asleep) else "not served"
+        )
+    return min(
+        states, key=_RANKS.__getitem__, default="asleep" if status.condition and status.condition.asleep else "ok"
     )
-    if ends.in_s < math.inf and census.healthy < census.total:
-        ends = DrainEta(ends.in_s, f"{ends.text}, if their endpoints are healthy")
+
+
+def _endpoints_row(summary: EndpointSummary, codes: Collection[FindingCode]) -> DestinationRow:
+    counts, outlook = summary.counts, summary.outlook
+    states = [_ENDPOINTS_STATE_BY_FINDING[code] for code in codes if code in _ENDPOINTS_STATE_BY_FINDING]
+    states += ["degraded" if counts.failing else "dead letters" if counts.dead else "ok"]
+    state = min(states, key=_RANKS.__getitem__)
+    waiting = CappedNumber(outlook.waiting) if outlook else CappedNumber(counts.waiting, counts.waiting_more)
+    per_s = summary.last_delivery.per_s if summary.last_delivery else 0.0
+    drain_eta = (
+        DrainEta(math.inf, _STALLED_TEXTS[state])
+        if state in _STALLED_TEXTS
+        else estimate_drain(outlook, per_s, has_dead=bool(counts.dead))
+    )
+    if drain_eta.in_s < math.inf and counts.healthy < counts.total:
+        drain_eta = DrainEta(drain_eta.in_s, f"{drain_eta.text}, if their endpoints are healthy")
     return DestinationRow(
         name=ALL_ENDPOINTS,
         state=state,
-        note=endpoint_counts.format_summary(census, with_jobs=False),
-        last_delivery=it.last_delivery,
+        note=endpoint_counts.format_summary(counts, with_jobs=False),
+        last_delivery=summary.last_delivery,
         per_s=CappedNumber(per_s),
         waiting=waiting,
         late_s=outlook.late_s if outlook else None,
-        dead=CappedNumber(census.dead, census.dead_more),
-        drain_eta=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if census.waiting else None,
+        dead=CappedNumber(counts.dead, counts.dead_more),
+        drain_eta=drain_eta if waiting.value or waiting.more else _ONLY_SCHEDULED if counts.waiting else None,
     )
 
 
 def merge_tables(tables: Sequence[Sequence[DestinationRow]]) -> list[DestinationRow]:
-    """Returns one table for those of several databases."""
+    """Merges the tables of several databases into one table, with one row per destination name."""
     by_name = defaultdict[str, list[DestinationRow]](list)
-    for each in (row for table in tables for row in table):
-        by_name[each.name].append(each)
-    return _worst_first([sum_rows(name, parts) for name, parts in by_name.items()])
+    for row in (row for table in tables for row in table):
+        by_name[row.name].append(row)
+    return _sort_worst_first([sum_rows(name, parts) for name, parts in by_name.items()])
 
 
-def sum_rows(name: str, parts: Sequence[DestinationRow]) -> DestinationRow:
-    """Returns one row for several: the worst state, the newest delivery, the sums, and the last end."""
-    states = sorted((each.state for each in parts), key=_RANKS.__getitem__) or ["ok"]
-    troubles = dict.fromkeys(state for state in states if STATES[state] in {"bad", "warn"})
-    note = ", ".join(f"{state} in {states.count(state):,}" for state in troubles)
-    known = [each.last_delivery for each in parts if each.last_delivery]
+def sum_rows(name: str, rows: Sequence[DestinationRow]) -> DestinationRow:
+    """Combines rows into one: counts are summed, with the worst state, newest delivery and latest drain estimate."""
+    states = sorted((row.state for row in rows), key=_RANKS.__getitem__) or ["ok"]
+    problems = dict.fromkeys(state for state in states if STATES[state] in {"bad", "warn"})
+    note = ", ".join(f"{state} in {states.count(state):,}" for state in problems)
+    deliveries = [row.last_delivery for row in rows if row.last_delivery]
     return DestinationRow(
         name=name,
         state=states[0],
-        note=note and f"{note} of {pluralize(len(parts), 'database')}",
-        last_delivery=min(known, key=lambda last: (last.max_age_s is None, last.min_age_s), default=None),
-        per_s=_sum([each.per_s for each in parts]),
-        waiting=_sum([each.waiting for each in parts]),
-        late_s=max((each.late_s for each in parts if each.late_s is not None), default=None),
-        dead=_sum([each.dead for each in parts]),
-        drain_eta=max((each.drain_eta for each in parts if each.drain_eta), default=None),
+        note=note and f"{note} of {pluralize(len(rows), 'database')}",
+        last_delivery=min(deliveries, key=lambda last: (last.max_age_s is None, last.min_age_s), default=None),
+        per_s=_sum([row.per_s for row in rows]),
+        waiting=_sum([row.waiting for row in rows]),
+        late_s=max((row.late_s for row in rows if row.late_s is not None), default=None),
+        dead=_sum([row.dead for row in rows]),
+        drain_eta=max((row.drain_eta for row in rows if row.drain_eta), default=None),
     )
 
 
 def _sum(numbers: Sequence[CappedNumber]) -> CappedNumber:
-    return CappedNumber(sum(each.value for each in numbers), any(each.more for each in numbers))
+    return CappedNumber(sum(number.value for number in numbers), any(number.more for number in numbers))
 
 
 class JobBreakdown(NamedTuple):
-    """The waiting jobs of a destination, each in one of the first four fields, and the jobs that do not wait yet.
+    """A destination's unfinished jobs by what they are waiting for. The first four fields add up to `waiting`.
 
-    Without a full count, nothing tells which due jobs have failed or are behind another. Then `ready` is None.
+    Only a full count of the backlog shows which due jobs are retries or are queued behind another job. If no full count
+    is available, `ready` is None, and `retrying` and `behind` are lower bounds.
     """
 
     ready: CappedNumber | None
@@ -274,25 +294,28 @@ class JobBreakdown(NamedTuple):
     scheduled: CappedNumber
 
 
-def break_down_jobs(it: DestinationStatus) -> JobBreakdown:
-    """Returns what the jobs of a destination wait for."""
-    running = CappedNumber(it.running, "running" in it.capped)
-    scheduled = CappedNumber(it.unfinished - it.waiting, "scheduled" in it.capped)
-    if it.outlook is None and it.waiting:
+def break_down_jobs(status: DestinationStatus) -> JobBreakdown:
+    """Splits a destination's unfinished jobs by what they are waiting for."""
+    running = CappedNumber(status.running, "running" in status.capped)
+    scheduled = CappedNumber(status.unfinished - status.waiting, "scheduled" in status.capped)
+    if status.outlook is None and status.waiting:
         return JobBreakdown(
-            None, running, CappedNumber(it.retrying, more=True), CappedNumber(it.blocked, more=True), scheduled
+            None, running, CappedNumber(status.retrying, more=True), CappedNumber(status.blocked, more=True), scheduled
         )
-    # The count is from another moment than the other numbers, and the parts must still add up.
-    idle = it.waiting - it.running
-    retrying = min(idle, it.outlook.retrying) if it.outlook else 0
-    behind = min(idle - retrying, max(it.blocked, it.outlook.behind)) if it.outlook else 0
+    # `outlook` comes from a count taken at a different time, so clamp its numbers to make the parts add up.
+    not_running = status.waiting - status.running
+    retrying = min(not_running, status.outlook.retrying) if status.outlook else 0
+    behind = min(not_running - retrying, max(status.blocked, status.outlook.behind)) if status.outlook else 0
     return JobBreakdown(
-        CappedNumber(idle - retrying - behind), running, CappedNumber(retrying), CappedNumber(behind), scheduled
+        CappedNumber(not_running - retrying - behind), running, CappedNumber(retrying), CappedNumber(behind), scheduled
     )
 
 
 def attempts_text(traffic: Traffic | None) -> str:
-    """Describes the attempts of a period. It gives their number, since a failing destination gets hardly any."""
+    """Formats the success rate and latency of a period's attempts.
+
+    The number of attempts is included, because a failing destination receives very few.
+    """
     if traffic is None:
         return "no attempts"
     succeeded = round(traffic.attempts * traffic.success_ratio)

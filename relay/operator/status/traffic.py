@@ -1,4 +1,4 @@
-"""What all replicas delivered, from outbox.traffic."""
+"""Reads the delivery statistics of all replicas from outbox.traffic, which has a row per minute or hour (a step)."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -10,19 +10,19 @@ from relay.model.discard import RULE_REASONS
 from relay.model.traffic import Traffic
 from relay.telemetry.counters import ATTEMPT_BUCKETS_S
 
-# The periods of a chart, each with its steps.
+# The time periods that a chart can show, each with its bucket size and number of buckets.
 PERIODS = {"1h": ("minute", 60), "24h": ("hour", 24), "7d": ("hour", 168)}
-# How many destinations a chart tells apart.
-_LARGEST = 4
+# The number of destinations that the backlog chart shows individually.
+_MAX_CHART_DESTINATIONS = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A minute or an hour that began `at`. Percentiles are None without attempts.
+    """Traffic in the minute or hour that began at `at`. The percentiles are None if there were no attempts.
 
-    `backlog` is the largest sampled number of waiting jobs, `dead` that of dead letters. Both are 0 unless the step is
-    `sampled`. No sample is stored while no replica runs, or while nothing waits and nothing is sent. If the step
-    is `capped`, a count was cut short, and they are lower bounds.
+    `backlog` and `dead` are the highest sampled numbers of waiting jobs and of dead letters. Both are 0 if `sampled` is
+    false. No sample is stored while no replica is running, or while the outbox is idle. If `capped` is true, a count
+    stopped early, and both numbers are lower bounds.
     """
 
     at: datetime
@@ -39,10 +39,10 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class TrafficHistory:
-    """The steps of one of the PERIODS.
+    """The time series for the traffic charts over one of the PERIODS.
 
-    `largest` has the `backlog` by time of the few destinations with the highest peak, the highest first. It is empty in
-    the history of one destination.
+    `largest` contains a backlog series for each of the few destinations with the highest peak backlog, highest first.
+    It is empty if the history is for a single destination.
     """
 
     period: str
@@ -51,20 +51,21 @@ class TrafficHistory:
 
 
 async def load_traffic_history(database: Database, period: str, destination: str | None = None) -> TrafficHistory:
-    """Returns what the charts show of one destination, or of all together."""
+    """Returns the chart data for one destination, or for all destinations if `destination` is None."""
     step, steps = PERIODS[period]
     largest: dict[str, dict[datetime, int]] = {}
     if destination is None:
-        parameters = {"step": step, "steps": steps, "limit": _LARGEST}
+        parameters = {"step": step, "steps": steps, "limit": _MAX_CHART_DESTINATIONS}
         _, rows = await database.transact(("backlog_settings", {"timeout": None}), ("traffic_largest", parameters))
         for row in rows:
             largest.setdefault(row.destination, {})[row.at] = row.backlog
-    # The totals are read last. Stored numbers only grow, so no total is below the sum of its parts.
+    # Read the totals last. Stored numbers only increase, so no total can then be below the sum of the per-destination
+    # series.
     return TrafficHistory(period, await load_traffic(database, period, destination), largest)
 
 
 async def load_traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:
-    """Returns the steps of one of the PERIODS, oldest first, for one destination or for all together."""
+    """Returns a period's time buckets, oldest first, for one destination or summed over all destinations."""
     step, steps = PERIODS[period]
     [rows] = await database.transact(("traffic", {"step": step, "steps": steps, "destination": destination}))
     return [
@@ -79,7 +80,7 @@ async def load_traffic(database: Database, period: str, destination: str | None 
 
 
 def parse_recent_traffic(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
-    """Converts the rows of traffic_recent.sql: the traffic by destination and by minutes, 5 or 60."""
+    """Converts the rows of traffic_recent.sql to traffic, keyed by destination and window length (5 or 60 minutes)."""
     return {
         (destination, minutes): Traffic(
             delivered + failed,
@@ -93,7 +94,7 @@ def parse_recent_traffic(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
 
 
 def parse_discards(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
-    """Converts the rows of traffic_recent.sql: the discards of the last hour, by destination and reason."""
+    """Returns the last hour's discard counts by destination and reason, from the rows of traffic_recent.sql."""
     return {
         row.destination: {reason: jobs for reason in RULE_REASONS if (jobs := getattr(row, reason))}
         for row in rows
@@ -101,15 +102,15 @@ def parse_discards(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
     }
 
 
-def percentile(buckets: Sequence[int | None], share: float) -> float | None:
+def percentile(buckets: Sequence[int | None], quantile: float) -> float | None:
     """Estimates a percentile of attempt durations in seconds from histogram buckets; None if all are empty.
 
     Like Prometheus, it interpolates linearly within a bucket, and returns the last bound for values beyond that bound.
     """
     counts = [count or 0 for count in buckets]
-    wanted, reached, lower_s = share * sum(counts), 0, 0.0
+    rank, cumulative, lower_s = quantile * sum(counts), 0, 0.0
     for upper_s, count in zip(ATTEMPT_BUCKETS_S, counts, strict=False):
-        if count and reached + count >= wanted:
-            return lower_s + (upper_s - lower_s) * (wanted - reached) / count
-        reached, lower_s = reached + count, upper_s
+        if count and cumulative + count >= rank:
+            return lower_s + (upper_s - lower_s) * (rank - cumulative) / count
+        cumulative, lower_s = cumulative + count, upper_s
     return lower_s if sum(counts) else None

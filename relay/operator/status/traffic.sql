@@ -1,10 +1,12 @@
--- The last `steps` minutes or hours, of one destination or of all together, oldest first.
+-- Returns the traffic in each of the last `steps` time buckets, where `step` is `minute` or `hour`. If `destination` is
+-- null, the numbers are summed over all destinations.
 --
--- A step is not `sampled` if it has no row, or began after the latest sample: replicas add their attempts before that.
+-- `sampled` is false for a bucket whose backlog was never measured: the bucket has no row, or it began after the latest
+-- sample. A row alone proves nothing, because replicas record their attempts before the backlog is sampled.
 --
 -- locks   none.
--- index   traffic_pkey, one lookup for each step, or one range, which the lower bound of `at` keeps to the period. The
---         table sample has at most one row.
+-- index   traffic_pkey: one lookup per bucket, or one range scan, which the lower bound on `at` limits to the period.
+--         outbox.sample has at most one row.
 -- order   time.
 WITH period AS NOT MATERIALIZED (
     SELECT k.*
@@ -23,7 +25,7 @@ SELECT s.at, coalesce(sum(t.delivered), 0)::integer AS delivered, coalesce(sum(t
         OR (count(t.at) > 0 AND s.at <= (SELECT max(l.taken_at) FROM outbox.sample l))) IS TRUE AS sampled
   FROM generate_series(date_trunc(%(step)s, now(), 'UTC') - (%(steps)s - 1) * ('1 ' || %(step)s)::interval,
                        date_trunc(%(step)s, now(), 'UTC'), ('1 ' || %(step)s)::interval) AS s (at)
-  -- With OR instead of UNION ALL, a generic plan would read the rows of all destinations to find those of one.
+  -- With OR instead of UNION ALL, a generic plan would read every destination's rows even if only one is selected.
   LEFT JOIN (SELECT p.* FROM period p WHERE %(destination)s::text IS NULL
               UNION ALL
              SELECT p.* FROM period p WHERE p.destination = %(destination)s::text) t ON t.at = s.at

@@ -1,7 +1,9 @@
--- The waiting jobs in each of the last `steps` minutes or hours, of the `limit` destinations with the highest peak.
+-- Returns the backlog in each of the last `steps` minutes or hours, for the `limit` destinations with the highest peak
+-- backlog.
 --
 -- locks   none.
--- index   traffic_pkey, one range. A bitmap scan (backlog_settings.sql) reads each page once, however the rows lie.
+-- index   traffic_pkey, one range. A bitmap scan (enabled by backlog_settings.sql) reads each page only once,
+--         regardless of the physical row order.
 -- order   the highest peak first; within a destination, none.
 WITH waiting AS MATERIALIZED (
     SELECT t.destination, t.at, t.backlog

@@ -1,5 +1,5 @@
--- The attempts and the discards of the last 5 minutes and of the last hour, one row for each of the two and each
--- destination that had any.
+-- Returns each destination's attempts and discards in two windows, the last 5 and the last 60 minutes, with one row per
+-- destination and window. Windows without activity are omitted.
 --
 -- locks   none.
 -- index   traffic_pkey.

@@ -1,4 +1,4 @@
-"""Who holds back the vacuum of the job table, and how to end that."""
+"""Identifies the session, standby, slot or prepared transaction that blocks vacuum, and suggests a remedy."""
 
 from dataclasses import dataclass
 from typing import Literal
@@ -8,8 +8,8 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable_sql
 from relay.text.messages import Message, format_message
 
-# Whoever holds vacuum back is reported once there are so many dead rows that replicas skip them by marks
-# (`relay.engine.vacuum.watermarks`), and otherwise when the transaction has reached one of these ages.
+# A transaction that blocks vacuum is reported when it reaches either of these ages, in seconds or in transactions. It
+# is reported sooner if replicas already need watermarks to skip dead tuples; see `relay.engine.vacuum.watermarks`.
 _HELD_S = 60.0
 _HELD_TRANSACTIONS = 100_000
 
@@ -28,10 +28,11 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class VacuumHolder:
-    """What has kept vacuum from removing dead rows for so many `transactions`, and the `dead_rows` of the job table.
+    """The session, standby, replication slot or prepared transaction that keeps vacuum from removing dead rows.
 
     `name` is the process id of a session or of a standby's WAL sender, the name of a slot, or the id of a prepared
-    transaction.
+    transaction. `transactions` is the age of its xmin horizon, and `dead_rows` is the number of dead tuples in the job
+    table.
     """
 
     kind: Literal["session", "standby", "slot", "prepared"]
@@ -44,23 +45,26 @@ class VacuumHolder:
 
     @property
     def label(self) -> str:
-        """The holder's name in a metric. Users choose no part of it, except a slot's name, which is one plain word."""
+        """The holder's name as a metric label. It has no user-supplied text except a slot name, a plain identifier."""
         return f"{self.kind} {self.name}"
 
     @property
     def cause(self) -> str:
-        """A sentence that says who holds vacuum back, for how many transactions, and how many dead rows remain."""
-        known = {"user": self.role, "application": self.application}
-        about = ", ".join(f"{what} {text}" for what, text in known.items() if text)
-        who = f"{self.label} ({about})" if about else self.label
+        """A message that states what is blocking vacuum, for how many transactions, and the number of dead rows."""
+        attributes = {"user": self.role, "application": self.application}
+        details = ", ".join(f"{label} {text}" for label, text in attributes.items() if text)
+        holder = f"{self.label} ({details})" if details else self.label
         return (
-            f"vacuum is held back by {who}, for {pluralize(self.transactions, 'transaction')} so far; "
+            f"vacuum is held back by {holder}, for {pluralize(self.transactions, 'transaction')} so far; "
             f"{pluralize(self.dead_rows, 'dead row')} slow down claims"
         )
 
 
 def vacuum_holder(row: Row, *, has_watermark: bool) -> VacuumHolder | None:
-    """Returns the holder in a row of vacuum.sql; None if it does no harm yet. `marked`: the sample has a mark."""
+    """Converts a row of vacuum.sql to a `VacuumHolder`, or returns None if vacuum is not yet blocked harmfully.
+
+    `has_watermark` is true if the latest sample has a watermark, which means that dead tuples have accumulated.
+    """
     if not ((has_watermark and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None
     gid, database = printable_sql(row.gid or ""), printable_sql(row.database or "")

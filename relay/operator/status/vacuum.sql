@@ -1,13 +1,13 @@
--- What keeps vacuum from removing dead rows, for how long, and how many dead rows the job table has. Returns one row.
+-- Returns one row that identifies what keeps vacuum from removing dead rows, with the job table's dead tuple count.
 --
--- `held_s` is the age of the oldest transaction, including prepared ones. `held_transactions` is the number of
--- transactions since vacuum's horizon, which a slot or a standby can hold back too. `kind` and `name` say who holds the
--- horizon. The holder is `lasting` if the horizon is older than the latest sample, which rules out short transactions.
+-- `held_s` is the age of the oldest transaction, including prepared transactions. `held_transactions` is the age of the
+-- xmin horizon, which a replication slot or a standby can also hold back. `kind` and `name` identify the holder of the
+-- horizon. `lasting` is true if the horizon is older than the latest gauge sample, which rules out short transactions.
 --
--- A snapshot holds back the vacuum of its own database. A transaction that has written holds back all databases, since
--- every new snapshot must treat it as open. These snapshots have the same horizon, so the writer is named before them.
--- A standby with hot_standby_feedback and no slot appears as a session without a database. A running VACUUM holds back
--- no other.
+-- A snapshot blocks vacuum only in its own database. A transaction that has written blocks vacuum in all databases,
+-- because every new snapshot must treat it as open. Those snapshots share the writer's horizon, so ties are resolved in
+-- favor of the writer. A standby with hot_standby_feedback and no slot appears as a session without a database. A
+-- running VACUUM is ignored, because it does not block other vacuums.
 --
 -- Every role sees the horizons, users and application names of all sessions. To see when other users' transactions
 -- began, it must be a member of pg_read_all_stats or pg_monitor.

@@ -1,6 +1,11 @@
-"""Tells when jobs were sent and why they waited, from the rows that are kept anyway.
+"""Reconstructs when jobs were sent and why they waited, from existing rows. Nothing extra is stored for this.
 
-`reading.py` reads those rows into the values of `record.py`. `requests.py` and `waits.py` make a `Story` of them
-without I/O. `entity.py` collects the stories and the timers of one entity, and `summary.py` sums them up. `wording.py`
-has the words that pages and commands share.
+The result for one job is a `Story`: its HTTP requests and its waits. A lane is one entity's jobs for one destination.
+
+| loader   | reads the rows into the types in `record`, and builds the stories |
+| requests | numbers a job's requests, without I/O                             |
+| waits    | assigns a reason to each wait, without I/O                        |
+| entity   | loads the timelines and timers of one entity                      |
+| summary  | summarizes an entity's timelines                                  |
+| wording  | text shared by the CLI, dashboard and portal                      |
 """

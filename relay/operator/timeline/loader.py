@@ -1,4 +1,4 @@
-"""Reads the stories of jobs. Each statement has a cap, so a job costs the same at any size of the outbox."""
+"""Loads job timelines. Every statement has a row limit, so the cost per job is independent of the outbox's size."""
 
 import asyncio
 from collections import defaultdict
@@ -15,103 +15,109 @@ from relay.operator.timeline.requests import count_pruned_requests, number_reque
 from relay.operator.timeline.waits import MIN_WAIT_S, Span, compute_waits, current_blocker, lane_spans
 from relay.operator.timeline.wording import delivery_latency_s
 
-#: How many jobs each range of timeline_earlier_jobs.sql examines, and how many operations on a destination timeline_pauses.sql.
+#: Scan limits: jobs per index range in timeline_earlier_jobs.sql, and audit log entries per destination in
+#: timeline_pauses.sql.
 EARLIER_CAP = 1_000
 OPERATIONS_CAP = 5_000
-# How many failures, deliveries and operations of one job are read, and how many earlier jobs of each kind.
-_MOST = 100
-# How many lanes of one page get a search for earlier jobs, and how many destinations one for pauses.
-_SEARCHES = 20
+# The maximum number of failures, deliveries and audit log entries read per job, and of earlier jobs per search branch.
+_MAX_ROWS = 100
+# Per call, the maximum number of lanes searched for earlier jobs, and of destinations searched for pauses.
+_MAX_SEARCHES = 20
 
 
 async def load_timelines(database: Database, ids: Sequence[int]) -> list[JobTimeline]:
-    """Returns those of the jobs that exist, by id, each with its story."""
+    """Returns the timelines of the given jobs, ordered by id. Jobs that do not exist are omitted."""
     jobs = await load_records(database, ids)
-    late = [each for each in jobs if (each.end - each.created_at).total_seconds() >= MIN_WAIT_S]
+    late = [job for job in jobs if (job.end - job.created_at).total_seconds() >= MIN_WAIT_S]
     earlier = await load_records(database, sorted(await _earlier_ids(database, late) - {*ids}))
-    names = sorted({each.destination for each in late if each.destination})[:_SEARCHES]
+    names = sorted({job.destination for job in late if job.destination})[:_MAX_SEARCHES]
     changes = await database.fetch("timeline_pauses", {"destinations": names, "cap": OPERATIONS_CAP}) if names else []
-    # Each job of a long lane is compared with all before it, which would hold up the deliveries of this replica.
-    told = await asyncio.to_thread(_told, [*earlier, *jobs], _pauses(changes))
-    return [told[each.id] for each in jobs]
+    # Run in a thread, because the work is quadratic in the length of a lane and would block the event loop that also
+    # delivers jobs.
+    timelines = await asyncio.to_thread(_build_timelines, [*earlier, *jobs], _pauses_from_rows(changes))
+    return [timelines[job.id] for job in jobs]
 
 
 async def add_stories(database: Database, jobs: Sequence[JobState]) -> list[JobState]:
-    """Returns the same jobs, each with its `story`."""
-    told = {each.job.id: each.story for each in await load_timelines(database, [each.id for each in jobs])}
-    return [replace(each, story=told.get(each.id, each.story)) for each in jobs]
+    """Returns copies of the jobs with `story`, the history of their requests and waits, filled in."""
+    timelines = {each.job.id: each.story for each in await load_timelines(database, [job.id for job in jobs])}
+    return [replace(job, story=timelines.get(job.id, job.story)) for job in jobs]
 
 
 async def load_numbered_requests(database: Database, ids: Sequence[int]) -> dict[tuple[int, int], SentRequest]:
-    """Returns the kept requests of jobs by job and claim. A delivery has the last claim of its job."""
+    """Returns the jobs' stored requests, keyed by job id and claim number.
+
+    A successful delivery has no stored claim number, so it is keyed by the job's latest claim.
+    """
     return {
-        (job.id, each.claim or job.claims): each
+        (job.id, request.claim or job.claims): request
         for job in await load_records(database, ids)
-        for each in number_requests(job)
-        if each.claim or each.ended_at == job.finished_at
+        for request in number_requests(job)
+        if request.claim or request.ended_at == job.finished_at
     }
 
 
 async def load_records(database: Database, ids: Sequence[int]) -> list[JobRecord]:
-    """Returns those of the jobs that exist, by id."""
+    """Returns the given jobs with their requests and audit log entries, ordered by id. Missing jobs are omitted."""
     if not ids:
         return []
-    some = {"ids": sorted({*ids}), "limit": _MOST}
+    parameters = {"ids": sorted({*ids}), "limit": _MAX_ROWS}
     jobs, requests, operations = await database.transact(
-        ("timeline_jobs", some), ("timeline_requests", some), ("timeline_operations", some)
+        ("timeline_jobs", parameters), ("timeline_requests", parameters), ("timeline_operations", parameters)
     )
-    stored, done = defaultdict[int, list[StoredRequest]](list), defaultdict[int, list[JobOperation]](list)
+    stored, job_operations = defaultdict[int, list[StoredRequest]](list), defaultdict[int, list[JobOperation]](list)
     for row in requests:
         stored[row.job_id].append(row.into(StoredRequest))
     for row in operations:
-        done[row.job_id].append(row.into(JobOperation))
-    return [row.into(JobRecord, stored=stored[row.id], operations=done[row.id]) for row in jobs]
+        job_operations[row.job_id].append(row.into(JobOperation))
+    return [row.into(JobRecord, stored=stored[row.id], operations=job_operations[row.id]) for row in jobs]
 
 
 async def _earlier_ids(database: Database, late: Sequence[JobRecord]) -> set[int]:
-    """Returns the jobs for which the first late job of each lane may have waited."""
-    firsts = list({each.lane: each for each in reversed(late) if each.lane}.values())[:_SEARCHES]
-    if not firsts:
+    """Returns the ids of earlier jobs that may have blocked the first late job in each lane."""
+    first_late_jobs = list({job.lane: job for job in reversed(late) if job.lane}.values())[:_MAX_SEARCHES]
+    if not first_late_jobs:
         return set()
     [(indexed,)] = await database.fetch("entity_index", {})
     searches = [
         {
-            "id": each.id,
-            "destination": each.destination,
-            "entity_key": each.entity_key,
-            "since": each.created_at,
-            "until": next((sent.began_at for sent in number_requests(each)), each.end),
+            "id": job.id,
+            "destination": job.destination,
+            "entity_key": job.entity_key,
+            "since": job.created_at,
+            "until": next((request.began_at for request in number_requests(job)), job.end),
             "indexed": indexed,
             "cap": EARLIER_CAP,
-            "limit": _MOST,
+            "limit": _MAX_ROWS,
         }
-        for each in firsts
+        for job in first_late_jobs
     ]
-    results = await database.transact(*(("timeline_earlier_jobs", each) for each in searches))
+    results = await database.transact(*(("timeline_earlier_jobs", search) for search in searches))
     return {row.id for rows in results for row in rows}
 
 
-def _pauses(changes: Sequence[Row]) -> dict[str, list[Pause]]:
+def _pauses_from_rows(changes: Sequence[Row]) -> dict[str, list[Pause]]:
     """Returns the pauses of each destination from the rows of timeline_pauses.sql."""
-    found, lasting = defaultdict[str, list[Pause]](list), dict[str, Pause]()
+    pauses, open_pauses = defaultdict[str, list[Pause]](list), dict[str, Pause]()
     for row in changes:
         if row.is_current:
-            found[row.destination].append(Pause(row.at, None, row.why))
+            pauses[row.destination].append(Pause(row.at, None, row.why))
         elif row.begins:
-            lasting.setdefault(row.destination, Pause(row.at, None, row.why))
-        elif pause := lasting.pop(row.destination, None):
-            found[row.destination].append(pause._replace(until=row.at))
-    # Whether a destination is still paused is in its row. For an endpoint, the operations say so.
-    for name in filter(is_endpoint, lasting):
-        found[name].append(lasting[name])
-    return found
+            open_pauses.setdefault(row.destination, Pause(row.at, None, row.why))
+        elif pause := open_pauses.pop(row.destination, None):
+            pauses[row.destination].append(pause._replace(until=row.at))
+    # For a destination, an ongoing pause was already added from its `is_current` row. Endpoints have no such row, so a
+    # pause that has no end in the audit log is still ongoing.
+    for name in filter(is_endpoint, open_pauses):
+        pauses[name].append(open_pauses[name])
+    return pauses
 
 
-def _told(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pause]]) -> dict[int, JobTimeline]:
-    told, lanes = dict[int, JobTimeline](), defaultdict[tuple[str, str] | None, list[Span]](list)
-    for job in sorted(jobs, key=lambda each: each.id):
-        if any(each.verb == "erase" for each in job.operations):
-            told[job.id] = JobTimeline(job, Story())  # its requests were erased with it
+def _build_timelines(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pause]]) -> dict[int, JobTimeline]:
+    timelines, lanes = dict[int, JobTimeline](), defaultdict[tuple[str, str] | None, list[Span]](list)
+    for job in sorted(jobs, key=lambda job: job.id):
+        if any(operation.verb == "erase" for operation in job.operations):
+            timelines[job.id] = JobTimeline(job, Story())  # erasing a job also deletes its requests
             continue
         requests = number_requests(job)
         is_later = job.status == "pending" and job.run_at > job.now
@@ -125,7 +131,7 @@ def _told(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pause]]) -> d
             planned_at=job.planned_at,
             held_by=current_blocker(earlier, paused) if job.status in {"pending", "blocked"} else None,
         )
-        told[job.id] = JobTimeline(job, story)
+        timelines[job.id] = JobTimeline(job, story)
         if job.lane:
             lanes[job.lane] += lane_spans(job, requests)
-    return told
+    return timelines

@@ -1,4 +1,4 @@
-"""The rows from which a job's story is told."""
+"""The database rows from which a job's timeline is reconstructed."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from relay.model.timeline import Story, Wait
 
 
 class StoredRequest(NamedTuple):
-    """A row of timeline_requests.sql. A delivery has neither `claim` nor `error`."""
+    """A failed request or a delivery, from timeline_requests.sql. For a delivery, `claim` and `error` are None."""
 
     claim: int | None
     attempt: int
@@ -25,7 +25,7 @@ class StoredRequest(NamedTuple):
 
 
 class JobOperation(NamedTuple):
-    """A row of timeline_operations.sql."""
+    """An audit log entry for a job, from timeline_operations.sql."""
 
     at: datetime
     actor: str
@@ -34,7 +34,7 @@ class JobOperation(NamedTuple):
 
 
 class Pause(NamedTuple):
-    """A pause of a destination. `until` is None while it lasts."""
+    """A period in which a destination was paused. `until` is None if it is still paused."""
 
     since: datetime
     until: datetime | None
@@ -71,24 +71,24 @@ class JobRecord:
 
     @property
     def lane(self) -> tuple[str, str] | None:
-        """Its destination and entity key, if it has both."""
+        """The job's lane as (destination, entity key), or None if either is missing."""
         return (self.destination, self.entity_key) if self.destination and self.entity_key else None
 
     @property
     def end(self) -> datetime:
-        """When its story ends. That of a dead letter goes on, since a person may send it again."""
+        """The end of the job's timeline. For a dead letter, which can still be redriven, this is the current time."""
         return self.now if self.finished_at is None or self.status == "dead" else self.finished_at
 
 
 class JobTimeline(NamedTuple):
-    """A job and its story."""
+    """A job and its `Story`: the history of its requests and waits."""
 
     job: JobRecord
     story: Story
 
     @property
     def delays(self) -> list[Wait]:
-        """The unplanned waits before the first delivery. Sending a job again does not make it late."""
-        redriven_at = {each.at for each in self.job.operations if each.detail.get("was") == "done"}
-        first = takewhile(lambda each: each.reason != "replay" and each.until not in redriven_at, self.story.waits)
-        return [each for each in first if each.reason != "scheduled"]
+        """The unplanned waits before the first delivery. Waits after a delivered job is resent are excluded."""
+        redriven_at = {operation.at for operation in self.job.operations if operation.detail.get("was") == "done"}
+        first = takewhile(lambda wait: wait.reason != "replay" and wait.until not in redriven_at, self.story.waits)
+        return [wait for wait in first if wait.reason != "scheduled"]

@@ -1,4 +1,4 @@
-"""Sums up the stories of an entity's jobs in a few sentences. No I/O."""
+"""Summarizes the timelines of an entity's jobs in a few sentences. No I/O."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -8,19 +8,19 @@ from relay.operator.timeline.record import JobTimeline
 from relay.operator.timeline.wording import first_delivery_latency_s, format_elapsed
 from relay.text.counts import pluralize
 
-_MOST_HIGHLIGHTS = 3
+_MAX_HIGHLIGHTS = 3
 
 
 class Highlight(NamedTuple):
-    """A job that failed or held up others. `text` follows its name."""
+    """A job that failed or delayed other jobs. `text` describes what happened, and is shown after the job's name."""
 
     timeline: JobTimeline
     text: str
 
 
-def format_totals(told: Sequence[JobTimeline]) -> str:
+def format_totals(timelines: Sequence[JobTimeline]) -> str:
     """Returns a sentence such as `5 jobs: 3 delivered on time, 2 delivered late`."""
-    kinds = Counter(_kind(each) for each in told)
+    counts = Counter(_category(timeline) for timeline in timelines)
     order = (
         "delivered on time",
         "delivered late",
@@ -30,61 +30,73 @@ def format_totals(told: Sequence[JobTimeline]) -> str:
         "dead",
         "discarded",
     )
-    return f"{pluralize(len(told), 'job')}: " + ", ".join(f"{kinds[each]:,} {each}" for each in order if kinds[each])
+    return f"{pluralize(len(timelines), 'job')}: " + ", ".join(
+        f"{counts[category]:,} {category}" for category in order if counts[category]
+    )
 
 
-def _kind(told: JobTimeline) -> str:
-    job = told.job
+def _category(timeline: JobTimeline) -> str:
+    job = timeline.job
     if job.status == "done":
-        was_replayed = any(each.reason == "replay" for each in told.story.waits)
-        if was_replayed and {each.reason for each in told.delays} == {"unknown"}:
-            return "delivered and replayed"  # a replay overwrites the schedule, which may have explained the wait
-        return "delivered late" if _late_s(told) else "delivered on time"
+        was_replayed = any(wait.reason == "replay" for wait in timeline.story.waits)
+        if was_replayed and {wait.reason for wait in timeline.delays} == {"unknown"}:
+            return "delivered and replayed"  # maybe not late: the replay overwrote the original `scheduled_at`
+        return "delivered late" if _late_s(timeline) else "delivered on time"
     if job.status in {"dead", "discarded"}:
         return job.status
     return "scheduled" if job.scheduled_at and job.scheduled_at > job.now else "waiting"
 
 
-def _late_s(told: JobTimeline) -> float:
-    return sum(each.duration_s for each in told.delays)
+def _late_s(timeline: JobTimeline) -> float:
+    return sum(wait.duration_s for wait in timeline.delays)
 
 
-def find_delay_causes(told: Sequence[JobTimeline]) -> list[JobTimeline]:
-    """Returns the jobs that explain most: first those that still fail, then those that took longest."""
-    waited = _waited_for(told)
-    found = [each for each in told if each.story.failed or (waited[each.job.id] and _was_scheduled(each))]
-    found.sort(key=lambda each: (each.job.finished_at is not None and each.job.status != "dead", -_late_s(each)))
-    return found[:_MOST_HIGHLIGHTS]
+def find_delay_causes(timelines: Sequence[JobTimeline]) -> list[JobTimeline]:
+    """Returns the jobs that best explain the entity's delays: unfinished or dead jobs first, then the most delayed."""
+    waiters = _count_waiters(timelines)
+    causes = [
+        timeline
+        for timeline in timelines
+        if timeline.story.failed or (waiters[timeline.job.id] and _was_scheduled(timeline))
+    ]
+    causes.sort(
+        key=lambda timeline: (
+            timeline.job.finished_at is not None and timeline.job.status != "dead",
+            -_late_s(timeline),
+        )
+    )
+    return causes[:_MAX_HIGHLIGHTS]
 
 
-def highlights(told: Sequence[JobTimeline], behind: Mapping[int, int | None], cap: int) -> list[Highlight]:
-    """Describes the `causes`. `behind` has the number of jobs that now wait behind each, up to `cap`.
+def highlights(timelines: Sequence[JobTimeline], behind: Mapping[int, int | None], cap: int) -> list[Highlight]:
+    """Describes each job that `find_delay_causes` selects.
 
-    The stories cannot tell that number, since a job that is also scheduled or paused has that as its reason.
+    `behind` maps a job id to the number of jobs now waiting behind that job, up to `cap`. The timelines cannot supply
+    this number, because a blocked job that is also scheduled or paused reports that as its wait reason instead.
     """
-    waited, found = _waited_for(told), list[Highlight]()
-    for each in find_delay_causes(told):
-        if each.job.holds_lane:
-            jobs = behind.get(each.job.id) or 0
+    waiters, results = _count_waiters(timelines), list[Highlight]()
+    for timeline in find_delay_causes(timelines):
+        if timeline.job.holds_lane:
+            jobs = behind.get(timeline.job.id) or 0
             others = f"Blocking {pluralize(jobs, 'later job', cap=cap)}"
         else:
-            jobs = waited[each.job.id]
+            jobs = waiters[timeline.job.id]
             others = f"Delayed {pluralize(jobs, 'later job')}"
-        found.append(Highlight(each, f"{_text(each)}. {others}." if jobs else f"{_text(each)}."))
-    return found
+        results.append(Highlight(timeline, f"{_describe(timeline)}. {others}." if jobs else f"{_describe(timeline)}."))
+    return results
 
 
-def _waited_for(told: Sequence[JobTimeline]) -> Counter[int | None]:
-    """Counts for each job the stories that name it as a reason."""
-    return Counter(job_id for each in told for job_id in {wait.job_id for wait in each.story.waits})
+def _count_waiters(timelines: Sequence[JobTimeline]) -> Counter[int | None]:
+    """Returns, for each job id, the number of jobs that waited for that job."""
+    return Counter(job_id for timeline in timelines for job_id in {wait.job_id for wait in timeline.story.waits})
 
 
-def _was_scheduled(told: JobTimeline) -> bool:
-    return any(each.reason == "scheduled" for each in told.story.waits)
+def _was_scheduled(timeline: JobTimeline) -> bool:
+    return any(wait.reason == "scheduled" for wait in timeline.story.waits)
 
 
-def _text(told: JobTimeline) -> str:
-    job, story = told
+def _describe(timeline: JobTimeline) -> str:
+    job, story = timeline
     if failed := story.failed:
         times = pluralize(len(failed), "time") if failed[1:] else "once"
         text = f"failed {'at least ' * bool(story.forgotten_requests)}{times} ({failed[-1].error})"

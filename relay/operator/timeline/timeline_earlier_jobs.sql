@@ -1,9 +1,10 @@
--- The earlier jobs of its lane for which the job `id` may have waited between `since` and `until`: the first `limit` that
--- hold the lane now, and the last `limit` that ended in that time.
+-- Returns the earlier jobs in the same lane that may have blocked job `id` between `since` and `until`: the first
+-- `limit` jobs that are still in the lane, and the last `limit` jobs that finished after `since`.
 --
--- Only the optional index job_entity has the finished jobs of an entity; without `indexed`, its branch is planned and
--- never run. Two ranges of `cap` jobs then stand in for it. A job usually starts as soon as the one before it has ended,
--- so that one is among the jobs that ended just before `until`. Otherwise it may have been inserted just before this job.
+-- Finding an entity's finished jobs requires the optional index job_entity. If `indexed` is false, that branch is
+-- planned but never executed, and two ranges of `cap` jobs serve as a heuristic. One range has the jobs that finished
+-- just before `until`, because a job usually starts as soon as its predecessor finishes. The other has the jobs that
+-- were inserted just before job `id`.
 --
 -- locks   none.
 -- index   job_lane; job_entity, or else job_finished and job_pkey, both backwards.
@@ -33,7 +34,7 @@
            ORDER BY j.finished_at DESC
            LIMIT %(cap)s)
           UNION ALL
-         -- This range also has the dead letters that have let their lane go on.
+         -- This branch runs even with job_entity, because it also finds dead letters that no longer block their lane.
          (SELECT j.id, j.destination, j.entity_key, j.finished_at
             FROM outbox.job j
            WHERE j.id < %(id)s::bigint

@@ -1,4 +1,5 @@
--- When the first job from `id` on was inserted, which tells how far back a search by id has come.
+-- Returns the insertion time of the first job whose id is at least `id`. It shows how far back in time a scan by id has
+-- reached.
 --
 -- locks   none.
 -- index   job_pkey, one row.

@@ -1,5 +1,6 @@
--- What the stories of some jobs need of their rows. `planned_at` is null unless it counts; see schema/job.sql.
--- `skips_dead` says that a dead letter of its destination lets the later jobs of its entity pass.
+-- Returns the columns needed to build the timelines of the jobs in `ids`. `planned_at` is null unless it is valid; see
+-- schema/job.sql. `skips_dead` is true if the destination has `on_dead: skip`, so that a dead letter does not block
+-- later jobs of its entity.
 --
 -- locks   none.
 -- index   job_pkey, one row for each id; destination_pkey; endpoint_pkey.

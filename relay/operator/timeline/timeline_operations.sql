@@ -1,4 +1,4 @@
--- The newest `limit` operations on each of some jobs.
+-- Returns the newest `limit` audit log entries for each job in `ids`.
 --
 -- locks   none.
 -- index   operation_job.

@@ -1,10 +1,13 @@
--- The beginnings and ends of the pauses of some destinations or endpoints, among the newest `cap` operations on each and
--- on its jobs. A disabled endpoint counts as paused. `relay resume --now` has an entry of its own, which ends no pause.
+-- Returns the events that started or ended a pause of the given destinations or endpoints. Only the newest `cap` audit
+-- log entries per destination are examined, including entries for its jobs. Disabling an endpoint counts as a pause.
+-- The separate entry that `relay resume --now` writes does not end a pause, and is ignored.
 --
--- A pause that lasts also comes from the destination's row, as `is_current`, however many operations have followed it.
+-- An ongoing pause is also read from outbox.destination and returned with `is_current`, so it is found even if its
+-- audit log entry is beyond the cap.
 --
 -- locks   none.
--- index   operation_destination, backwards; the comparison of rows keeps a planner from operation_pkey. destination_pkey.
+-- index   operation_destination, backwards (the row comparison keeps the planner from using operation_pkey);
+--         destination_pkey.
 -- order   time.
 SELECT n.name AS destination, o.at, o.detail ->> 'why' AS why, false AS is_current,
        o.verb IN ('pause', 'endpoint disable') OR (o.detail ->> 'state' <> 'active') IS TRUE AS begins

@@ -1,5 +1,5 @@
--- The failed requests and the earlier deliveries of some jobs: the newest `limit` of each kind and job. A delivery has no
--- `claim`.
+-- Returns the newest `limit` failed requests and the newest `limit` earlier deliveries for each job in `ids`. `claim`
+-- is null for a delivery.
 --
 -- locks   none.
 -- index   attempt_pkey; delivery_pkey.

@@ -1,5 +1,6 @@
--- Examines the next `cap` timers after a key. Returns one row with their number, the last key, and the keys of the first
--- `limit` that belong to the entity. A key is an array of tenant, topic and name.
+-- Scans the next `cap` timers after the `after_*` key (keyset pagination). Returns one row with the number of timers
+-- scanned, the last key scanned, and the keys of up to `limit` timers that belong to the entity, earliest first. A key
+-- is an array of tenant, topic and name.
 --
 -- locks   none.
 -- index   timer_pkey.

@@ -10,7 +10,7 @@ from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
 
-class _Listed(Protocol):
+class _JobTimes(Protocol):
     @property
     def status(self) -> str: ...
 
@@ -22,36 +22,36 @@ class _Listed(Protocol):
 
 
 def format_elapsed(seconds: float) -> str:
-    """Returns a duration, which may be as short as a delivery."""
+    """Formats a duration, with millisecond precision below one second."""
     if seconds < 0.9995:
         return f"{max(0.0, seconds) * 1000:.0f} ms"
     return f"{seconds:.1f} s" if seconds < 9.95 else format_duration(seconds)
 
 
-def delivery_latency_s(job: _Listed) -> float | None:
+def delivery_latency_s(job: _JobTimes) -> float | None:
     """Returns the time from the INSERT of a delivered job to its latest delivery."""
     if job.status != "done" or job.finished_at is None:
         return None
     return max(0.0, (job.finished_at - job.created_at).total_seconds())
 
 
-def first_delivery_latency_s(job: _Listed, story: Story) -> float | None:
+def first_delivery_latency_s(job: _JobTimes, story: Story) -> float | None:
     """Returns the time from the INSERT of a delivered job to its first recorded delivery."""
-    first = next((each for each in story.requests if each.outcome == "delivered"), None)
+    first = next((request for request in story.requests if request.outcome == "delivered"), None)
     if job.status != "done" or first is None:
         return None
     return max(0.0, (first.ended_at - job.created_at).total_seconds())
 
 
 def request_range(requests: Sequence[SentRequest]) -> str:
-    """Returns `request 3`, or `requests 1 to 8` for several that follow each other."""
+    """Formats the numbers of consecutive requests, such as `request 3` or `requests 1 to 8`."""
     first, last = requests[0].number, requests[-1].number
     return f"request {first}" if first == last else f"requests {first} {'and' if last == first + 1 else 'to'} {last}"
 
 
 def attempts_used(requests: Sequence[SentRequest]) -> str:
     """Returns the attempt numbers of consecutive requests, such as `attempts 1 to 4, plus 8 uncounted requests`."""
-    used = [each for each in requests if each.used_attempt]
+    used = [request for request in requests if request.used_attempt]
     if not used:
         return "not counted as an attempt" if len(requests) == 1 else "not counted as attempts"
     first, last = used[0].attempt, used[-1].attempt
@@ -61,43 +61,43 @@ def attempts_used(requests: Sequence[SentRequest]) -> str:
 
 
 def attempts_left(used: int, limit: int) -> str:
-    """Returns `8 of 12` for a waiting job, which gets one more attempt even if its limit was lowered."""
+    """Formats the remaining attempts, such as `8 of 12`. A waiting job has at least 1, even if `limit` was lowered."""
     return f"{max(1, limit - used)} of {limit}"
 
 
 def restart_note(story: Story) -> str | None:
     """Explains why attempt numbers repeat in a job's history, if they do."""
-    if all(later.attempt >= each.attempt + each.used_attempt for each, later in pairwise(story.requests)):
+    if all(later.attempt >= earlier.attempt + earlier.used_attempt for earlier, later in pairwise(story.requests)):
         return None
     return "attempt numbers restart at 1 after a replay, redrive or reset"
 
 
 def group_failures(requests: Sequence[SentRequest]) -> list[list[SentRequest]]:
     """Groups consecutive identical failures."""
-    found: list[list[SentRequest]] = []
-    for each in requests:
-        if found and is_repeat_failure(found[-1][-1], each):
-            found[-1].append(each)
+    groups: list[list[SentRequest]] = []
+    for request in requests:
+        if groups and is_repeat_failure(groups[-1][-1], request):
+            groups[-1].append(request)
         else:
-            found.append([each])
-    return found
+            groups.append([request])
+    return groups
 
 
 def is_repeat_failure(last: SentRequest, request: SentRequest) -> bool:
-    """Whether a request has failed like the one before it, and the count of attempts has not started again."""
-    is_counted_on = request.attempt >= last.attempt + last.used_attempt
-    return request.outcome == last.outcome == "failed" and request.error == last.error and is_counted_on
+    """Whether both requests failed with the same error, and attempt numbering did not restart between them."""
+    numbering_continues = request.attempt >= last.attempt + last.used_attempt
+    return request.outcome == last.outcome == "failed" and request.error == last.error and numbering_continues
 
 
 def describe_outcome(request: SentRequest) -> str:
-    """Returns how a request ended, to follow its number."""
+    """Returns a request's outcome as a phrase that completes "request 3 ..."."""
     if request.outcome == "delivered":
         return "succeeded" + (f" with status {request.status}" if request.status else "")
     return "is in progress" if request.outcome == "running" else f"failed: {request.error}"
 
 
 def pruned_note(story: Story) -> str | None:
-    """Says that some requests are missing, if they are."""
+    """Returns a note that some of the job's requests are no longer stored, or None if none are missing."""
     if not (number := story.forgotten_requests):
         return None
     return f"up to {pluralize(number, 'other request')} {'is' if number == 1 else 'are'} no longer stored"

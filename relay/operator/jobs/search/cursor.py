@@ -32,7 +32,7 @@ class Position(NamedTuple):
     entity_key: str = ""
     priority: int = -1
     retry: bool = False
-    #: Text, because PostgreSQL stores times that Python cannot represent.
+    #: Stored as text, because PostgreSQL timestamps such as `infinity` do not fit in a Python datetime.
     run_at: str = "-infinity"
 
     @property
@@ -42,10 +42,10 @@ class Position(NamedTuple):
 
 
 class Cursor(NamedTuple):
-    """Where a search continues."""
+    """A keyset pagination cursor: the scan and the position from which a search continues."""
 
     position: Position
-    #: The name of the scan that the position belongs to. Cursors from 1.13.0 and the tenant API have no name.
+    #: The name of the scan that the position belongs to. None in cursors from version 1.13.0 or the tenant API.
     scan: str | None = None
     #: Preserves `Facts.boundary_id`, so that every page uses the same plan.
     boundary_id: int | None = None
@@ -66,19 +66,19 @@ class CursorMismatchError(ValueError):
 
 
 def parse_cursor(text: str) -> Cursor:
-    """Reverses `Cursor.encode`. Raises ValueError for any other text."""
+    """Decodes a cursor produced by `Cursor.encode`. Raises ValueError for any other text."""
     try:
         match json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))):
             case [list(position), str(scan), boundary_id]:
-                return Cursor(_position(*position), scan, None if boundary_id is None else _id(boundary_id))
-            case list(values):  # 1.13.0 wrote a flat list: the position, and optionally the boundary
-                return Cursor(_position(*values[:6]), None, *map(_id, values[6:]))
+                return Cursor(_parse_position(*position), scan, None if boundary_id is None else _parse_id(boundary_id))
+            case list(values):  # version 1.13.0's flat format: the position fields, then an optional boundary id
+                return Cursor(_parse_position(*values[:6]), None, *map(_parse_id, values[6:]))
     except (ValueError, TypeError, AttributeError, RecursionError):
         pass
     raise ValueError("invalid pagination cursor")
 
 
-def _position(job_id: Any, destination: Any, entity_key: Any, priority: Any, retry: Any, run_at: Any) -> Position:
+def _parse_position(job_id: Any, destination: Any, entity_key: Any, priority: Any, retry: Any, run_at: Any) -> Position:
     destination, entity_key = destination or "", entity_key or ""
     if b"\0" in (destination + entity_key).encode() or not -1 <= priority <= 3:
         raise ValueError
@@ -87,10 +87,10 @@ def _position(job_id: Any, destination: Any, entity_key: Any, priority: Any, ret
         if year is None or int(year[0]) >= _END_YEAR:
             raise ValueError
         datetime.fromisoformat("2000" + run_at[year.end() :])
-    return Position(_id(job_id), destination, entity_key, int(priority), bool(retry), run_at)
+    return Position(_parse_id(job_id), destination, entity_key, int(priority), bool(retry), run_at)
 
 
-def _id(value: Any) -> int:
+def _parse_id(value: Any) -> int:
     if not 0 <= value <= MAX_ID:
         raise ValueError
     return int(value)

@@ -25,7 +25,7 @@ class Budget:
     batch_size: int = field(default_factory=lambda: BATCH_SIZE)
     max_batches: int | None = None
     max_payloads: int | None = None
-    #: The batch size for the inputs that a SortScan must read to their end.
+    #: The batch size for reading the unsorted inputs of a SortScan, which must be read in full.
     sort_size: int = field(default_factory=lambda: BATCH_SIZE)
 
 
@@ -38,7 +38,7 @@ class _Batch(NamedTuple):
 class Search:
     """Finds the ids of matching jobs, one batch at a time. It holds no locks or snapshots between statements.
 
-    `progress` only observes. `expected_rows` is the total that it reports.
+    `progress` is called between batches, with `expected_rows` as the estimated total. Neither affects the search.
     """
 
     def __init__(
@@ -107,7 +107,10 @@ class Search:
             self._progress("jobs examined", self._batches * self._budget.batch_size, self._expected_rows)
 
     async def _read_and_filter_payloads(self, scan: Scan, limit: int) -> _Batch:
-        """Payloads are filtered separately, because one that PostgreSQL cannot parse would fail the whole scan."""
+        """Reads one batch, then applies the payload filter.
+
+        The filter is a separate statement, because a payload that PostgreSQL cannot parse would fail the whole scan.
+        """
         if not scan.query.payload:
             return await self._read(scan, limit)
         candidates = self._budget.batch_size
@@ -119,7 +122,8 @@ class Search:
             if len(ids) <= limit:
                 self.payloads_examined += len(batch.ids)
                 return _Batch(ids, batch.after)
-            # The page ends within this batch. Repeat the batch up to that point to get the position there.
+            # There are more matches than `limit`. Rescan up to the first extra match, to get the cursor position at
+            # which the page ends.
             candidates = batch.ids.index(ids[limit])
 
     async def _read(self, scan: Scan, limit: int) -> _Batch:
@@ -147,7 +151,12 @@ class Search:
         if scan.order is not Order.CLAIM:
             return await self._sort_by_id(scan, limit, max_batches)
         # Destinations sort by the database's collation, so PostgreSQL has to do this sort.
-        ids = [job_id for each in scan.inputs async for found in self._read_all(each, max_batches) for job_id in found]
+        ids = [
+            job_id
+            for source in scan.inputs
+            async for batch_ids in self._read_all(source, max_batches)
+            for job_id in batch_ids
+        ]
         by_ids = IndexScan(scan.query.with_ids(ids), Order.CLAIM, "scan_ids_in_claim_order")
         return await self._read_index(by_ids, scan.start, limit)
 
@@ -158,24 +167,25 @@ class Search:
             return direction * job_id
 
         def next_ids(ids: list[int]) -> list[int]:
-            return sorted({each for each in ids if rank(each) > rank(scan.start.id)}, key=rank)[: limit + 1]
+            return sorted({job_id for job_id in ids if rank(job_id) > rank(scan.start.id)}, key=rank)[: limit + 1]
 
-        # The result is only complete up to the first id where an input stopped, or where the limit is reached.
+        # Each input stops at its own id. The merged result is complete only up to the earliest of these ids, or up to
+        # the id at which `limit` is reached.
         ids, stops = list[int](), list[int]()
-        for each in scan.inputs:
-            if each.order is scan.order:
-                batch = await self._read_index(each, scan.start, limit)
+        for source in scan.inputs:
+            if source.order is scan.order:
+                batch = await self._read_index(source, scan.start, limit)
                 ids = next_ids(ids + batch.ids)
                 stops += [batch.after.id] if batch.after else []
             else:
-                async for found in self._read_all(each, max_batches):
-                    ids = next_ids(ids + found)
+                async for batch_ids in self._read_all(source, max_batches):
+                    ids = next_ids(ids + batch_ids)
         if len(ids) > limit:
             stops.append(ids[limit - 1] if limit else scan.start.id)
         if not stops:
             return _Batch(ids, None)
         stop = min(stops, key=rank)
-        return _Batch([each for each in ids if rank(each) <= rank(stop)], Position(stop))
+        return _Batch([job_id for job_id in ids if rank(job_id) <= rank(stop)], Position(stop))
 
     async def _read_all(self, scan: IndexScan, max_batches: int | None) -> AsyncIterator[list[int]]:
         """Yields all matches of a sort's input. Raises _TooLargeToSortError if `max_batches` is not enough."""

@@ -10,12 +10,16 @@ from relay.text.times import EARLIEST, LATEST
 
 # The number of destinations that one statement checks for an entity's lanes.
 DESTINATION_BATCH_SIZE = 1_000
-# A list starts this far outside its time range, so that jobs from short transactions are listed in order.
+# A list's scan starts this far outside its time range. Id order and `created_at` order differ slightly, and the margin
+# keeps jobs from short transactions in id order.
 _SLACK = timedelta(minutes=1)
 
 
 async def load_facts(database: Database, query: JobQuery) -> Facts:
-    """Returns the facts without a boundary, so a scan by id is strictly ordered. Bulk operations rely on that."""
+    """Returns the planner's facts without a `boundary_id`, which keeps scans strictly in id order.
+
+    Bulk operations rely on that order.
+    """
     selection = query.selection
     if query.tenant_view:
         return Facts(destinations=tuple(row.name for row in await database.fetch("endpoint_names", selection.filters)))
@@ -28,7 +32,10 @@ async def load_facts(database: Database, query: JobQuery) -> Facts:
 
 
 async def load_list_facts(database: Database, query: JobQuery, cursor: Cursor | None = None) -> Facts:
-    """Returns the facts for a list, which jumps to its time range. The range must already be resolved."""
+    """Like `load_facts`, but adds the `boundary_id` that lets a list skip directly to its time range.
+
+    The query's time range must already be absolute; see `resolve_range`.
+    """
     facts = await load_facts(database, query)
     boundary_id = cursor.boundary_id if cursor else await _find_boundary(database, query, id_order(query, facts))
     return Facts(facts.indexes, facts.destinations, boundary_id)
@@ -48,7 +55,7 @@ async def _find_boundary(database: Database, query: JobQuery, order: Order | Non
 async def _entity_destinations(database: Database, query: JobQuery) -> tuple[str, ...]:
     if query.selection.one_destination:
         return (query.selection.one_destination,)
-    found, after = list[str](), ""
+    destinations, after = list[str](), ""
     while after is not None:
         parameters = {
             "entity_key": query.selection.entity_key,
@@ -56,5 +63,5 @@ async def _entity_destinations(database: Database, query: JobQuery) -> tuple[str
             "cap": DESTINATION_BATCH_SIZE,
         }
         [(names, after)] = await database.fetch("entity_lanes", parameters)
-        found += names
-    return tuple(found)
+        destinations += names
+    return tuple(destinations)

@@ -1,7 +1,7 @@
 """Finds jobs by idempotency key.
 
-The key has no index on purpose, since every change of a job's status would write to it as well. Measured on PostgreSQL
-18 with 200,000 jobs of 400 bytes, inserted, claimed and settled: 1,639 bytes of WAL per job instead of 1,287.
+The key is deliberately not indexed, because every status change would also write to that index. On PostgreSQL 18, with
+200,000 jobs of 400 bytes inserted, claimed and settled, an index raised WAL per job from 1,287 to 1,639 bytes.
 """
 
 from collections.abc import AsyncIterator
@@ -21,8 +21,8 @@ from relay.operator.progress import ProgressCallback, estimate_job_count
 
 #: The number of recent jobs that `list_by_key` scans for its first page.
 RECENT_JOBS = 2_000
-# The number of ids that one page passes to a statement, even if a producer reuses one key for every job. The cursor
-# continues with the remaining ids.
+# The maximum number of candidate ids that one page passes to a statement, in case a producer reuses one key for every
+# job. Later pages cover the remaining ids.
 _MAX_LIKELY = RECENT_JOBS + 1_000
 
 
@@ -35,23 +35,24 @@ async def list_by_key(
     max_batches: int | None = 1,
     to_end: bool = False,
 ) -> JobPage:
-    """Lists the jobs with the query's idempotency key, starting with the likely ones: recent and open jobs, by id.
+    """Lists the jobs with the query's idempotency key, searching recent and open (unfinished or dead) jobs first.
 
-    With `to_end`, it checks every open job, and the cursor then leads through the older finished jobs, newest first.
+    Those jobs are listed in id order. If `to_end` is true, all open jobs are checked instead of one batch per status,
+    and later pages continue through the older finished jobs, newest first.
     """
     read_page = partial(list_jobs, database, limit=limit, cursor=cursor, max_batches=max_batches)
     if has_tenant_index(query, await load_facts(database, query)):
         return await read_page(query)
     [likely], [history] = _plan_likely(query, Facts()), _plan_history(query, Facts())
-    # 1.13.0 marked a position in the history with this boundary.
+    # Cursors from version 1.13.0 have no scan name. They identify the history scan by a `boundary_id` of MAX_ID.
     if cursor and (cursor.scan == history.name or cursor.boundary_id == MAX_ID):
         return await read_page(query, planner=_plan_history)
 
     by_key = JobQuery(Selection(idempotency_key=query.selection.idempotency_key))
     recent = Search(database, plan(by_key, Facts()), Budget(RECENT_JOBS, max_batches=1))
     ids = set(await recent.take(RECENT_JOBS))
-    # The history is everything below this id. Deleting recent jobs lowers it, which would hide finished jobs that the
-    # cursor has already passed, so the cursor carries the highest value so far.
+    # The history scan covers the ids below `history_id`. Deleting recent jobs would lower that id and hide finished
+    # jobs that the cursor has already passed, so the cursor carries the highest value so far.
     history_id = max(recent.cursor.position.id if recent.cursor else 0, (cursor and cursor.boundary_id) or 0)
     if recent.cursor is not None:
         selection, _ = await resolve_range(database, query.selection)
@@ -61,15 +62,15 @@ async def list_by_key(
     candidates = remaining[:_MAX_LIKELY]
     page = await read_page(query.with_ids(candidates), planner=_plan_likely)
 
-    following = None
+    next_cursor = None
     if page.cursor is not None:
-        following = parse_cursor(page.cursor)._replace(boundary_id=history_id or None)
+        next_cursor = parse_cursor(page.cursor)._replace(boundary_id=history_id or None)
     elif len(remaining) > len(candidates):
-        following = Cursor(Position(candidates[-1]), likely.name, history_id or None)
+        next_cursor = Cursor(Position(candidates[-1]), likely.name, history_id or None)
     elif history_id and to_end and not (query.only_open_jobs or query.due):
-        following = Cursor(Position(history_id), history.name)
-    complete = page.complete and not history_id and (following is None or len(page.jobs) == limit)
-    return replace(page, cursor=following.encode() if following else None, complete=complete)
+        next_cursor = Cursor(Position(history_id), history.name)
+    complete = page.complete and not history_id and (next_cursor is None or len(page.jobs) == limit)
+    return replace(page, cursor=next_cursor.encode() if next_cursor else None, complete=complete)
 
 
 def _plan_likely(query: JobQuery, _facts: Facts) -> list[Scan]:
@@ -83,9 +84,10 @@ def _plan_history(query: JobQuery, _facts: Facts) -> list[Scan]:
 async def find_ids_by_key(
     database: Database, key: str, progress: ProgressCallback, *, in_id_order: bool = False
 ) -> AsyncIterator[list[int]]:
-    """Yields the ids of all jobs with this key as it finds them: recent and open jobs first, unless `in_id_order`.
+    """Yields batches of the ids of all jobs with this idempotency key.
 
-    Late routing or a backfill can create a copy far from its original, so the search cannot end at the first match.
+    Recent and open jobs come first, unless `in_id_order` is true. Late routing or a backfill can create a copy of a job
+    with a much higher id, so the search cannot stop at the first match.
     """
     query = JobQuery(Selection(idempotency_key=key), sort="oldest" if in_id_order else "newest")
     search = Search(database, plan(query, Facts()), Budget(), progress, await estimate_job_count(database))
@@ -99,7 +101,10 @@ async def find_ids_by_key(
 
 
 async def _open_jobs(database: Database, query: JobQuery, *, max_batches: int | None) -> set[int]:
-    """Searches each index of open jobs with its own budget. A stuck job can be older than all finished jobs."""
+    """Returns the ids of matching unfinished or dead jobs, scanning up to `max_batches` batches per status.
+
+    These jobs need a separate search, because a stuck job can be older than all finished jobs.
+    """
     found = set[int]()
     for status in ("running", "pending", "blocked", "dead", "unrouted"):
         [scan] = status_scans(JobQuery(status=status), Facts())

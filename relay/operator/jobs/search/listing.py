@@ -29,12 +29,12 @@ from relay.operator.progress import ProgressCallback, estimate_job_count, no_pro
 from relay.text.times import TimeRange
 
 BATCH_SIZE = 10_000
-# For rows that cost more: an error filter reads each job's last attempt, and a tenant's jobs are scattered on disk.
+# For more expensive scans: an error filter reads each job's last attempt, and a tenant's jobs are scattered on disk.
 SMALL_BATCH_SIZE = 2_500
 PAYLOAD_BATCH_SIZE = 1_000
 # The number of jobs that a count scans per status.
 COUNT_CAP = 500
-# The number of batches in which the dashboard looks for an entity's dead letters.
+# The maximum number of batches that the dashboard scans to find an entity's dead letters.
 DEAD_BATCHES = 2
 #: The maximum length of `JobPage.open_jobs`.
 MAX_OPEN_JOBS = 100
@@ -43,9 +43,10 @@ _NEWEST_BATCHES = 100
 
 @dataclass(frozen=True, slots=True)
 class ListedJob:
-    """A job in a list. `error` is that of its last failed attempt, `discard_reason` the rule that ended it.
+    """A job in a list.
 
-    `endpoint` is None unless its destination is an endpoint that still exists.
+    `error` is the error of the last failed attempt, and `discard_reason` is the rule that discarded the job. `endpoint`
+    is None unless the destination is an endpoint that still exists.
     """
 
     id: int
@@ -67,13 +68,13 @@ class ListedJob:
 
 @dataclass(frozen=True, slots=True)
 class JobPage:
-    """Some of the selected jobs. `cursor` is the start of the next page, None after the last one.
+    """One page of the selected jobs. `cursor` points to the next page, and is None on the last page.
 
-    If the page is not `complete`, the search stopped early to bound its cost, and the next page continues it.
-    `payloads` counts those that were examined. `range` is None without `since` and `until`.
+    If `complete` is false, the search stopped early to limit its cost, and the next page continues it. `payloads` is
+    the number of payloads examined. `range` is None unless `since` or `until` was given.
 
-    The first page of an entity's jobs in any status has in `open_jobs` the unfinished and dead ones that only later
-    pages will list, the newest first and at most 100.
+    When an entity's jobs are listed without a status filter, the first page also has `open_jobs`: up to 100 unfinished
+    or dead jobs that would otherwise appear only on later pages, newest first.
     """
 
     jobs: list[ListedJob]
@@ -86,7 +87,7 @@ class JobPage:
 
 @dataclass(frozen=True, slots=True)
 class JobCount:
-    """How many selected jobs were found. With `more`, the search stopped early and there may be others."""
+    """The number of matching jobs found. If `more` is true, the search stopped early and `jobs` is a lower bound."""
 
     jobs: int
     more: bool
@@ -118,9 +119,9 @@ async def list_jobs(
     jobs = list[ListedJob]()
     while True:
         ids = await search.next_batch(limit - len(jobs))
-        if scans[-1].part == "stragglers":  # they are scanned in the opposite direction
+        if scans[-1].part == "stragglers":  # stragglers are scanned in reverse, so restore the list's order
             ids.sort(reverse=scans[0].order is Order.NEWEST)
-        jobs = jobs + await _load(database, query, ids)
+        jobs = jobs + await _load_listed_jobs(database, query, ids)
         next_cursor = search.cursor._replace(boundary_id=facts.boundary_id).encode() if search.cursor else None
         complete = len(jobs) == limit or next_cursor is None
         page = JobPage(jobs, complete, next_cursor, search.payloads_examined, time_range)
@@ -141,7 +142,7 @@ def _budget(query: JobQuery, facts: Facts, max_batches: int | None) -> Budget:
     return Budget(PAYLOAD_BATCH_SIZE, smaller_batches, max_payloads=max_batches * PAYLOAD_BATCH_SIZE)
 
 
-async def _load(database: Database, query: JobQuery, ids: list[int]) -> list[ListedJob]:
+async def _load_listed_jobs(database: Database, query: JobQuery, ids: list[int]) -> list[ListedJob]:
     """Returns the jobs in the given order, except for any that have stopped matching since the scan."""
     rows = await database.fetch("listed_jobs", query.with_ids(ids).parameters) if ids else []
     return await add_endpoint_labels(database, [row.into(ListedJob) for row in rows])
@@ -158,17 +159,20 @@ async def add_open_jobs(database: Database, selection: Selection, page: JobPage,
     unfinished = SortScan(query, Order.NEWEST, tuple(entity_unfinished_scans(query, Order.NEWEST, facts)))
     ids = await Search(database, [unfinished], Budget(BATCH_SIZE, max_batches=1)).take(limit)
     dead = Search(database, [dead_scan(query, facts)], Budget(max_batches=None if to_end else DEAD_BATCHES))
-    async for found in dead.batches():
-        ids = sorted({*ids, *found}, reverse=True)[:limit]
+    async for dead_ids in dead.batches():
+        ids = sorted({*ids, *dead_ids}, reverse=True)[:limit]
     listed = {job.id for job in page.jobs}
     unlisted = [job_id for job_id in ids if job_id not in listed]
-    return replace(page, open_jobs=await _load(database, query, unlisted[:MAX_OPEN_JOBS]))
+    return replace(page, open_jobs=await _load_listed_jobs(database, query, unlisted[:MAX_OPEN_JOBS]))
 
 
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
-    """Counts up to COUNTED jobs for each status filter, and for the `due` filters `now`, `failed` and `scheduled`."""
+    """Counts the selected jobs per status, and for the `due` filters `now`, `failed` and `scheduled`.
+
+    Each count stops at COUNT_CAP.
+    """
     selection, _ = await resolve_range(database, selection)
-    # This query needs every fact that any of the counts needs.
+    # Load the planner's facts once, with a query whose facts cover all of the counts below.
     facts = await load_list_facts(database, JobQuery(selection, WAITING, sort="newest"))
 
     async def count(query: JobQuery) -> JobCount:

@@ -16,13 +16,14 @@ _UNFINISHED = _QUEUED | {"running"}
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What the planner knows about the database."""
+    """Information read from the database that the planner needs to choose its scans."""
 
     #: The optional indexes that exist: job_tenant, job_entity and job_dead_entity.
     indexes: frozenset[str] = frozenset()
     #: The destinations where the selected entity has a lane, or the tenant's endpoints for a `tenant_view`.
     destinations: tuple[str, ...] = ()
-    #: The id where a list by id enters its time range. None starts the list at the end of the table.
+    #: The job id at which a list sorted by id starts, near the edge of its time range. If None, the list starts at the
+    #: newest or oldest job.
     boundary_id: int | None = None
 
 
@@ -33,12 +34,13 @@ class _BaseScan:
     _: KW_ONLY
     #: The scan begins after this position, or by default at the beginning of its order.
     after: Position | None = None
-    #: Marks a scan that covers only part of its order, so that other scans reject its cursors.
+    #: A label for a scan that covers only a subset of the jobs. It is added to `name`, so that other scans with the
+    #: same order reject this scan's cursors.
     part: str | None = None
 
     @property
     def name(self) -> str:
-        """Identifies the scan in cursors. It omits the index, so creating an index does not invalidate them."""
+        """Identifies the scan in cursors. The index name is omitted, so cursors stay valid when an index is added."""
         return f"{self.order}:{self.part}" if self.part else self.order.value
 
     @property
@@ -66,7 +68,8 @@ class SortScan(_BaseScan):
 
     inputs: tuple[IndexScan, ...]
     fallback: IndexScan | None = None
-    #: Whether a search with an unlimited budget sorts large inputs anyway, if one fallback batch was not enough.
+    #: If true, a search with an unlimited budget reads only one batch of `fallback`. If it needs more results, it sorts
+    #: the inputs regardless of their size.
     may_sort_all: bool = False
 
 
@@ -113,7 +116,7 @@ def has_entity_index(query: JobQuery, facts: Facts) -> bool:
 
 
 def status_scans(query: JobQuery, facts: Facts) -> tuple[IndexScan, ...]:
-    """Returns the scans of the partial indexes that contain the query's status, which must be an open one."""
+    """Returns the scans of the partial indexes for the query's status, which must be an unfinished status or `dead`."""
     match query.status:
         case "pending":
             return (IndexScan(query, Order.CLAIM, "scan_due"),)
@@ -138,7 +141,8 @@ def dead_scan(query: JobQuery, facts: Facts) -> IndexScan:
     if selection.entity_key is not None and "job_dead_entity" in facts.indexes:
         return IndexScan(query, Order.DESTINATION, "scan_entity_dead")
     excludes_endpoints = selection.without_endpoints or selection.tenant is not None
-    # Skipping reads outbox.destination, which a list of jobs in any status must not lock.
+    # The statement that skips endpoints reads outbox.destination. A list without a status filter must not lock that
+    # table.
     if query.status == "dead" and excludes_endpoints and not selection.one_destination:
         return IndexScan(query, Order.DESTINATION, "scan_dead_skipping_endpoints")
     return IndexScan(query, Order.DESTINATION, "scan_dead")
@@ -160,10 +164,10 @@ def entity_unfinished_scans(query: JobQuery, order: Order, facts: Facts) -> list
 
 
 def _plan_by_id(query: JobQuery, order: Order, facts: Facts) -> list[Scan]:
-    """Starts at the time range if there is one, and scans the other side of that boundary last.
+    """Plans a list sorted by id. With a `boundary_id`, the scan starts there and covers the skipped ids last.
 
-    `created_at` is when a job's transaction began, but its id is assigned on INSERT. A long transaction can therefore
-    leave matching jobs (stragglers) on the other side.
+    The skipped ids can contain matches (stragglers) from long transactions, because `created_at` is the start of a
+    job's transaction, whereas its id is assigned on INSERT.
     """
     main = _scan_by_id(query, order, facts)
     if facts.boundary_id is None:
@@ -181,7 +185,7 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
     if query.tenant_view:
         return _tenant_view_scan(query, order, facts)
     if has_entity_index(query, facts):
-        # The inputs follow a job's lifecycle, so a job that advances between two statements is still found.
+        # The inputs are read in lifecycle order, so a job whose status advances between statements is still found.
         inputs = entity_unfinished_scans(query, order, facts)
         if query.status is None:
             inputs.append(dead_scan(query, facts))
@@ -226,7 +230,7 @@ def _infer_scan(scans: list[Scan], cursor: Cursor) -> Scan:
     first, query = scans[0], scans[0].query
     is_entity_queue = query.selection.entity_key is not None and query.status in _QUEUED and query.sort is None
     if is_entity_queue and first.order in {Order.CLAIM, Order.NEWEST}:
-        raise CursorMismatchError  # 1.13.0 sorted these lists differently
+        raise CursorMismatchError  # version 1.13.0 sorted these lists differently
     if scans[-1].part == "unordered" and not cursor.position.entity_key:
         return scans[-1]
     return first

@@ -49,11 +49,13 @@ class JobQuery:
     @property
     def parameters(self) -> dict[str, object]:
         """The parameters for job_filter.sql: each field of the query and its selection, by name."""
-        return self.selection.filters | {each.name: getattr(self, each.name) for each in fields(self)}
+        return self.selection.filters | {
+            query_field.name: getattr(self, query_field.name) for query_field in fields(self)
+        }
 
     @property
     def only_open_jobs(self) -> bool:
-        """Whether only open (unfinished or dead) jobs can match. Partial indexes separate them from the history."""
+        """Whether only open (unfinished or dead) jobs can match, in which case partial indexes can be used."""
         return self.status not in {None, "done", "discarded", "finished"}
 
     def with_ids(self, ids: Iterable[int]) -> "JobQuery":

@@ -1,8 +1,9 @@
--- The destinations at which an entity has a lane, among the next `cap` that have any lane after `after_destination`.
--- `last` is the destination after which the next statement continues, or null if none follows.
+-- Returns the destinations at which the entity has a lane, that is, unfinished or blocking jobs. One call checks the
+-- next `cap` destinations after `after_destination` that have any lanes. `last` is the `after_destination` for the next
+-- call, or null at the end.
 --
 -- locks   none.
--- index   job_lane, two steps for each destination.
+-- index   job_lane, two lookups per destination (a skip scan).
 -- order   destination.
 WITH RECURSIVE step AS (
     SELECT %(after_destination)s::text AS destination, 0 AS ordinal

@@ -1,8 +1,7 @@
--- The id that divides the jobs by the time of their insert: jobs with lower ids were inserted up to `at`, the others
--- later. Jobs of transactions that were open for long can be on the wrong side, and can mislead the search. So a scan
--- begins at this id, but has to cover both sides.
+-- Finds the first job id inserted after the time `at`, by binary search with one index lookup per iteration.
 --
--- Searches by bisection, with one index step for each halving of the ids.
+-- The result is approximate: jobs from long transactions can be on the wrong side of it, and can mislead the binary
+-- search. A scan may therefore start at this id, but must still cover both sides.
 --
 -- locks   none.
 -- index   job_pkey.

@@ -2,7 +2,7 @@
 --
 -- locks   none.
 -- index   job_pkey; attempt_pkey.
--- order   that of `ids`.
+-- order   same as `ids`.
 SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts, j.created_at, j.run_at,
        j.finished_at, j.discard_reason, j.superseded_by, j.tenant, \ir last_error.sql AS error
   FROM outbox.job j

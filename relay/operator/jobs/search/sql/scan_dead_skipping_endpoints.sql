@@ -1,8 +1,8 @@
--- Scans dead letters like scan_dead.sql, but skips those of endpoints, which can be very numerous. If a `tenant` is
--- selected, its endpoints are still scanned.
+-- Scans dead letters like scan_dead.sql, but skips the dead letters of endpoints, which can be very numerous. If a
+-- `tenant` is selected, that tenant's endpoints are still scanned.
 --
--- `skip_to` is the name that follows the endpoints, whose names are hexadecimal. It has no row if there is nothing to
--- skip. Skipping is only an optimization: the filter removes any endpoints that a collation sorts elsewhere.
+-- `skip_to` is a name that sorts after all endpoint names (`ep.` plus hexadecimal digits). It has no row if there is
+-- nothing to skip. Skipping is only an optimization: the filter removes any endpoints that a collation sorts elsewhere.
 --
 -- locks   none.
 -- index   job_dead; endpoint_slot; attempt_pkey.
@@ -23,13 +23,13 @@ before_endpoints AS (
      ORDER BY j.destination, j.id
      LIMIT %(batch_size)s::integer
 ),
-of_tenant AS MATERIALIZED (
+tenant_endpoint_names AS MATERIALIZED (
     SELECT e.name FROM outbox.endpoint e WHERE e.tenant = %(tenant)s::text
 ),
 tenant_endpoints AS (
     SELECT d.*
       FROM (SELECT t.name
-              FROM of_tenant t, skip_to s
+              FROM tenant_endpoint_names t, skip_to s
              WHERE t.name >= %(after_destination)s::text AND t.name < s.name
              ORDER BY t.name) e
      CROSS JOIN LATERAL (

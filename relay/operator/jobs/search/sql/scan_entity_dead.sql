@@ -1,4 +1,4 @@
--- Scans an entity's dead letters. The index is optional.
+-- Scans an entity's dead letters. Requires the optional index job_dead_entity.
 --
 -- locks   none.
 -- index   job_dead_entity; attempt_pkey.

@@ -1,4 +1,4 @@
--- Scans a tenant's jobs. Only installations with endpoints have this index.
+-- Scans a tenant's jobs. Requires the index job_tenant, which exists only in installations with endpoints.
 --
 -- locks   none.
 -- index   job_tenant; attempt_pkey.

@@ -1,5 +1,5 @@
--- Completes a scan statement. The statement defines `batch`: the next `batch_size` rows of its index, unfiltered, with
--- the batch_columns.sql and two more:
+-- The shared final part of every scan statement. The including statement defines `batch`: the next `batch_size` rows of
+-- its index, unfiltered, with the columns from batch_columns.sql and two more:
 --
 --   ordinal    a number that increases in the order of the scan
 --   past_end   true if no later batch can contain a match
@@ -8,7 +8,7 @@
 -- Position to continue from. The parameters come from `scan_parameters` in executor.py. Those named `after_*`, such as
 -- `after_priority`, are the previous Position, not filters.
 --
--- Scans select their index range with a row comparison, which only that index can serve. With an equality and
+-- Scans select their index range with a row comparison, which only the intended index can serve. With an equality and
 -- ORDER BY id instead, a planner that misjudges the row count would read all of job_pkey.
 matches AS MATERIALIZED (
     SELECT j.id, j.ordinal

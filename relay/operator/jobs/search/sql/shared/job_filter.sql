@@ -1,4 +1,4 @@
--- Whether job `j` matches the query. The parameters are the fields of JobQuery and Selection. A column that is used here
+-- Whether job `j` matches the query. The parameters are the fields of JobQuery and Selection. Every column used here
 -- must be listed in batch_columns.sql.
 (%(status)s::text IS NULL OR j.status = %(status)s::text
  OR (%(status)s::text = 'waiting' AND j.status IN ('pending', 'blocked'))
