@@ -1,1 +1,1 @@
-"""`relay capture`: lists the captured tables, and lets their owners change them and send their rows."""
+"""`relay capture` (change data capture): manages and checks captured tables, and sends snapshots of their rows."""

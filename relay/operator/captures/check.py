@@ -1,4 +1,4 @@
-"""Checks the captured tables, beyond what the findings say about them."""
+"""The part of `relay check` that checks captured tables for problems that are not already reported as findings."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -14,49 +14,57 @@ from relay.operator.config_warnings import check_deleted_row_bodies, check_delet
 from relay.text.counts import pluralize
 
 _SUBJECT = "captures"
-# These problems matter only if a destination keeps a copy of the table.
-_OF_MIRRORED = frozenset({"truncated", "truncate_untracked"})
+# These kinds of problem matter only if a destination mirrors (keeps a copy of) the table.
+_MIRROR_ONLY_PROBLEMS = frozenset({"truncated", "truncate_untracked"})
 
 
 async def check_captures(database: Database, destinations: Sequence[Destination]) -> list[CheckResult]:
-    """Returns the warnings about captures and their `requests`, or one "ok"; nothing without captures."""
+    """Returns warnings about the captures and the destinations' request templates.
+
+    Also returns an "ok" result if there are captures and none of them has a problem.
+    """
     listed = await list_captures(database)
-    subscribers = [Subscriber(each.name, each.topics, each.requests) for each in destinations]
-    problems = [
-        each
-        for capture in listed.captures
-        for each in capture.problems
-        if each.kind not in _OF_MIRRORED or find_mirrors(capture, subscribers)
+    subscribers = [
+        Subscriber(destination.name, destination.topics, destination.requests) for destination in destinations
     ]
-    # Findings report the faults and a TRUNCATE.
-    found = [
-        CheckResult(_SUBJECT, each.level, each.sentence)
-        for each in problems
-        if each.level == "warning" and each.kind != "truncated"
+    problems = [
+        problem
+        for capture in listed.captures
+        for problem in capture.problems
+        if problem.kind not in _MIRROR_ONLY_PROBLEMS or find_mirrors(capture, subscribers)
+    ]
+    # Errors and truncations are omitted, because `relay check` already reports them as findings.
+    results = [
+        CheckResult(_SUBJECT, problem.level, problem.sentence)
+        for problem in problems
+        if problem.level == "warning" and problem.kind != "truncated"
     ]
     if listed.captures and not (problems or listed.faulty_jobs):
         tables = pluralize(len(listed.captures), "table")
-        found.append(
+        results.append(
             CheckResult(_SUBJECT, "ok", f"{tables}: triggers fire, columns exist, and each topic has a subscriber")
         )
-    for each in destinations:
-        found += [*check_unused_requests(each, listed.captures), *check_deleted_row_bodies(each, listed.captures)]
-        found += check_deleted_row_conditions(each, listed.captures)
-    return found + await _check_conditions(database, destinations, listed.captures)
+    for destination in destinations:
+        results += [
+            *check_unused_requests(destination, listed.captures),
+            *check_deleted_row_bodies(destination, listed.captures),
+        ]
+        results += check_deleted_row_conditions(destination, listed.captures)
+    return results + await _check_conditions(database, destinations, listed.captures)
 
 
 async def _check_conditions(
     database: Database, destinations: Sequence[Destination], captures: Sequence[Capture]
 ) -> list[CheckResult]:
-    conditional = [each for each in destinations if any(entry.when for entry in each.requests)]
+    conditional = [destination for destination in destinations if any(entry.when for entry in destination.requests)]
     if not (conditional and captures):
         return []
     columns = defaultdict[str, dict[str, str | None]](dict)
     for row in await database.fetch("capture_columns", {}):
         columns[row.table][row.name] = row.json_type
     return [
-        verdict
-        for each in conditional
+        result
+        for destination in conditional
         for capture in captures
-        for verdict in mismatched_conditions(each, capture, columns[capture.table])
+        for result in mismatched_conditions(destination, capture, columns[capture.table])
     ]

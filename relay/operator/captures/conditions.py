@@ -1,4 +1,4 @@
-"""Compares `when` conditions with the payloads that a captured table can produce."""
+"""Checks the `when` conditions of request templates against the payloads that a captured table can produce."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -13,13 +13,13 @@ from relay.rules.matching.topics import matches
 from relay.rules.requests.method_and_path import find_template
 from relay.text.escaping import printable
 
-#: The JSON type of each column, or None if it is unknown.
+#: Maps each column name to its JSON type, or to None if the type is unknown.
 Columns = Mapping[str, str | None]
 _Test = OneOf | Comparison | Prefix
 
 _MISSING = "missing"
 _ROW_PATHS: dict[str, JsonPath] = {"change": ("row",), "supabase": ("record",)}
-# to_jsonb writes these numbers as strings.
+# to_jsonb encodes these numeric values as JSON strings.
 _NOT_FINITE = frozenset({"NaN", "Infinity", "-Infinity"})
 _TYPE_FIXES = {
     "boolean": "use eq with true or false, without quotes",
@@ -32,15 +32,15 @@ def mismatched_conditions(
     destination: Destination, capture: CaptureDefinition, columns: Columns
 ) -> Iterator[CheckResult]:
     """Warns if `when` compares a path that the table's payloads never contain, or a value of the wrong type."""
-    if destination.filter is not None:  # It may discard this table's events before `when` applies.
+    if destination.filter is not None:  # The filter may discard this table's events before `when` is evaluated.
         return
-    # check_deleted_row_conditions reports the empty payload of a deleted row.
+    # With shape "row", a delete has an empty payload. Skip that case, which check_deleted_row_conditions reports.
     topics = [f"{capture.topic}.{event}" for event in EVENTS if (capture.shape, event) != ("row", "deleted")]
-    entries = [find_template(destination.requests, topic) for topic in topics if matches(destination.topics, topic)]
-    for key, when in {entry.topic: entry.when for entry in entries if entry.when}.items():
+    templates = [find_template(destination.requests, topic) for topic in topics if matches(destination.topics, topic)]
+    for key, when in {template.topic: template.when for template in templates if template.when}.items():
         for problem in _problems(when.predicate, capture, columns):
-            sentence = f"destinations.{destination.name}.requests.{key}.when {problem}"
-            yield CheckResult("configuration", "warning", printable(sentence))
+            message = f"destinations.{destination.name}.requests.{key}.when {problem}"
+            yield CheckResult("configuration", "warning", printable(message))
 
 
 def _problems(predicate: Predicate, capture: CaptureDefinition, columns: Columns) -> Iterator[str]:
@@ -63,7 +63,7 @@ def _problems(predicate: Predicate, capture: CaptureDefinition, columns: Columns
 
 
 def _tests(predicate: Predicate) -> Iterator[_Test]:
-    """Yields the conditions that compare a value. `exists` is valid for any path."""
+    """Yields the predicate's value comparisons. `exists` tests are skipped, because they are valid for any path."""
     if isinstance(predicate, Junction):
         for part in predicate.parts:
             yield from _tests(part)
@@ -72,9 +72,9 @@ def _tests(predicate: Predicate) -> Iterator[_Test]:
 
 
 def _layout(capture: CaptureDefinition, columns: Columns) -> object:
-    """Returns every key that schema/capture.sql can put in a payload, with JSON types in place of values."""
+    """Returns the structure of the payloads: every key that schema/capture.sql can emit, with its JSON type."""
     types = {**columns, **{name: "string" for name in capture.as_text or () if columns.get(name) == "number"}}
-    row = {name: each for name, each in types.items() if capture.columns is None or name in capture.columns}
+    row = {name: json_type for name, json_type in types.items() if capture.columns is None or name in capture.columns}
     key = {name: types.get(name) for name in capture.key}
     source = {"schema": "string", "table": "string"}
     return {
@@ -95,19 +95,19 @@ def _type_at(path: JsonPath, layout: object) -> str | None:
 
 def _path_fix(path: JsonPath, capture: CaptureDefinition, layout: object) -> str:
     is_wrapped = len(path) > 1 and path[:1] in _ROW_PATHS.values()
-    moved = (*_ROW_PATHS.get(capture.shape, ()), *(path[1:] if is_wrapped else path))
-    if _type_at(moved, layout) == _MISSING:
+    suggested_path = (*_ROW_PATHS.get(capture.shape, ()), *(path[1:] if is_wrapped else path))
+    if _type_at(suggested_path, layout) == _MISSING:
         return "correct the path, or include the column in the capture"
-    return f"use {format_path(moved)}" + ("" if is_wrapped else ', or capture the table with shape "row"')
+    return f"use {format_path(suggested_path)}" + ("" if is_wrapped else ', or capture the table with shape "row"')
 
 
 def _accepts(test: _Test, json_type: str) -> bool:
-    """Whether the test is meaningful for this type. A string that spells a number also compares as that number."""
+    """Whether the test can match a value of `json_type`. Numeric strings are also compared as numbers."""
     values: list[object]
     if isinstance(test, OneOf):
         values = [*test.numbers, *(test.others - {None})]
     else:
         values = [test.start if isinstance(test, Prefix) else test.bound]
     if json_type == "number":
-        return not values or any(isinstance(each, Decimal) or each in _NOT_FINITE for each in values)
-    return not values or any(isinstance(each, bool) == (json_type == "boolean") for each in values)
+        return not values or any(isinstance(value, Decimal) or value in _NOT_FINITE for value in values)
+    return not values or any(isinstance(value, bool) == (json_type == "boolean") for value in values)

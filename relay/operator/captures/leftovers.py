@@ -1,4 +1,7 @@
-"""Finds capture triggers on tables that are not captured. Such a trigger makes a dump depend on the outbox."""
+"""Finds capture triggers left on tables that are not captured.
+
+Such a trigger prevents a dump of the table from being restored into a database without the outbox schema.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -24,39 +27,39 @@ class _Trigger:
 
 
 async def check_leftover_triggers(database: Database) -> list[CheckResult]:
-    """Returns warnings that end with the SQL to remove the triggers. They are not faults, because delivery works."""
+    """Returns warnings with the SQL to drop the triggers. These are not errors, because delivery still works."""
     triggers = [row.into(_Trigger) for row in await database.fetch("leftover_triggers", {})]
-    # As a Sentence, the text is not searched for commands, which a table name with backticks could imitate.
-    return [CheckResult("captures", "warning", Message(each)) for each in _warnings(triggers)]
+    # Wrap the text in Message, so that backticks in a table name are not mistaken for a suggested `relay` command.
+    return [CheckResult("captures", "warning", Message(text)) for text in _warnings(triggers)]
 
 
 def _warnings(triggers: Sequence[_Trigger]) -> Iterator[str]:
-    """Yields a warning for each table that still inserts jobs, and one for each owner of the other tables."""
-    inserting = {each.table for each in triggers if each.is_row_trigger}
+    """Yields one warning per table whose triggers still insert jobs. The remaining tables get one warning per owner."""
+    inserting = {trigger.table for trigger in triggers if trigger.is_row_trigger}
     by_table = defaultdict[str, list[_Trigger]](list)
     by_owner = defaultdict[str, list[_Trigger]](list)
-    for each in triggers:
-        (by_table[each.table] if each.table in inserting else by_owner[each.owner]).append(each)
-    for table, found in by_table.items():
+    for trigger in triggers:
+        (by_table[trigger.table] if trigger.table in inserting else by_owner[trigger.owner]).append(trigger)
+    for table, group in by_table.items():
         yield (
             f"{table} has capture triggers but no capture definition, so its jobs go to {ERROR_DESTINATION}: if you "
-            f"need its events, capture the table again; otherwise, {_removal(found)}"
+            f"need its events, capture the table again; otherwise, {_removal_advice(group)}"
         )
-    for found in by_owner.values():
-        tables = list(dict.fromkeys(each.table for each in found))
+    for group in by_owner.values():
+        tables = list(dict.fromkeys(trigger.table for trigger in group))
         yield (
             f"leftover capture trigger on {pluralize(len(tables), 'uncaptured table')} ({join_names(tables, 3)}), so "
-            f"restoring a dump into a database without the outbox fails: before you archive, {_removal(found)}"
+            f"restoring a dump into a database without the outbox fails: before you archive, {_removal_advice(group)}"
         )
 
 
-def _removal(triggers: Sequence[_Trigger]) -> str:
-    """Returns the advice for triggers on tables of one owner. Only the owner can drop a trigger."""
-    # A partition also keeps its row triggers until the detach finishes.
+def _removal_advice(triggers: Sequence[_Trigger]) -> str:
+    """Returns instructions for dropping the triggers. The tables must have the same owner, who has to run the SQL."""
+    # Finalize pending detaches first, because a partition keeps its inherited row triggers until it is detached.
     statements = [
-        f"ALTER TABLE {each.detaching_from} DETACH PARTITION {each.table} FINALIZE;"
-        for each in triggers
-        if each.detaching_from
+        f"ALTER TABLE {trigger.detaching_from} DETACH PARTITION {trigger.table} FINALIZE;"
+        for trigger in triggers
+        if trigger.detaching_from
     ]
-    statements += [f"DROP TRIGGER {each.trigger} ON {each.table};" for each in triggers]
+    statements += [f"DROP TRIGGER {trigger.trigger} ON {trigger.table};" for trigger in triggers]
     return f"connect as {triggers[0].owner} and run: {printable_sql(' '.join(dict.fromkeys(statements)))}"

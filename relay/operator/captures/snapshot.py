@@ -1,6 +1,7 @@
-"""`relay capture snapshot`: sends the existing rows of a captured table. schema/snapshot.sql has the single step.
+"""`relay capture snapshot`: inserts a job for each existing row of a captured table, in batches.
 
-No row and no key reaches this process, so its memory does not depend on the table.
+Each batch runs inside the database (see schema/snapshot.sql). No rows or keys are sent to this process, so its memory
+use does not depend on the table's size.
 """
 
 import asyncio
@@ -17,16 +18,16 @@ from relay.operator.captures.tables import Table, get_capture
 from relay.text.counts import join_names, pluralize
 from relay.text.messages import Advice, Message
 
-#: How many jobs may wait for a receiver. The events of new changes wait behind them.
+#: The snapshot pauses when a receiver has this many waiting jobs, because live row changes queue behind them.
 DEFAULT_MAX_BACKLOG = 2_000
-_ROWS_OF_A_STEP = 500
+_BATCH_SIZE = 500
 _PAUSE_S = 0.1
-_PROGRESS_S = 5.0
+_PROGRESS_INTERVAL_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotResult:
-    """A finished snapshot. It has `sent` so many rows, of which earlier commands had sent `sent_before`."""
+    """A finished snapshot. `sent` is the total row count, including the `sent_before` rows sent by earlier runs."""
 
     table: str
     destination: str | None
@@ -35,79 +36,85 @@ class SnapshotResult:
 
 
 class Snapshot:
-    """The snapshot of a table for one destination, or for all subscribers. `tell` gets sentences for the operator."""
+    """Sends a table's snapshot to `destination`, or to all subscribers if that is None.
+
+    `report` is called with progress messages for the operator.
+    """
 
     def __init__(self, table: Table, destination: str | None, report: Callable[[str], object]) -> None:
-        #: Ends `run` after its current step.
+        #: Set this event to interrupt `run` after the current batch.
         self.stop = asyncio.Event()
         self._table = table
         self._destination = destination
-        self._tell = report
+        self._report = report
         self._sent = self._sent_before = 0
-        self._told_s = time.monotonic()
-        self._obstacles: set[str] = set()
+        self._reported_at_s = time.monotonic()
+        self._reported_wait_reasons: set[str] = set()
 
     async def run(self, backlog: int = DEFAULT_MAX_BACKLOG) -> SnapshotResult:
-        """Begins the snapshot or continues it, and returns when every row has its job.
+        """Starts or resumes the snapshot, and returns when a job has been inserted for every row.
 
-        Raises StoppedError after `stop`, and RelayError if nobody would get the jobs.
+        Raises StoppedError if `stop` is set, and RelayError if no destination would receive the jobs.
         """
         for problem in (await get_capture(self._table)).problems:
             if problem.kind == "replaced":
                 raise RelayError(problem.sentence)
             if problem.kind == "truncated":
-                # The usual remedy asks for the snapshot that is now starting.
+                # Replace the default advice, which is to run the snapshot that is already starting.
                 remedy = (
                     "a snapshot deletes nothing, so the receiver's copy must have been emptied first. If it was, run "
                     f"`{dismiss_command(self._table.name)}` after the snapshot finishes"
                 )
-                self._tell(Advice(problem.cause, remedy))
+                self._report(Advice(problem.cause, remedy))
             else:
-                self._tell(Message("warning: ", problem.sentence))
-        await self._busiest(backlog)
+                self._report(Message("warning: ", problem.sentence))
+        await self._busiest_receiver(backlog)
         [started] = await self._fetch("snapshot_start")
         self._sent = self._sent_before = started.sent
         if started.is_new:
-            await self._outwait_writers()
+            await self._wait_for_writers()
         else:
-            self._tell(f"{self._table.name}: continuing after {pluralize(self._sent, 'row')}")
+            self._report(f"{self._table.name}: continuing after {pluralize(self._sent, 'row')}")
         while not await self._send(await self._wait_for_capacity(backlog)):
             pass
         return SnapshotResult(self._table.name, self._destination, self._sent, self._sent_before)
 
     async def abort(self) -> bool:
-        """Forgets an unfinished snapshot, and returns whether there was one. Its jobs stay."""
+        """Discards an unfinished snapshot's progress, and returns whether there was one. Inserted jobs are kept."""
         [(aborted,)] = await self._fetch("snapshot_abort")
         return bool(aborted)
 
-    async def _outwait_writers(self) -> None:
-        """Waits until the open transactions that have written the table have ended.
+    async def _wait_for_writers(self) -> None:
+        """Waits for the currently open transactions that have written to the table to end.
 
-        An uncommitted row is invisible, and its job may have been routed before the receiver subscribed.
+        The snapshot cannot see their uncommitted rows, and the jobs for those rows may have been routed before the
+        receiver subscribed. Without this wait, the receiver could miss the rows.
         """
         writers = set(await self._fetch("table_writers"))
         while writers:
             await self._pause()
             if writers := writers & set(await self._fetch("table_writers")):
-                pids = join_names(sorted(str(each.pid or "prepared") for each in writers))
-                self._report(
+                pids = join_names(sorted(str(writer.pid or "prepared") for writer in writers))
+                self._report_progress(
                     "writers",
                     f"waiting for transactions that wrote to the table before the snapshot started (pid {pids})",
                 )
 
     async def _wait_for_capacity(self, backlog: int) -> int:
-        """Waits until a step is worth its transaction. Returns how many rows may be sent before the next count."""
+        """Waits until the backlog has room for a worthwhile batch. Returns the number of rows that fit."""
         while True:
             began_s = time.monotonic()
-            busiest = await self._busiest(backlog)
-            if (capacity := int(backlog - busiest.waiting)) >= min(_ROWS_OF_A_STEP, (backlog + 1) // 2):
+            busiest = await self._busiest_receiver(backlog)
+            if (capacity := int(backlog - busiest.waiting)) >= min(_BATCH_SIZE, (backlog + 1) // 2):
                 return capacity
             waiting = pluralize(busiest.waiting, "job", cap=backlog)
-            self._report("backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`")
-            # With many endpoints a count is slow, and must not take most of the time.
+            self._report_progress(
+                "backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`"
+            )
+            # Counting is slow with many endpoints, so sleep at least twice as long as the count took.
             await self._pause(max(_PAUSE_S, 2 * (time.monotonic() - began_s)))
 
-    async def _busiest(self, backlog: int) -> Row:
+    async def _busiest_receiver(self, backlog: int) -> Row:
         for row in await self._fetch("snapshot_backlog", cap=backlog):
             return row
         if self._destination is not None:
@@ -124,7 +131,7 @@ class Snapshot:
     async def _send(self, capacity: int) -> bool:
         """Sends up to `capacity` rows. Returns whether the snapshot is finished."""
         while capacity > 0:
-            [step] = await self._fetch("snapshot_step", limit=min(capacity, _ROWS_OF_A_STEP))
+            [step] = await self._fetch("snapshot_step", limit=min(capacity, _BATCH_SIZE))
             if step.sent is None:
                 raise RelayError(
                     f"the snapshot of {self._table.name} was aborted, or the capture's topic has changed; run the "
@@ -132,28 +139,30 @@ class Snapshot:
                 )
             if step.restarted:
                 self._sent_before = 0
-                self._tell(
+                self._report(
                     f"{self._table.name}: the capture has changed since the last batch, so every row will be sent again"
                 )
             self._sent = step.sent
             if step.finished:
                 return True
             if step.locked and not step.sent_now:
-                self._report("rows", f"waiting for {pluralize(step.locked, 'row')} that other transactions have locked")
+                self._report_progress(
+                    "rows", f"waiting for {pluralize(step.locked, 'row')} that other transactions have locked"
+                )
                 await self._pause()
                 return False
-            self._report()
+            self._report_progress()
             capacity -= step.sent_now
         return False
 
-    async def _fetch(self, statement: str, **more: object) -> list[Row]:
-        """Runs a statement in a transaction of its own, as often as a lock or a row that moves makes it fail."""
-        parameters = {"id": self._table.id, "destination": self._destination, **more}
+    async def _fetch(self, statement: str, **extra_parameters: object) -> list[Row]:
+        """Runs a statement in its own transaction, retrying after lock conflicts and concurrent row moves."""
+        parameters = {"id": self._table.id, "destination": self._destination, **extra_parameters}
         while not self.stop.is_set():
             with contextlib.suppress(*CONFLICT_ERRORS):
                 [rows] = await self._table.database.transact((statement, parameters))
                 return rows
-            self._report("table", "waiting for a lock that another transaction holds")
+            self._report_progress("table", "waiting for a lock that another transaction holds")
             await self._pause()
         raise StoppedError(f"interrupted after {pluralize(self._sent, 'row')}; run the same command again to continue")
 
@@ -161,11 +170,13 @@ class Snapshot:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self.stop.wait(), seconds)
 
-    def _report(self, obstacle: str = "", sentence: str = "") -> None:
-        """Tells the progress every few seconds, and each kind of obstacle when it first occurs."""
-        if (obstacle and obstacle not in self._obstacles) or time.monotonic() - self._told_s >= _PROGRESS_S:
-            self._obstacles.add(obstacle)
-            self._told_s = time.monotonic()
+    def _report_progress(self, wait_reason: str = "", message: str = "") -> None:
+        """Reports progress every few seconds, and immediately the first time that each `wait_reason` occurs."""
+        if (
+            wait_reason and wait_reason not in self._reported_wait_reasons
+        ) or time.monotonic() - self._reported_at_s >= _PROGRESS_INTERVAL_S:
+            self._reported_wait_reasons.add(wait_reason)
+            self._reported_at_s = time.monotonic()
             total = self._table.estimated_rows
             sent = f"{self._sent:,} of about {total:,} rows" if total > self._sent else pluralize(self._sent, "row")
-            self._tell("; ".join(filter(None, [f"{self._table.name}: {sent} sent", sentence])))
+            self._report("; ".join(filter(None, [f"{self._table.name}: {sent} sent", message])))

@@ -1,4 +1,7 @@
-"""What the owner of a table can do with its capture. That user has only outbox_producer, and so writes no audit log."""
+"""Capture operations for a table's owner.
+
+The owner has only the outbox_producer role, so these operations are not recorded in the audit log.
+"""
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -18,12 +21,16 @@ from relay.text.commands import shell_quote
 from relay.text.escaping import printable_sql
 from relay.text.messages import format_message
 
-_NAME = "relay capture"
+_APPLICATION_NAME = "relay capture"
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """The connected user, with the name as SQL needs it. It may read the outbox's tables, or capture its own."""
+    """The connected database user. `name` is quoted for use in SQL.
+
+    `may_read` is whether the user can read the outbox's tables, and `may_capture` whether it can capture its own
+    tables.
+    """
 
     name: str
     may_read: bool
@@ -32,7 +39,7 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table of the connected user. `id` is its OID, which survives a renaming. `estimated_rows` is 0 if unknown."""
+    """A table of the connected user. `id` is its OID, which survives renames. `estimated_rows` is 0 if unknown."""
 
     database: Database
     id: int
@@ -42,7 +49,7 @@ class Table:
 
 @dataclass(frozen=True, slots=True)
 class DismissResult:
-    """The latest TRUNCATE that was dismissed, if any, and whether a complete snapshot was sent after it."""
+    """The time of the latest dismissed TRUNCATE, if any, and whether a complete snapshot was sent after it."""
 
     table: str
     truncated_at: datetime | None
@@ -53,16 +60,16 @@ class DismissResult:
 async def connect(
     section: DatabaseSection, warn: Callable[[str], None] | None = None
 ) -> AsyncIterator[tuple[Database, User]]:
-    """Opens a connection for a user with any of the three roles. Raises SchemaError if the schema is too old."""
+    """Connects as a user with any of the outbox's roles. Raises SchemaError if the schema is missing or too old."""
     timeouts = {"connect_timeout_s": section.connect_timeout_s, "statement_timeout_s": section.statement_timeout_s}
-    async with open_session(section.current_dsn, name=_NAME, **timeouts) as session:
-        [found] = await session.transact(("capture_user", {}))
-    if not found:
+    async with open_session(section.current_dsn, name=_APPLICATION_NAME, **timeouts) as session:
+        [rows] = await session.transact(("capture_user", {}))
+    if not rows:
         raise SchemaError("the outbox schema is missing or older than this release; run `relay migrate`")
-    [user] = found
+    [user] = rows
     async with Database(
         section.current_dsn,
-        name=_NAME,
+        name=_APPLICATION_NAME,
         pool_size=1,
         prepared_statements=False,
         connect_timeout_s=section.connect_timeout_s,
@@ -76,23 +83,23 @@ async def connect(
 async def owned_table(
     section: DatabaseSection, name: str, warn: Callable[[str], None] | None = None
 ) -> AsyncIterator[Table]:
-    """Finds a table by the user's search_path. Raises RelayError unless the user may capture it.
+    """Connects and looks up a table in the user's search_path. Raises RelayError unless the user may capture it.
 
-    `warn` is told if a new definition ends the events of a subscriber.
+    `warn` receives the database's warnings, for example that a new capture definition cuts off an existing subscriber.
     """
     async with connect(section, warn) as (database, user):
         with translate_user_errors():
-            [[found]] = await database.transact(("find_table", {"name": name}))
-            [rows] = await database.transact(("table_info", {"id": found.id}))
+            [[lookup]] = await database.transact(("find_table", {"name": name}))
+            [rows] = await database.transact(("table_info", {"id": lookup.id}))
             if not rows:
                 raise RelayError(
-                    f"table {name} was not found in the search_path of {user.name} ({found.path}): use the "
+                    f"table {name} was not found in the search_path of {user.name} ({lookup.path}): use the "
                     "schema-qualified SQL name, in double quotes if it contains uppercase letters"
                 )
-            [facts] = rows
-            if not facts.is_owned:
+            [info] = rows
+            if not info.is_owned:
                 raise RelayError(
-                    f"{user.name} does not own {facts.name}: pass --user {shell_quote(facts.owner)}, with that user's "
+                    f"{user.name} does not own {info.name}: pass --user {shell_quote(info.owner)}, with that user's "
                     "password in PGPASSWORD"
                 )
             if not user.may_capture:
@@ -100,14 +107,14 @@ async def owned_table(
                 raise RelayError(
                     f"{user.name} does not have permission to insert jobs; if the outbox uses roles, run: {grant}"
                 )
-            yield facts.into(Table, database=database)
+            yield info.into(Table, database=database)
 
 
 async def get_capture(table: Table) -> Capture:
     """Returns the capture of a table. Raises RelayError if the table is not captured."""
-    for each in await defined_captures(table.database):
-        if each.table == table.name:
-            return each
+    for capture in await defined_captures(table.database):
+        if capture.table == table.name:
+            return capture
     raise RelayError(
         format_message("{name} is not captured; run `relay capture` to list the captured tables", name=table.name)
     )
@@ -123,28 +130,31 @@ async def add(
     shape: str,
     as_text: Sequence[str],
 ) -> Capture:
-    """Captures the table, or replaces its definition. An empty list stands for the default."""
+    """Captures the table, or replaces its capture definition. An empty sequence selects that option's default."""
     lists = {"columns": list(columns) or None, "changed": list(changed) or None, "as_text": list(as_text) or None}
-    await _unless_locked(table, "capture_add", topic=topic, tenant=tenant, shape=shape, **lists)
+    await _execute_unless_locked(table, "capture_add", topic=topic, tenant=tenant, shape=shape, **lists)
     return await get_capture(table)
 
 
 async def remove(table: Table) -> bool:
-    """Removes the table's capture, and returns whether it had one. Its jobs stay."""
-    [(removed,)] = await _unless_locked(table, "capture_remove")
+    """Stops capturing the table, and returns whether it was captured. Existing jobs are kept."""
+    [(removed,)] = await _execute_unless_locked(table, "capture_remove")
     return bool(removed)
 
 
 async def dismiss(table: Table) -> DismissResult:
-    """Deletes the record of the table's TRUNCATE. Raises RelayError if the table is not captured."""
-    [row] = await _unless_locked(table, "capture_dismiss")
+    """Clears the warning that the table was truncated. Raises RelayError if the table is not captured."""
+    [row] = await _execute_unless_locked(table, "capture_dismiss")
     return row.into(DismissResult, table=table.name)
 
 
 async def example_payload(table: Table) -> str:
-    """Returns the JSON that an INSERT of one of the table's rows would send; of a row of nulls if it is empty."""
+    """Returns the JSON payload that inserting one of the table's rows would produce.
+
+    If the table is empty, a row of nulls is used.
+    """
     await get_capture(table)
-    [(payload,)] = await _unless_locked(table, "capture_example")
+    [(payload,)] = await _execute_unless_locked(table, "capture_example")
     if payload is None:
         raise RelayError(
             f"cannot build an example, because {table.name} is empty and one of its column types does not allow NULL: "
@@ -153,10 +163,10 @@ async def example_payload(table: Table) -> str:
     return str(payload)
 
 
-async def _unless_locked(table: Table, statement: str, **parameters: object) -> list[Row]:
-    """Runs a statement on the table. Raises RelayError if another transaction has locked the table.
+async def _execute_unless_locked(table: Table, statement: str, **parameters: object) -> list[Row]:
+    """Runs a statement on the table. Raises RelayError if another transaction holds a conflicting lock.
 
-    It does not try again, because the table's writers wait for as long as this statement does.
+    The statement is not retried, because writes to the table are blocked while it waits for the lock.
     """
     try:
         [rows] = await table.database.transact((statement, {"id": table.id, **parameters}))

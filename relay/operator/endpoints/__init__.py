@@ -1,1 +1,1 @@
-"""What applications, tenants and operators can do with endpoints."""
+"""Operations on endpoints (the webhooks that tenants register), shared by the CLI, the API and the portal."""

@@ -1,4 +1,4 @@
-"""What only the operator can do: search all tenants, and disable an endpoint so that its tenant cannot enable it."""
+"""Operator-only endpoint actions: search across tenants, and disable an endpoint so its tenant cannot enable it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,23 +15,24 @@ from relay.operator.endpoints.viewing import Endpoint
 from relay.operator.status.snapshot import per_destination
 from relay.text.messages import format_message
 
-#: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
+#: The values of the search's `condition` filter: a state, or `failing` if the endpoint's last attempt failed.
 CONDITIONS = ("active", "paused", "disabled", "failing")
-#: How many endpoints one page scans.
+#: The maximum number of endpoints scanned for one page of search results.
 SCAN_SIZE = 20_000
 # The upper bound of `endpoints.max_per_tenant`.
-_MOST_OF_TENANT = 100
-# The cap of the counts of jobs: for all endpoints of a page together, and the minimum for one.
+_MAX_ENDPOINTS_PER_TENANT = 100
+# Job counts are capped to keep a search cheap. A page's endpoints share the total cap, but each gets the minimum.
 _TOTAL_COUNT_CAP = 4_000
-_COUNTED_OF_EACH = 20
+_MIN_COUNT_CAP = 20
 
 
 @dataclass(frozen=True, slots=True)
 class FoundEndpoint:
-    """An endpoint in the result of a search. It contains no credential.
+    """An endpoint in a search result, without credentials.
 
-    `condition` is its state, or `failing` if it is active and its last attempt has failed with `failing_why`.
-    `waiting` and `dead` count its jobs; a count of `cap` means "or more".
+    `condition` is `failing` if the endpoint is active and its last attempt failed, and otherwise equals `state`.
+    `failing_why` is that attempt's error. `waiting` and `dead` are job counts that stop at `cap`, so a count equal to
+    `cap` is a lower bound.
     """
 
     name: str
@@ -49,7 +50,10 @@ class FoundEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class FoundEndpoints:
-    """Endpoints by tenant. `cursor` is null after the last page; an earlier page can be short or empty."""
+    """One page of endpoints, ordered by tenant.
+
+    `cursor` is null on the last page. Earlier pages can be short or empty.
+    """
 
     endpoints: list[FoundEndpoint]
     cursor: str | None
@@ -65,10 +69,11 @@ async def find(
     limit: int = 100,
     cursor: str | None = None,
 ) -> FoundEndpoints:
-    """Returns the endpoints whose tenant, origin or name contains `text`, in upper or lower case.
+    """Returns the endpoints whose tenant, origin or name contains `text`, ignoring case.
 
-    With `tenant` it reads only the endpoints of that tenant. If `exact`, `condition` is compared only with the field of
-    that name, so that each endpoint has one, as in the overview's counts. Raises InvalidFieldError.
+    `tenant` restricts the search to one tenant. If `exact` is true, `condition` must equal `FoundEndpoint.condition`,
+    so each endpoint matches only one condition, as in the overview's counts. Otherwise, an endpoint can match both its
+    state and "failing". Raises InvalidFieldError.
     """
     check_text(text=text, tenant=tenant, cursor=cursor)
     if condition is not None and condition not in CONDITIONS:
@@ -76,7 +81,7 @@ async def find(
     slot, _, after_tenant = (cursor or f"0:{tenant or ''}").partition(":")
     if not (slot.isascii() and slot.isdecimal() and len(slot) < 9):
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
-    batch_size = SCAN_SIZE if tenant is None else _MOST_OF_TENANT
+    batch_size = SCAN_SIZE if tenant is None else _MAX_ENDPOINTS_PER_TENANT
     scan = {
         "after_tenant": after_tenant,
         "after_slot": int(slot),
@@ -88,37 +93,40 @@ async def find(
         ("endpoint_search", {"text": text, "condition": condition, "exact": exact, **scan})
     )
     page = rows[:limit]
-    more = len(rows) > limit or (tenant is None and page and page[-1].is_last)
-    found = await _with_backlogs(database, [row for row in page if row.matches])
-    return FoundEndpoints(found, f"{page[-1].slot}:{page[-1].tenant}" if more else None)
+    has_more = len(rows) > limit or (tenant is None and page and page[-1].is_last)
+    endpoints = await _with_backlogs(database, [row for row in page if row.matches])
+    return FoundEndpoints(endpoints, f"{page[-1].slot}:{page[-1].tenant}" if has_more else None)
 
 
 async def _with_backlogs(database: Database, rows: Sequence[Row]) -> list[FoundEndpoint]:
     if not rows:
         return []
-    cap = min(viewing.COUNT_CAP, per_destination(_TOTAL_COUNT_CAP, len(rows), minimum=_COUNTED_OF_EACH))
+    cap = min(viewing.COUNT_CAP, per_destination(_TOTAL_COUNT_CAP, len(rows), minimum=_MIN_COUNT_CAP))
     [counts] = await database.transact(("endpoint_backlogs", {"names": [row.name for row in rows], "cap": cap}))
-    jobs = {each.name: each for each in counts}
+    jobs = {count.name: count for count in counts}
     return [row.into(FoundEndpoint, waiting=jobs[row.name].waiting, dead=jobs[row.name].dead, cap=cap) for row in rows]
 
 
 async def find_tenant(database: Database, name: str) -> str:
     """Returns the tenant that owns an endpoint. Raises NotFoundError."""
-    [found] = await database.transact(("endpoint_tenant", {"name": name})) if is_endpoint_name(name) else [[]]
-    if not found:
+    [rows] = await database.transact(("endpoint_tenant", {"name": name})) if is_endpoint_name(name) else [[]]
+    if not rows:
         raise NotFoundError(
             format_message("there is no endpoint {name!r}; search with `relay endpoint list`", name=name)
         )
-    return str(found[0].tenant)
+    return str(rows[0].tenant)
 
 
 async def disable(scope: TenantScope, name: str) -> Endpoint:
-    """Disables an endpoint until the operator enables it. Its tenant can read `scope.why`. Raises NotFoundError."""
+    """Disables an endpoint so that only an operator can enable it again. Raises NotFoundError.
+
+    The reason (`scope.why`) is visible to the tenant.
+    """
     return await _set_state(scope, name, "disabled", "endpoint disable")
 
 
 async def enable(scope: TenantScope, name: str) -> Endpoint:
-    """Makes an endpoint active, whoever has paused or disabled it. Raises NotFoundError."""
+    """Makes an endpoint active, regardless of who paused or disabled it. Raises NotFoundError."""
     return await _set_state(scope, name, "active", "endpoint enable")
 
 

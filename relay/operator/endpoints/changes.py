@@ -1,8 +1,8 @@
 """Adds, changes and deletes the endpoints of a tenant.
 
-Each change is one transaction that calls the SQL function which applications call too, so the limits and the audit log
-are the same. The function gets only the origin of the URL, and no header or secret. The credentials follow encrypted,
-so they never reach PostgreSQL in clear.
+Each change is one transaction that calls the same SQL function that applications use, so limits and audit logging are
+identical. The function receives only the URL's origin, and no headers or secrets. The credentials are then stored
+encrypted in the same transaction, so they never reach PostgreSQL in plaintext.
 """
 
 from collections.abc import Mapping, Sequence
@@ -18,13 +18,16 @@ from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, S
 from relay.operator.endpoints import quota, retrying, viewing
 from relay.operator.endpoints.viewing import Endpoint
 
-#: As `EndpointFields.filter`, this removes the filter.
+#: Set `EndpointFields.filter` to this value to remove an endpoint's filter.
 NO_FILTER = "null"
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointFields:
-    """What a tenant can set. None is the default when adding, and no change otherwise. `filter` is JSON text."""
+    """The endpoint fields that a tenant can set. `filter` is JSON text.
+
+    None selects the default when adding an endpoint, and keeps the current value when changing an endpoint.
+    """
 
     url: str | None = field(default=None, repr=False)
     topics: Sequence[str] | None = None
@@ -36,10 +39,11 @@ class EndpointFields:
 
 @dataclass(frozen=True, slots=True)
 class Added:
-    """An endpoint and its signing secret. It was not `created` if an earlier one has the same idempotency key.
+    """The result of adding an endpoint, including its signing secret.
 
-    That one stays as it is, and `differs` names the fields in which it is not what the request asks for. A field that
-    the request omits counts with its default. The endpoint exists in spite of its `warnings`.
+    `created` is false if an endpoint with the same idempotency key already exists. That endpoint is returned unchanged,
+    and `differs` lists the fields in which it differs from the request. Omitted fields are compared using their
+    defaults. `warnings` do not prevent the endpoint from being saved.
     """
 
     endpoint: Endpoint
@@ -60,15 +64,15 @@ class Deleted:
 async def add(
     scope: TenantScope, fields: EndpointFields, *, secret: str | None = None, idempotency_key: str | None = None
 ) -> Added:
-    """Adds an endpoint, with an imported `secret` or a new one. Raises InvalidFieldError."""
+    """Adds an endpoint, and generates its signing secret unless `secret` is given. Raises InvalidFieldError."""
     check_text(secret=secret, idempotency_key=idempotency_key)
-    fields = _checked(scope, fields)
+    fields = _validate_fields(scope, fields)
     if fields.url is None:
         raise InvalidFieldError("url", "is required")
-    first = sealing.new_secret() if secret is None else SigningSecret(validate_secret(secret))
-    credentials = Credentials(fields.url, tuple((fields.headers or {}).items()), (first,))
+    signing_secret = sealing.new_secret() if secret is None else SigningSecret(validate_secret(secret))
+    credentials = Credentials(fields.url, tuple((fields.headers or {}).items()), (signing_secret,))
     async with scope.transaction() as transaction:
-        arguments = {**_arguments(scope, fields), "idempotency_key": idempotency_key}
+        arguments = {**_sql_arguments(scope, fields), "idempotency_key": idempotency_key}
         [(name,)] = await transaction.fetch("endpoint_add", arguments)
         [(created,)] = await transaction.fetch("endpoint_is_new", {"name": name})
         if created:
@@ -85,10 +89,12 @@ async def add(
 async def change(
     scope: TenantScope, name: str, fields: EndpointFields, *, state: EndpointState | None = None
 ) -> Endpoint:
-    """Changes an endpoint. A URL with another origin removes the headers, unless `fields` has new ones.
+    """Updates an endpoint. Changing the URL's origin removes the headers, unless `fields` supplies new headers.
 
-    A new URL, header or state brings a failing endpoint a probe at once, and another URL or header makes the jobs
-    due that wait for a retry. Both together need one test of the tenant's allowance.
+    Changing the URL, headers or state of a failing endpoint schedules an immediate probe request. Changing the URL or
+    headers also retries the jobs that are in backoff. The probe and the retry together count as one test against the
+    tenant's hourly quota.
+
     Raises NotFoundError, InvalidFieldError or UnreadableCredentialsError.
     """
     await write_change(scope, name, fields, state=state)
@@ -98,38 +104,42 @@ async def change(
 async def write_change(
     scope: TenantScope, name: str, fields: EndpointFields, *, state: EndpointState | None = None
 ) -> bool:
-    """Commits a `change`. Returns False if jobs keep waiting although it may have repaired the endpoint."""
+    """Commits an update as described in `change`, without reading the endpoint back.
+
+    Returns False if the update may have fixed delivery but the waiting jobs were not retried, for example because the
+    tenant's test quota is used up.
+    """
     async with scope.transaction() as transaction:
         row = await scope.lock_endpoint(transaction, name)
         if fields.filter == row.filter and row.fault is None:
             fields = replace(fields, filter=None)
-        fields = _checked(scope, fields)
-        # An empty object makes the function record that the headers change.
+        fields = _validate_fields(scope, fields)
+        # Pass an empty object instead of the secret headers, so that the SQL function still audits the change.
         headers = None if fields.headers is None else as_jsonb({})
-        arguments = {**_arguments(scope, fields), "name": name, "headers": headers, "state": state}
+        arguments = {**_sql_arguments(scope, fields), "name": name, "headers": headers, "state": state}
         await transaction.fetch("endpoint_change", arguments)
-        repaired = counted = False
+        may_be_fixed = charged = False
         if (fields.url, fields.headers, fields.filter) != (None, None, None):
             before = scope.credentials(row)
-            credentials = _changed(before, fields, row.origin)
+            credentials = _updated_credentials(before, fields, row.origin)
             filter_text = {None: row.filter, NO_FILTER: None}.get(fields.filter, fields.filter)
-            # The new values have been checked above.
-            judged = sealing.validate_update(
+            # The new values were validated above, so no fields are passed as changed.
+            update = sealing.validate_update(
                 sealing.CredentialsUpdate(name, scope.tenant, credentials, row.fault), filter_text, scope.policy, ()
             )
-            await sealing.store(transaction, scope.keyring, [judged])
-            repaired = sealing.may_fix_delivery(before, judged)
+            await sealing.store(transaction, scope.keyring, [update])
+            may_be_fixed = sealing.may_fix_delivery(before, update)
         if (fields.url, fields.headers) != (None, None) or state not in {None, row.state}:
-            counted = await quota.charge_probe(scope, transaction, row, active=(state or row.state) == "active")
-        if not repaired:
+            charged = await quota.charge_probe(scope, transaction, row, active=(state or row.state) == "active")
+        if not may_be_fixed:
             return True
-        waits_ended = await retrying.retry_after_change(scope, transaction, name, charged=counted)
+        retried = await retrying.retry_after_change(scope, transaction, name, charged=charged)
     await notify_replicas(scope.database, [name])
-    return waits_ended
+    return retried
 
 
 async def pause(scope: TenantScope, name: str) -> Endpoint:
-    """Keeps the endpoint's jobs, also new ones, until it is resumed."""
+    """Pauses an endpoint. Its existing and new jobs stay queued until it is resumed."""
     return await change(scope, name, EndpointFields(), state="paused")
 
 
@@ -139,7 +149,7 @@ async def resume(scope: TenantScope, name: str) -> Endpoint:
 
 
 async def delete(scope: TenantScope, name: str) -> Deleted:
-    """Deletes an endpoint, whose waiting jobs a replica then discards. Raises NotFoundError."""
+    """Deletes an endpoint. A replica discards its waiting jobs later. Raises NotFoundError."""
     if not is_endpoint_name(name):
         raise no_such_endpoint()
     async with scope.transaction() as transaction:
@@ -149,8 +159,8 @@ async def delete(scope: TenantScope, name: str) -> Deleted:
     return Deleted(name, scope.tenant)
 
 
-def _checked(scope: TenantScope, fields: EndpointFields) -> EndpointFields:
-    """Returns the fields with the URL in its stored form. The SQL functions check the topics and the lengths."""
+def _validate_fields(scope: TenantScope, fields: EndpointFields) -> EndpointFields:
+    """Validates the fields and normalizes the URL. Topics and lengths are validated later, by the SQL functions."""
     check_text(url=fields.url, description=fields.description, filter=fields.filter, on_dead=fields.on_dead)
     check_text(topics="".join(fields.topics or ()))
     if fields.headers is not None:
@@ -160,32 +170,36 @@ def _checked(scope: TenantScope, fields: EndpointFields) -> EndpointFields:
     return fields if fields.url is None else replace(fields, url=validate_url(fields.url, scope.policy))
 
 
-def _differences(wanted: EndpointFields, secret: str | None, endpoint: Endpoint, stored: Credentials) -> list[str]:
-    """Returns the names of the fields that differ in meaning. The defaults are those of outbox.add_endpoint."""
+def _differences(requested: EndpointFields, secret: str | None, endpoint: Endpoint, stored: Credentials) -> list[str]:
+    """Returns the names of the fields in which the request differs from the stored endpoint.
+
+    Values are normalized before they are compared. The defaults for omitted fields must match outbox.add_endpoint.
+    """
     pairs = {
-        "url": (wanted.url, stored.url),
-        "topics": (set(wanted.topics or "*"), set(endpoint.topics)),
-        "description": (wanted.description or "", endpoint.description),
+        "url": (requested.url, stored.url),
+        "topics": (set(requested.topics or "*"), set(endpoint.topics)),
+        "description": (requested.description or "", endpoint.description),
         "headers": tuple(
-            {name.lower(): value for name, value in each} for each in ((wanted.headers or {}).items(), stored.headers)
+            {name.lower(): value for name, value in headers}
+            for headers in ((requested.headers or {}).items(), stored.headers)
         ),
-        "filter": (_meaning(wanted.filter), _meaning(endpoint.filter_text)),
-        "on_dead": (wanted.on_dead or "skip", endpoint.on_dead),
+        "filter": (_normalize_filter(requested.filter), _normalize_filter(endpoint.filter_text)),
+        "on_dead": (requested.on_dead or "skip", endpoint.on_dead),
         "secret": (secret or stored.secrets[0].text, stored.secrets[0].text),
     }
-    return [name for name, (one, other) in pairs.items() if one != other]
+    return [name for name, (left, right) in pairs.items() if left != right]
 
 
-def _meaning(filter_text: str | None) -> object:
+def _normalize_filter(filter_text: str | None) -> object:
     if filter_text is None or filter_text == NO_FILTER:
         return None
     try:
         return validate_filter(filter_text, stored=True).predicate
-    except InvalidFieldError:  # SQL stores any JSON object
+    except InvalidFieldError:  # a filter written through SQL can be any JSON object
         return filter_text
 
 
-def _arguments(scope: TenantScope, fields: EndpointFields) -> dict[str, object]:
+def _sql_arguments(scope: TenantScope, fields: EndpointFields) -> dict[str, object]:
     return {
         **scope.parameters,
         "origin": fields.url and url_origin(fields.url),
@@ -196,8 +210,8 @@ def _arguments(scope: TenantScope, fields: EndpointFields) -> dict[str, object]:
     }
 
 
-def _changed(before: Credentials, fields: EndpointFields, origin: str) -> Credentials:
-    moves = fields.url is not None and url_origin(fields.url) != origin
-    kept = () if moves else before.headers
-    headers = kept if fields.headers is None else tuple(fields.headers.items())
+def _updated_credentials(before: Credentials, fields: EndpointFields, origin: str) -> Credentials:
+    origin_changes = fields.url is not None and url_origin(fields.url) != origin
+    kept_headers = () if origin_changes else before.headers
+    headers = kept_headers if fields.headers is None else tuple(fields.headers.items())
     return Credentials(fields.url or before.url, headers, before.secrets)

@@ -1,4 +1,4 @@
-"""Adds and changes endpoints for a person, and warns of what is allowed but probably not meant."""
+"""Adds and changes endpoints, with warnings about input that is valid but probably a mistake."""
 
 import asyncio
 from dataclasses import dataclass, fields, replace
@@ -14,9 +14,9 @@ from relay.operator.endpoints.viewing import Endpoint
 from relay.rules.access.egress import address_error, is_address, is_documentation_name
 
 _DNS_TIMEOUT_S = 2.0
-_LOOK_UPS_AT_ONCE = 32
+_MAX_CONCURRENT_LOOKUPS = 32
 
-# A name that does not resolve gets the same warning as a refused one, or a tenant could probe for internal names.
+# Unresolvable hosts and forbidden addresses get the same warning. Otherwise, a tenant could discover internal names.
 _NO_ADDRESS = EndpointWarning(
     "no_allowed_address", "the URL's host does not resolve to an allowed address, so every attempt will fail"
 )
@@ -30,67 +30,73 @@ _NOT_RETRIED = EndpointWarning(
 
 @dataclass(frozen=True, slots=True)
 class ChangedEndpoint(Endpoint):
-    """An Endpoint after a change. The change was saved in spite of its `warnings`."""
+    """An endpoint after an update. `warnings` do not prevent the update from being saved."""
 
     warnings: list[EndpointWarning]
 
 
 class EndpointEditor:
-    """Saves endpoints, and adds the warnings. It connects to no endpoint.
+    """Saves endpoints and adds warnings to the result. It resolves host names, but never connects to an endpoint.
 
-    It has resolvers of its own, so names that hang delay no delivery.
+    The editor has its own DNS resolvers, so a lookup that hangs cannot delay deliveries.
     """
 
     def __init__(self) -> None:
-        self._resolver = Resolver(_LOOK_UPS_AT_ONCE)
-        self._resolver_for_proxy = Resolver(_LOOK_UPS_AT_ONCE, all_families=True)
+        self._resolver = Resolver(_MAX_CONCURRENT_LOOKUPS)
+        self._resolver_for_proxy = Resolver(_MAX_CONCURRENT_LOOKUPS, all_families=True)
 
     async def add(
         self,
         scope: TenantScope,
-        wanted: EndpointFields,
+        requested: EndpointFields,
         *,
         secret: str | None = None,
         idempotency_key: str | None = None,
     ) -> Added:
-        """Like `changes.add`. A repeated request gets the warnings too, since the first response may have been lost."""
+        """Like `changes.add`, with warnings. A repeated request gets them too, in case the first response was lost."""
         before = await viewing.list_endpoints(scope, with_url=True)
-        added = await changes.add(scope, wanted, secret=secret, idempotency_key=idempotency_key)
-        return replace(added, warnings=await self._of_url(scope, added.endpoint, before))
+        added = await changes.add(scope, requested, secret=secret, idempotency_key=idempotency_key)
+        return replace(added, warnings=await self._url_warnings(scope, added.endpoint, before))
 
-    async def change(self, scope: TenantScope, name: str, wanted: EndpointFields) -> ChangedEndpoint:
-        """Like `changes.change`. Only a change that has a URL or headers gets warnings."""
-        before = [] if wanted.url is None else await viewing.list_endpoints(scope, with_url=True)
-        retried = await changes.write_change(scope, name, wanted)
+    async def change(self, scope: TenantScope, name: str, requested: EndpointFields) -> ChangedEndpoint:
+        """Like `changes.change`, with warnings. Only an update of the URL or headers can produce warnings."""
+        before = [] if requested.url is None else await viewing.list_endpoints(scope, with_url=True)
+        retried = await changes.write_change(scope, name, requested)
         changed = await viewing.show(scope, name, with_url=True)
-        warnings = [] if wanted.url is None else await self._of_url(scope, changed, before)
-        had_headers = any(each.header_names for each in before if each.name == name)
-        if had_headers and wanted.headers is None and not changed.header_names:
+        warnings = [] if requested.url is None else await self._url_warnings(scope, changed, before)
+        had_headers = any(endpoint.header_names for endpoint in before if endpoint.name == name)
+        if had_headers and requested.headers is None and not changed.header_names:
             warnings.append(_HEADERS_REMOVED)
         if not retried and changed.state == "active":
             warnings.append(_NOT_RETRIED)
-        values = {each.name: getattr(changed, each.name) for each in fields(changed)}
+        values = {field.name: getattr(changed, field.name) for field in fields(changed)}
         return ChangedEndpoint(**values, warnings=warnings)
 
-    async def _of_url(self, scope: TenantScope, saved: Endpoint, existing: list[Endpoint]) -> list[EndpointWarning]:
+    async def _url_warnings(
+        self, scope: TenantScope, saved: Endpoint, existing: list[Endpoint]
+    ) -> list[EndpointWarning]:
         if saved.url is None:
             return []
         warnings = [_NO_ADDRESS] if await self._lacks_address(host(saved.url), scope.policy) else []
-        if duplicate := next((each for each in existing if each.url == saved.url and each.name != saved.name), None):
+        if duplicate := next(
+            (other for other in existing if other.url == saved.url and other.name != saved.name), None
+        ):
             text = f"{duplicate.name} has the same URL, so events that both endpoints subscribe to will arrive twice"
             warnings.append(EndpointWarning("duplicate_url", text))
         return warnings
 
-    async def _lacks_address(self, name: str, policy: EndpointPolicy) -> bool:
-        """Whether the sender would find no allowed address now. False if the answer is not known in time."""
-        if is_documentation_name(name) or (policy.proxy and policy.proxy.enforces_egress and not is_address(name)):
+    async def _lacks_address(self, hostname: str, policy: EndpointPolicy) -> bool:
+        """Whether the host currently resolves to no allowed address. Returns False if the lookup is inconclusive."""
+        if is_documentation_name(hostname) or (
+            policy.proxy and policy.proxy.enforces_egress and not is_address(hostname)
+        ):
             return False
         resolver = self._resolver_for_proxy if policy.proxy else self._resolver
         try:
             async with asyncio.timeout(_DNS_TIMEOUT_S):
-                addresses = await resolver.resolve(name)
+                addresses = await resolver.resolve(hostname)
         except (TimeoutError, ShortageError):
             return False
         except OSError:
             return True
-        return all(address_error(each, policy.template.egress) for each in addresses)
+        return all(address_error(address, policy.template.egress) for address in addresses)

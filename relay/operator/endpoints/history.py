@@ -1,6 +1,6 @@
-"""Lists and shows the jobs of a tenant's endpoints, never those of configured destinations.
+"""Lists and shows the jobs of a tenant's endpoints. Jobs of destinations in the configuration are never included.
 
-A job's `id` and a page's `cursor` come from the sequence of all jobs, like the header Relay-Sequence.
+Job ids and page cursors come from the id sequence that all tenants share, as does the Relay-Sequence header.
 """
 
 from dataclasses import asdict, dataclass, field
@@ -25,11 +25,11 @@ EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "di
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
 #: The maximum page size.
 MAX_PAGE_SIZE = 200
-#: The number of jobs that one page scans.
+#: The maximum number of jobs scanned for one page.
 BATCH_SIZE = 5_000
-# The same for scans that read one batch from each endpoint and merge them.
+# The batch size for scans that read one batch from each endpoint and merge the results.
 _MERGE_SIZE = 1_000
-# The number of unfinished jobs that a page may sort. If there are more, it scans the tenant's jobs by id.
+# The maximum number of unfinished jobs sorted for one page. Beyond that, the tenant's jobs are scanned by id instead.
 _SORT_SIZE = 10_000
 _RESPONSE_BYTES = 4_096
 _ID_DIGITS = len(str(MAX_ID))
@@ -37,9 +37,9 @@ _ID_DIGITS = len(str(MAX_ID))
 
 @dataclass(frozen=True, slots=True)
 class JobFilter:
-    """Which jobs to list. None matches everything. `topic` may be a pattern.
+    """Filters for a job listing. A field that is None matches every job. `topic` may be a pattern.
 
-    `since` and `until` bound the time of the insert. A timedelta counts back from the database's now().
+    `since` and `until` bound the job's insertion time. A timedelta is an age, relative to the database's now().
     """
 
     endpoint: str | None = None
@@ -53,11 +53,12 @@ class JobFilter:
 
 @dataclass(frozen=True, slots=True)
 class EndpointJob:
-    """One event for one endpoint.
+    """A job: the delivery of one event to one endpoint.
 
-    A delivery has the HTTP status of its `answer`, and `duration_s`. `error` is that of the last failed attempt. A
-    pending job is due at `due_at`. A job that `blocks` has failed and holds back the later jobs of its entity. A job
-    has used `attempts` of `max_attempts`; a probe uses none, and a resend starts again at 0.
+    For a delivered job, `answer` is the HTTP status and `duration_s` is the request's duration. `error` describes the
+    last failed attempt. `due_at` is when a pending job is due. `blocks` is true if the job has failed and blocks the
+    later jobs of its entity. `attempts` counts toward `max_attempts`; probes are not counted, and a resend resets the
+    count to 0.
     """
 
     id: int
@@ -80,12 +81,12 @@ class EndpointJob:
 
 @dataclass(frozen=True, slots=True)
 class EndpointJobPage:
-    """Jobs, newest first. `cursor` is null after the last page; an earlier page can be short or empty.
+    """One page of jobs, newest first. `cursor` is null on the last page. Earlier pages can be short or empty.
 
-    With `until`, a job whose transaction was open for more than a minute can come on a later page than older jobs.
+    When filtering by `until`, a job whose transaction was open for more than a minute can appear after older jobs.
 
-    The first page of an entity's jobs in any status has in `open_jobs` the unfinished and dead ones that only later
-    pages will list, at most as many as a page has.
+    When filtering by entity but not by status, the first page also fills `open_jobs`: a preview of the entity's
+    unfinished and dead jobs from later pages, limited to the page size.
     """
 
     jobs: list[EndpointJob]
@@ -95,7 +96,7 @@ class EndpointJobPage:
 
 @dataclass(frozen=True, slots=True)
 class EndpointAttempt:
-    """A failed attempt. `response` is the start of the answer's body, as text."""
+    """A failed attempt. `response` is the beginning of the response body, as text."""
 
     attempt: int
     failed_at: datetime
@@ -108,10 +109,10 @@ class EndpointAttempt:
 
 @dataclass(frozen=True, slots=True)
 class EndpointJobDetails:
-    """A job with its failed attempts and its newest 100 earlier deliveries, each oldest first.
+    """A job with its failed attempts and its 100 most recent earlier deliveries. Both lists are oldest first.
 
-    The body is in `payload` if it is UTF-8, else in base64. `schedule_s` has the shortest wait after each failed
-    attempt but the last; jitter and a Retry-After lengthen it.
+    The body is in `payload` if it is valid UTF-8, and otherwise in `payload_base64`. `schedule_s` lists the minimum
+    delay before each retry; jitter or a Retry-After header can lengthen the delay.
     """
 
     job: EndpointJob
@@ -124,18 +125,18 @@ class EndpointJobDetails:
 
 
 async def list_jobs(
-    scope: TenantScope, wanted: JobFilter, *, limit: int = 50, cursor: str | None = None
+    scope: TenantScope, job_filter: JobFilter, *, limit: int = 50, cursor: str | None = None
 ) -> EndpointJobPage:
-    """Returns at most `most` jobs, from the `cursor` of the previous page on. Raises InvalidFieldError."""
-    check_text(**{name: value for name, value in asdict(wanted).items() if isinstance(value, str)})
-    if wanted.status is not None and wanted.status not in STATUSES:
+    """Returns a page of up to `limit` jobs. `cursor` comes from the previous page. Raises InvalidFieldError."""
+    check_text(**{name: value for name, value in asdict(job_filter).items() if isinstance(value, str)})
+    if job_filter.status is not None and job_filter.status not in STATUSES:
         raise InvalidFieldError("status", f"expected one of {', '.join(STATUSES)}")
     if not 1 <= limit <= MAX_PAGE_SIZE:
         raise InvalidFieldError("limit", f"expected 1 to {MAX_PAGE_SIZE}")
-    query, after = await _query(scope, wanted), None if cursor is None else _parse_cursor(cursor)
+    query, after = await _build_query(scope, job_filter), None if cursor is None else _parse_cursor(cursor)
     facts = await load_list_facts(scope.database, query, after)
-    merges = query.status == "dead" or (query.only_open_jobs and wanted.entity_key is not None)
-    budget = Budget(_MERGE_SIZE if merges else BATCH_SIZE, max_batches=1, sort_size=_SORT_SIZE)
+    is_merge_scan = query.status == "dead" or (query.only_open_jobs and job_filter.entity_key is not None)
+    budget = Budget(_MERGE_SIZE if is_merge_scan else BATCH_SIZE, max_batches=1, sort_size=_SORT_SIZE)
     scans = plan(query, facts)
     search = Search(scope.database, resume(scans, after), budget)
     jobs = await find_jobs(scope, await search.take(limit))
@@ -143,26 +144,27 @@ async def list_jobs(
         return EndpointJobPage(jobs, None)
     last = search.cursor.position
     if search.cursor.scan != scans[0].name:
-        # Only stragglers remain. These cursors have no scan name, so move the main scan to its end instead.
+        # The main scan is finished, and only the scan for jobs from long transactions (stragglers) remains. A tenant
+        # cursor cannot name a scan, so encode this state as the main scan's end position, id 0.
         return EndpointJobPage(jobs, _format_cursor(0, last.id))
-    is_entity_history = cursor is None and wanted.entity_key is not None and wanted.status is None
+    is_entity_history = cursor is None and job_filter.entity_key is not None and job_filter.status is None
     open_jobs = await _open_jobs(scope, query, facts, last, limit) if is_entity_history else []
     return EndpointJobPage(jobs, _format_cursor(last.id, facts.boundary_id), open_jobs)
 
 
 async def find_job(scope: TenantScope, job_id: int) -> EndpointJob:
     """Returns one job. Raises NotFoundError."""
-    return (await _row(scope, job_id)).into(EndpointJob)
+    return (await _fetch_row(scope, job_id)).into(EndpointJob)
 
 
 async def find_jobs(scope: TenantScope, ids: list[int]) -> list[EndpointJob]:
-    """Returns those of these jobs that the tenant has, newest first."""
-    return [row.into(EndpointJob) for row in await _rows(scope, ids)]
+    """Returns the jobs with these ids, newest first, omitting any that do not belong to the tenant."""
+    return [row.into(EndpointJob) for row in await _fetch_rows(scope, ids)]
 
 
 async def show_job(scope: TenantScope, job_id: int) -> EndpointJobDetails:
-    """Returns one job with its payload and what happened to it. Raises NotFoundError."""
-    row = await _row(scope, job_id)
+    """Returns a job with its payload, failed attempts and earlier deliveries. Raises NotFoundError."""
+    row = await _fetch_row(scope, job_id)
     bodies, failures, deliveries = await scope.database.transact(
         ("body", {"ids": [job_id]}),
         ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES}),
@@ -170,42 +172,47 @@ async def show_job(scope: TenantScope, job_id: int) -> EndpointJobDetails:
     )
     if not bodies:
         raise _no_such_job()
-    attempts = [each.into(EndpointAttempt, response=each.response.decode(errors="replace")) for each in failures]
+    attempts = [
+        failure.into(EndpointAttempt, response=failure.response.decode(errors="replace")) for failure in failures
+    ]
     return EndpointJobDetails(
         row.into(EndpointJob),
         row.content_type,
         *text_or_base64(bodies[0].body),
         attempts=attempts,
-        earlier_deliveries=[each.into(EarlierDelivery) for each in deliveries],
+        earlier_deliveries=[delivery.into(EarlierDelivery) for delivery in deliveries],
         schedule_s=retry_schedule_s(scope.policy.template.retry, row.max_attempts),
     )
 
 
 async def resolve_time(scope: TenantScope, at: datetime | timedelta | None) -> datetime | None:
-    """Returns an age as a time of the database's clock, and anything else as it is."""
+    """Converts an age (a timedelta) to a timestamp by the database's clock. Other values are returned unchanged."""
     if not isinstance(at, timedelta):
         return at
     [[(now,)]] = await scope.database.transact(("now", {}))
     return cast("datetime", now) - at
 
 
-async def _query(scope: TenantScope, wanted: JobFilter) -> JobQuery:
+async def _build_query(scope: TenantScope, job_filter: JobFilter) -> JobQuery:
     selection = Selection(
         tenant=scope.tenant,
-        destination=wanted.endpoint,
-        topic=wanted.topic,
-        entity_key=wanted.entity_key,
-        idempotency_key=wanted.idempotency_key,
-        since=await resolve_time(scope, wanted.since),
-        until=await resolve_time(scope, wanted.until),
+        destination=job_filter.endpoint,
+        topic=job_filter.topic,
+        entity_key=job_filter.entity_key,
+        idempotency_key=job_filter.idempotency_key,
+        since=await resolve_time(scope, job_filter.since),
+        until=await resolve_time(scope, job_filter.until),
     )
-    return JobQuery(selection, cast("EndpointJobStatus | None", wanted.status), sort="newest", tenant_view=True)
+    return JobQuery(selection, cast("EndpointJobStatus | None", job_filter.status), sort="newest", tenant_view=True)
 
 
 async def _open_jobs(
     scope: TenantScope, query: JobQuery, facts: Facts, after: Position, limit: int
 ) -> list[EndpointJob]:
-    """Returns the entity's next unfinished jobs, and its dead letters among one batch of the tenant's."""
+    """Returns the entity's unfinished and dead jobs past the position `after`, newest first.
+
+    Only one batch of the tenant's dead letters is scanned, so some of the entity's dead letters may be missed.
+    """
     ids = set[int]()
     for statement in ("scan_entity_lanes_by_id", "scan_endpoints_dead"):
         scan = IndexScan(query, Order.NEWEST, statement, facts.destinations, after=after)
@@ -214,7 +221,7 @@ async def _open_jobs(
 
 
 def _format_cursor(job_id: int, boundary_id: int | None) -> str:
-    """Cursors in the tenant API contain only digits."""
+    """Encodes a page cursor. Cursors in the tenant API contain only digits, so two ids are zero-padded and joined."""
     return str(job_id) if boundary_id is None else f"{job_id:0{_ID_DIGITS}}{boundary_id:0{_ID_DIGITS}}"
 
 
@@ -224,16 +231,16 @@ def _parse_cursor(text: str) -> Cursor:
     return Cursor(Position(parse_id_cursor(text[:_ID_DIGITS], 0)), boundary_id=parse_id_cursor(text[_ID_DIGITS:], 0))
 
 
-async def _row(scope: TenantScope, job_id: int) -> Row:
-    rows = await _rows(scope, [job_id] if 0 < job_id <= MAX_ID else [])
+async def _fetch_row(scope: TenantScope, job_id: int) -> Row:
+    rows = await _fetch_rows(scope, [job_id] if 0 < job_id <= MAX_ID else [])
     if not rows:
         raise _no_such_job()
     return rows[0]
 
 
-async def _rows(scope: TenantScope, ids: list[int]) -> list[Row]:
-    which = {"tenant": scope.tenant, "ids": ids, "max_attempts": scope.policy.template.retry.max_attempts}
-    [rows] = await scope.database.transact(("tenant_jobs_by_id", which)) if ids else [[]]
+async def _fetch_rows(scope: TenantScope, ids: list[int]) -> list[Row]:
+    parameters = {"tenant": scope.tenant, "ids": ids, "max_attempts": scope.policy.template.retry.max_attempts}
+    [rows] = await scope.database.transact(("tenant_jobs_by_id", parameters)) if ids else [[]]
     return rows
 
 

@@ -5,17 +5,17 @@ from datetime import datetime
 
 from relay.endpoints.scope import TenantScope
 
-#: How many jobs of an endpoint are counted, and how many of the tenant are scanned for them.
+#: Outcomes cover each endpoint's newest JOBS_PER_ENDPOINT jobs among the tenant's newest SCAN_SIZE jobs.
 JOBS_PER_ENDPOINT = 100
 SCAN_SIZE = 2_000
 
 
 @dataclass(frozen=True, slots=True)
 class RecentOutcomes:
-    """What has become of the newest 100 jobs of an endpoint, among the newest 2,000 of its tenant.
+    """The outcomes of an endpoint's newest 100 jobs, taken from its tenant's newest 2,000 jobs.
 
-    A job that is `retrying` has used an attempt, and one that is `waiting` has not. Discarded jobs are left out.
-    `delivered_at` is the time of the latest delivery among them.
+    Unfinished jobs count as `retrying` if they have used an attempt, and otherwise as `waiting`. Discarded jobs are
+    excluded. `delivered_at` is the time of the most recent delivery among the counted jobs.
     """
 
     endpoint: str
@@ -28,13 +28,13 @@ class RecentOutcomes:
 
 @dataclass(frozen=True, slots=True)
 class TenantOutcomes:
-    """The outcomes at each endpoint of a tenant, the oldest endpoint first."""
+    """The recent outcomes of each of a tenant's endpoints, oldest endpoint first."""
 
     outcomes: list[RecentOutcomes]
 
 
 async def recent_outcomes(scope: TenantScope) -> TenantOutcomes:
-    """Returns the outcomes at all endpoints of the tenant."""
+    """Counts the recent job outcomes of each of the tenant's endpoints."""
     [rows] = await scope.database.transact(
         ("tenant_outcomes", {"tenant": scope.tenant, "batch_size": SCAN_SIZE, "limit": JOBS_PER_ENDPOINT})
     )

@@ -1,4 +1,4 @@
-"""Tests the proxy of the endpoints from this machine."""
+"""The part of `relay check` that tests the outbound proxy (`endpoints.proxy`) from this machine."""
 
 from typing import Literal
 
@@ -10,27 +10,27 @@ from relay.rules.connection_budget import MAX_CONNECTIONS
 
 
 async def check_proxy(settings: Settings) -> list[CheckResult]:
-    """Tests the proxy of the endpoints, if there is one.
+    """Tests `endpoints.proxy`, if it is configured.
 
-    Only refused credentials are a fault, because the network policy that lets replicas reach the proxy may arrive with
-    the deployment.
+    Only rejected credentials are an error. Other failures are warnings, because the network policy that allows access
+    to the proxy may not be deployed yet.
     """
     try:
         policy = settings.resolved_endpoints()
-    except ConfigError:  # already reported as a fault of the configuration
+    except ConfigError:  # already reported by the configuration check
         return []
     if policy is None or policy.proxy is None:
         return []
     async with ProxiedSender(MAX_CONNECTIONS, policy.proxy, policy.template, lambda _: None) as sender:
-        fault = await sender.test()
-    if fault is not None:
-        level: Literal["fault", "warning"] = "fault" if fault.cause == "credentials" else "warning"
+        error = await sender.test()
+    if error is not None:
+        level: Literal["fault", "warning"] = "fault" if error.cause == "credentials" else "warning"
         return [
             CheckResult(
-                "proxy", level, f"from this machine, endpoints.proxy does not work: {fault.why}; {fault.remedy}"
+                "proxy", level, f"from this machine, endpoints.proxy does not work: {error.why}; {error.remedy}"
             )
         ]
-    checker = (
+    egress_note = (
         "only the proxy checks resolved addresses" if policy.proxy.enforces_egress else "the relay checks addresses"
     )
-    return [CheckResult("proxy", "ok", f"endpoints.proxy_test_url is reachable through endpoints.proxy; {checker}")]
+    return [CheckResult("proxy", "ok", f"endpoints.proxy_test_url is reachable through endpoints.proxy; {egress_note}")]

@@ -1,4 +1,4 @@
-"""Encrypts the credentials of all endpoints with the first key, so that the other keys can be removed."""
+"""Key rotation: re-encrypts all endpoint credentials with the first configured key, so the rest can be removed."""
 
 from dataclasses import dataclass, replace
 
@@ -15,10 +15,11 @@ BATCH_SIZE = 500
 
 @dataclass(frozen=True, slots=True)
 class RekeyResult:
-    """How many endpoints were encrypted with the key `key_id`, or would be, and how many still need another key.
+    """The result of re-encrypting endpoint credentials with the key `key_id`.
 
-    Another session held the rows of the `locked` ones. The key of the `unreadable` ones is missing, or their row is
-    damaged.
+    `rekeyed` counts the endpoints that were re-encrypted, or would be in a dry run. Skipped endpoints still need their
+    old key: `locked` counts those whose row another session had locked, and `unreadable` those whose key is missing or
+    whose row is corrupt.
     """
 
     key_id: str
@@ -37,7 +38,7 @@ async def rekey(
     dry_run: bool = False,
     progress: ProgressCallback = no_progress,
 ) -> RekeyResult:
-    """Goes through all endpoints in small transactions. A second run skips what the first has done."""
+    """Re-encrypts credentials in small transactions. Endpoints that already use the first key are skipped."""
     keyring = Keyring(policy.keys)
     total = RekeyResult(keyring.ids[0], dry_run)
     examined = 0
@@ -47,22 +48,26 @@ async def rekey(
             rows = await transaction.fetch(
                 "rekey_scan", {"after": after, "key_id": total.key_id, "batch_size": BATCH_SIZE}
             )
-            fresh, unreadable = dict[str, SealedCredentials](), 0
+            reencrypted, unreadable = dict[str, SealedCredentials](), 0
             for row in (row for row in rows if row.sealed is not None):
                 try:
                     credentials = keyring.open(row.name, row.tenant, row.key_id, row.sealed)
-                    fresh[row.name] = keyring.seal(row.name, row.tenant, credentials)
+                    reencrypted[row.name] = keyring.seal(row.name, row.tenant, credentials)
                 except UnreadableCredentialsError:
                     unreadable += 1
-            if fresh and not dry_run:
-                sealed = [each.sealed for each in fresh.values()]
-                await transaction.fetch("rekey_write", {"names": list(fresh), "sealed": sealed, "key_id": total.key_id})
-                detail = as_jsonb({"key_id": total.key_id, "endpoints": len(fresh), **({"why": why} if why else {})})
+            if reencrypted and not dry_run:
+                sealed = [encrypted.sealed for encrypted in reencrypted.values()]
+                await transaction.fetch(
+                    "rekey_write", {"names": list(reencrypted), "sealed": sealed, "key_id": total.key_id}
+                )
+                detail = as_jsonb(
+                    {"key_id": total.key_id, "endpoints": len(reencrypted), **({"why": why} if why else {})}
+                )
                 entry = {"actor": actor, "verb": "endpoint rekey", "job_id": None, "destination": None}
                 await transaction.fetch("operation", {**entry, "detail": detail})
         total = replace(
             total,
-            rekeyed=total.rekeyed + len(fresh),
+            rekeyed=total.rekeyed + len(reencrypted),
             locked=total.locked + sum(row.stale and row.sealed is None for row in rows),
             unreadable=total.unreadable + unreadable,
         )

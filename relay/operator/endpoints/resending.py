@@ -1,7 +1,7 @@
-"""Sends jobs of a tenant's endpoints again, and skips a job that blocks its entity.
+"""Resends the jobs of a tenant's endpoints, and skips a failed job that blocks its entity.
 
-A resend is a redrive with `force`. The job keeps its idempotency key, and has `Relay-Redrive: true` if it was delivered
-before, or if later jobs of its entity may have been.
+A resend is a forced redrive. The job keeps its idempotency key. It is sent with `Relay-Redrive: true` if it was
+delivered before, or if later jobs of its entity may have been delivered.
 """
 
 from dataclasses import dataclass
@@ -17,21 +17,21 @@ from relay.errors import NotFoundError, RelayError
 from relay.operator.endpoints import quota
 from relay.operator.endpoints.history import EndpointJob, find_job, resolve_time
 
-#: How many jobs one bulk resend makes due, and how many dead jobs it scans for them.
+#: One bulk resend requeues at most MAX_JOBS jobs, and scans at most SCAN_SIZE dead jobs to find them.
 MAX_JOBS = 500
 SCAN_SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
 class Resent:
-    """How many jobs were made due. Unless `cursor` is null, a further call with it continues."""
+    """The number of jobs requeued. If `cursor` is not null, pass it in another call to continue."""
 
     resent: int
     cursor: str | None
 
 
 async def resend(scope: TenantScope, job_id: int) -> EndpointJob:
-    """Makes a dead, delivered, filtered or expired job due again.
+    """Requeues a dead, delivered, filtered or expired job.
 
     Raises NotFoundError, QuotaExceededError, or RelayError if the job cannot be sent again.
     """
@@ -55,7 +55,7 @@ async def resend(scope: TenantScope, job_id: int) -> EndpointJob:
 async def resend_dead(
     scope: TenantScope, name: str, *, since: datetime | timedelta, cursor: str | None = None
 ) -> Resent:
-    """Makes at most MOST jobs of an endpoint due again that have died since a time, in the order of their ids.
+    """Requeues up to MAX_JOBS of an endpoint's dead jobs that died at or after `since`, in id order.
 
     Raises NotFoundError, InvalidFieldError or QuotaExceededError.
     """
@@ -74,28 +74,31 @@ async def resend_dead(
         resent = await _redrive(scope, transaction, ids[:granted], delivered=False) if ids else 0
     if resent:
         await notify_replicas(scope.database, [name])
-    following = ids[granted - 1] if granted < len(ids) else last_scanned
-    return Resent(resent, following and str(following))
+    next_cursor = ids[granted - 1] if granted < len(ids) else last_scanned
+    return Resent(resent, next_cursor and str(next_cursor))
 
 
 async def earliest_dead_at(scope: TenantScope, name: str) -> datetime | None:
-    """Returns the time from which `resend_dead` reaches the dead jobs of an endpoint that the tenant owns."""
-    [(at,)] = await scope.database.fetch("endpoint_earliest_dead", {"name": name, "batch_size": SCAN_SIZE})
-    return cast("datetime | None", at)
+    """Returns when the endpoint's earliest dead job died, for use as the `since` of `resend_dead`.
+
+    Only the first SCAN_SIZE dead jobs are examined. The caller must check that the tenant owns the endpoint.
+    """
+    [(died_at,)] = await scope.database.fetch("endpoint_earliest_dead", {"name": name, "batch_size": SCAN_SIZE})
+    return cast("datetime | None", died_at)
 
 
 async def skip(scope: TenantScope, job_id: int) -> EndpointJob:
-    """Discards a job that has failed and blocks its entity, so that the later jobs are sent. It cannot be resent.
+    """Discards a failed job that blocks its entity, so that later jobs can be sent. A skipped job cannot be resent.
 
-    Raises NotFoundError, or RelayError for any other job.
+    Raises NotFoundError, or RelayError if the job does not block its entity.
     """
     job = await find_job(scope, job_id)
     if not job.blocks or job.entity_key is None:
         raise RelayError(f"the job is {job.status}, and only a failed job that blocks its entity can be skipped")
-    which = {"ids": [job_id], "destinations": [job.endpoint], "statuses": ["dead", "pending"]}
+    selection = {"ids": [job_id], "destinations": [job.endpoint], "statuses": ["dead", "pending"]}
     with translate_endpoint_errors():
         async with lanes.lock(scope.database, {(job.endpoint, job.entity_key)}) as transaction:
-            if not await transaction.fetch("discard", {**scope.parameters, **which, "verb": "discard"}):
+            if not await transaction.fetch("discard", {**scope.parameters, **selection, "verb": "discard"}):
                 raise RelayError("the job has just been started or finished; nothing was changed")
     return await find_job(scope, job_id)
 

@@ -1,7 +1,10 @@
-"""Ends the waits of an endpoint or of one job, after the tenant has repaired its receiver.
+"""Retries an endpoint's jobs, or a single job, immediately, for use after the tenant has fixed its receiver.
 
-A retry cannot multiply the requests to a third party. It brings attempts forward and adds none, except one probe. And
-each retry that ends a wait counts as a test against the tenant's allowance.
+A job can be waiting for its own backoff, or for the next probe (the test request that a failing endpoint gets
+periodically). A retry ends both waits.
+
+Retries cannot be used to flood a third party. They only move scheduled attempts earlier, and add at most one probe.
+Each retry that ends a wait also counts as a test against the tenant's quota.
 """
 
 from collections.abc import Sequence
@@ -21,9 +24,10 @@ from relay.operator.endpoints.waiting import first_jobs_in_lane
 
 @dataclass(frozen=True, slots=True)
 class Retried:
-    """How many jobs were made due. With `more`, a replica continues with any others.
+    """The result of retrying an endpoint. `retried` is the number of jobs that were made due.
 
-    `probe` says that the endpoint waited for its next probe, which is now due.
+    If `more` is true, a replica retries any remaining jobs in the background. `probe` is true if the endpoint was
+    waiting for its next probe, which is now due.
     """
 
     retried: int
@@ -32,14 +36,14 @@ class Retried:
 
 
 class RetryWaits(NamedTuple):
-    """Whether jobs of an endpoint wait for their own `backoff`, and whether they wait for its next `probe`."""
+    """What an endpoint's jobs are waiting for: their own retry `backoff`, the endpoint's next `probe`, or both."""
 
     backoff: bool = False
     probe: bool = False
 
 
 async def find_waits(scope: TenantScope, name: str) -> RetryWaits:
-    """Returns the waits that a retry of the endpoint would end."""
+    """Returns whether the endpoint's jobs are waiting for a backoff or a probe, which a retry would cut short."""
     [rows] = await scope.database.transact(("endpoint_waits", _waits_parameters(scope, name)))
     return rows[0].into(RetryWaits) if rows else RetryWaits()
 
@@ -49,32 +53,34 @@ def _waits_parameters(scope: TenantScope, name: str) -> Parameters:
 
 
 async def ids_in_backoff(source: Database | Transaction, jobs: Sequence[EndpointJob]) -> list[int]:
-    """Returns the ids of the jobs that have failed and whose planned attempt is not yet due."""
+    """Returns the ids of the jobs that have failed and whose next scheduled attempt is still in the future."""
     ids = [job.id for job in jobs if job.attempts and job.due_at]
     rows = await source.fetch("job_summaries", {"ids": ids, "max_ages_s": None}) if ids else []
     return [row.id for row in rows if row.retry_at]
 
 
 async def retry_endpoint(scope: TenantScope, name: str) -> Retried:
-    """Makes all jobs of an endpoint due that wait after a failure, and its next probe.
+    """Makes an endpoint's next probe, and all its jobs that are in backoff, due immediately.
 
-    Raises NotFoundError, QuotaExceededError, or RelayError if the endpoint gets no requests.
+    Raises NotFoundError, QuotaExceededError, or RelayError if the endpoint is paused, disabled or misconfigured.
     """
     async with scope.transaction() as transaction:
         await _lock_active(scope, transaction, name)
-        found = await _waits(scope, transaction, name)
-        if not any(found):
+        waits = await _fetch_waits(scope, transaction, name)
+        if not any(waits):
             return Retried(0, more=False, probe=False)
-        await _begin(scope, transaction, name, probe=found.probe)
+        await _start_retry(scope, transaction, name, probe=waits.probe)
         batch = await _end_backoff(scope, transaction, name)
     await notify_replicas(scope.database, [name])
-    return Retried(batch.retried, more=batch.next_scan is not None, probe=found.probe)
+    return Retried(batch.retried, more=batch.next_scan is not None, probe=waits.probe)
 
 
 async def retry_job(scope: TenantScope, job_id: int) -> EndpointJob:
-    """Ends the waits that delay a job: its own, that of the first job of its entity, and that of its endpoint.
+    """Retries a job immediately, by ending every wait that delays it.
 
-    Changes nothing if there is none. Raises NotFoundError, QuotaExceededError, or RelayError if a retry cannot help.
+    The waits are the job's own backoff, the backoff of its entity's first unfinished job, and the wait for the
+    endpoint's next probe. Does nothing if none applies. Raises NotFoundError, QuotaExceededError, or RelayError if a
+    retry cannot help.
     """
     job = await find_job(scope, job_id)
     if job.finished_at is not None:
@@ -90,22 +96,23 @@ async def retry_job(scope: TenantScope, job_id: int) -> EndpointJob:
         except NotFoundError:
             raise RelayError("the job's endpoint was deleted, so it cannot be retried") from None
         ids = await ids_in_backoff(transaction, [first, job])
-        probe = (await _waits(scope, transaction, job.endpoint)).probe
+        probe = (await _fetch_waits(scope, transaction, job.endpoint)).probe
         if ids or probe:
-            await _begin(scope, transaction, job.endpoint, probe=probe, job=job.id)
+            await _start_retry(scope, transaction, job.endpoint, probe=probe, job=job.id)
             await bulk_retry.retry_jobs(transaction, ids, actor=scope.actor, why=scope.why)
     await notify_replicas(scope.database, [job.endpoint])
     return await find_job(scope, job_id)
 
 
 async def retry_after_change(scope: TenantScope, transaction: Transaction, name: str, *, charged: bool) -> bool:
-    """Ends the backoff of jobs that failed at another URL or with other headers. Beyond the allowance, it stays.
+    """Retries the jobs in backoff after an endpoint's URL or headers changed, if the tenant's quota allows.
 
-    The change may have been `counted` already, for its probe. Returns False if a backoff or a planned probe stays.
+    `charged` is true if the change has already been charged to the quota, for its probe. Returns False if jobs still
+    have to wait for their backoff or for a scheduled probe.
     """
-    found = await _waits(scope, transaction, name)
-    if not found.backoff:
-        return not found.probe
+    waits = await _fetch_waits(scope, transaction, name)
+    if not waits.backoff:
+        return not waits.probe
     if not charged:
         try:
             await quota.consume(scope, transaction, "test")
@@ -124,13 +131,15 @@ async def _lock_active(scope: TenantScope, transaction: Transaction, name: str) 
         raise RelayError(f"the endpoint cannot receive requests until this error is fixed: {row.fault}")
 
 
-async def _waits(scope: TenantScope, transaction: Transaction, name: str) -> RetryWaits:
+async def _fetch_waits(scope: TenantScope, transaction: Transaction, name: str) -> RetryWaits:
     [row] = await transaction.fetch("endpoint_waits", _waits_parameters(scope, name))
     return row.into(RetryWaits)
 
 
-async def _begin(scope: TenantScope, transaction: Transaction, name: str, *, probe: bool, **detail: object) -> None:
-    """Counts and records a retry. With `probe`, the endpoint's next one becomes due."""
+async def _start_retry(
+    scope: TenantScope, transaction: Transaction, name: str, *, probe: bool, **detail: object
+) -> None:
+    """Charges a retry to the tenant's test quota and audits it. If `probe` is true, also makes the next probe due."""
     try:
         await quota.consume(scope, transaction, "test")
     except QuotaExceededError as error:
@@ -141,7 +150,7 @@ async def _begin(scope: TenantScope, transaction: Transaction, name: str, *, pro
 
 
 async def _end_backoff(scope: TenantScope, transaction: Transaction, name: str) -> bulk_retry.RetryBatch:
-    """Retries the first batch of jobs, and leaves the others to a replica."""
+    """Retries the first batch of jobs, and queues a maintenance task so that a replica retries the rest."""
     [(now,)] = await transaction.fetch("now", {})
     batch = await bulk_retry.retry_batch(transaction, bulk_retry.RetryScan(name, now), actor=scope.actor, why=scope.why)
     if batch.next_scan is not None:

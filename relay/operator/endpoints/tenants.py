@@ -1,4 +1,4 @@
-"""Gives the API and the pages access to the tenants."""
+"""The entry point through which the API and the web pages operate on tenants."""
 
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
@@ -11,9 +11,9 @@ from relay.operator.endpoints.portal_links import PortalSessions
 
 
 class Tenants:
-    """The tenants of the database `name`, which is "" for a single one.
+    """Provides tenant scopes and portal sessions for one database. `name` is "" in single-database mode.
 
-    Without a `policy` the replica has no section `endpoints`, and everything raises RelayError.
+    `policy` is None if the configuration has no `endpoints` section. Every operation then raises RelayError.
     """
 
     def __init__(
@@ -26,29 +26,29 @@ class Tenants:
 
     @property
     def database(self) -> Database:
-        """The database, for what concerns all tenants."""
+        """The database, for operations across all tenants. Raises RelayError if endpoints are not configured."""
         self._required_policy()
         return self._database
 
     @property
     def has_portal(self) -> bool:
-        """Whether the replica has the section `portal`."""
+        """Whether this replica's configuration has a `portal` section."""
         return self._portal is not None
 
     @property
     def portal(self) -> PortalSessions:
-        """The links and sessions of the portal, which any process may serve."""
+        """The store of portal links and sessions. The portal itself may be served by another process."""
         keys = PortalKeys(self._required_policy().keys)
         if self._portal is None:
             raise RelayError("this replica's configuration has no portal section")
         return PortalSessions(self._database, self._portal, keys, self._name)
 
     def scope(self, tenant: str, actor: str = "", why: str | None = None) -> TenantScope:
-        """Returns the `TenantScope` for operations on one tenant's endpoints. Only a change needs an `actor`."""
+        """Returns the `TenantScope` for operations on one tenant's endpoints. `actor` is needed only for writes."""
         return TenantScope(self._database, self._required_policy(), tenant, actor, why)
 
     async def owner_scope(self, name: str, actor: str = "", why: str | None = None) -> TenantScope:
-        """Returns the tenant that owns an endpoint. Raises NotFoundError."""
+        """Returns the `TenantScope` of the tenant that owns the endpoint `name`. Raises NotFoundError."""
         return self.scope(await find_tenant(self.database, name), actor, why)
 
     def _required_policy(self) -> EndpointPolicy:

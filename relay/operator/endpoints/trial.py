@@ -1,4 +1,4 @@
-"""Sends a test event to an endpoint at once, without a job."""
+"""Sends a test event directly to an endpoint, without inserting a job."""
 
 import json
 from dataclasses import dataclass
@@ -18,11 +18,11 @@ from relay.rules.matching.topics import matching_patterns
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """The result of a test event.
+    """The result of sending a test event.
 
-    `status` is null without an answer, and `error` if the endpoint accepted the event. `response` has at most the first
-    4 KiB of the answer's body, without the endpoint's credentials. `request_headers` has the headers as they were sent,
-    but `[withheld]` for the value of each of the endpoint's own.
+    `status` is null if there was no response, and `error` is null if the endpoint accepted the event. `response`
+    contains up to the first 4 KiB of the response body, with the endpoint's credentials redacted. `request_headers`
+    contains the headers that were sent, with the values of the endpoint's custom headers replaced by `[withheld]`.
     """
 
     endpoint: str
@@ -37,10 +37,10 @@ class Trial:
 
 
 async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> Trial:
-    """Sends the catalogue's example of `topic`, by default of the first topic to which the endpoint subscribes.
+    """Sends the catalog's example payload for `topic`, which defaults to the endpoint's first subscribed topic.
 
-    The request has the header `Relay-Test: true`. It is sent even if the endpoint is paused or disabled, unless the
-    operator has disabled it. Raises NotFoundError, InvalidFieldError, QuotaExceededError, ProxyDownError or RelayError.
+    The request has the header `Relay-Test: true`. It is sent even if the endpoint is paused or disabled, unless an
+    operator disabled it. Raises NotFoundError, InvalidFieldError, QuotaExceededError, ProxyDownError or RelayError.
     """
     async with scope.transaction() as transaction:
         row = await scope.lock_endpoint(transaction, name)
@@ -48,7 +48,7 @@ async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> 
             raise RelayError("the operator has disabled this endpoint, so it cannot receive a test event")
         if row.fault:
             raise RelayError(f"the endpoint cannot receive requests until this error is fixed: {row.fault}")
-        job = await _job(transaction, name, topic, row.topics)
+        job = await _build_test_job(transaction, name, topic, row.topics)
         endpoint = row.into(StoredEndpoint)
         destination = to_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
         await quota.consume(scope, transaction, "test")
@@ -65,21 +65,24 @@ async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> 
         duration_s=sent.duration_s,
         error=None if sent.delivered else f"{sent.error_class}: {sent.detail}",
         response=sent.response,
-        request_headers=_shown(destination, sent.headers, job.body),
+        request_headers=_display_headers(destination, sent.headers, job.body),
     )
 
 
-async def _job(transaction: Transaction, name: str, topic: str | None, subscribed: list[str]) -> Job:
+async def _build_test_job(transaction: Transaction, name: str, topic: str | None, subscribed: list[str]) -> Job:
     examples = {row.name: row.example for row in await transaction.fetch("catalogue", {})}
     if topic is None:
-        topic = next((each for each in examples if set(matching_patterns(each)) & set(subscribed)), "")
+        topic = next((candidate for candidate in examples if set(matching_patterns(candidate)) & set(subscribed)), "")
     if topic not in examples:
         raise InvalidFieldError("topic", "expected a topic from the catalog")
     return direct_delivery.synthetic_job(name, topic, examples[topic] or json.dumps({"type": topic}))
 
 
-def _shown(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:
-    """Adds the two headers that the sender writes. Any header of the tenant may be a credential, however short."""
-    own = {name: "[withheld]" for name, _ in destination.headers}
+def _display_headers(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:
+    """Returns the request headers for display, including Host and Content-Length, which the HTTP client adds.
+
+    All custom header values are redacted, because even a short value may be a credential.
+    """
+    redacted = {name: "[withheld]" for name, _ in destination.headers}
     host = url_origin(destination.url).partition("://")[2]
-    return {"Host": host, **dict(sent), **own, "Content-Length": str(len(body))}
+    return {"Host": host, **dict(sent), **redacted, "Content-Length": str(len(body))}

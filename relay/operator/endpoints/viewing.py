@@ -16,21 +16,25 @@ from relay.model.destination import Learned
 from relay.model.endpoints import Credentials, EndpointState
 from relay.text.json_text import read_json
 
-#: The counts of an endpoint's jobs stop here.
+#: The cap on an endpoint's counts of waiting and dead jobs.
 COUNT_CAP = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """An endpoint, and in `why` one sentence on what its deliveries wait for.
+    """An endpoint and its delivery status. `why` explains in one sentence what its deliveries are waiting for.
 
-    `url` and `header_names` are null if they are withheld or cannot be decrypted; `origin` is no secret. No jobs were
-    copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
-    is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
-    as JSON text in either case, for clients whose parser rounds numbers. If the relay has disabled it, it still gets
-    new jobs until `collects_until`. While it `sifts`, some of its jobs fail, but it still gets those that were not
-    tried yet, unless a large number of jobs fail together. While it is at its capacity, `learned` is the limit that
-    each replica keeps to. `retried_topics` are the topics of its next retries, the most frequent first.
+    - `url` and `header_names` are null if they are redacted or cannot be decrypted. `origin` is not secret.
+    - `filter` is null if the stored filter is invalid. `filter_text` contains the filter as JSON text, valid or not,
+      for clients whose JSON parser rounds numbers.
+    - No jobs were created for the endpoint between `missed_from` and `missed_until`.
+    - `waiting` and `dead` are job counts, capped at 1,000.
+    - `blocking_job` is the first dead job that blocks its entity.
+    - If the relay disabled the endpoint, new jobs are still queued for it until `collects_until`.
+    - `sifts` is true if some jobs are failing but first attempts are still sent, unless many jobs fail at the same
+      time.
+    - `learned` is the adaptive limit that each replica applies. It is set only while the endpoint is at capacity.
+    - `retried_topics` lists the topics of the next retries, most frequent first.
     """
 
     name: str
@@ -69,16 +73,16 @@ _Shown = TypeVar("_Shown", bound=Endpoint)
 
 
 async def list_endpoints(scope: TenantScope, *, with_url: bool) -> list[Endpoint]:
-    """Returns the endpoints of the tenant, oldest first. Without `with_url` they contain no credential."""
-    return await _read(scope, None, with_url=with_url)
+    """Returns the tenant's endpoints, oldest first. URLs and header names are included only if `with_url` is true."""
+    return await _read_endpoints(scope, None, with_url=with_url)
 
 
 async def show(scope: TenantScope, name: str, *, with_url: bool) -> Endpoint:
     """Returns one endpoint. Raises NotFoundError."""
-    found = await _read(scope, name, with_url=with_url) if is_endpoint_name(name) else []
-    if not found:
+    endpoints = await _read_endpoints(scope, name, with_url=with_url) if is_endpoint_name(name) else []
+    if not endpoints:
         raise no_such_endpoint()
-    return found[0]
+    return endpoints[0]
 
 
 def redact(endpoint: _Shown) -> _Shown:
@@ -86,18 +90,21 @@ def redact(endpoint: _Shown) -> _Shown:
     return replace(endpoint, url=None, header_names=None)
 
 
-async def _read(scope: TenantScope, name: str | None, *, with_url: bool) -> list[Endpoint]:
+async def _read_endpoints(scope: TenantScope, name: str | None, *, with_url: bool) -> list[Endpoint]:
     read = partial(fetch_endpoint_rows, scope.database, scope.tenant, name, cap=COUNT_CAP, needs_credentials=with_url)
     rows = await read()
     if with_url and (unsealed := [row.public.name for row in rows if not row.condition.sealed]):
         async with scope.transaction() as transaction:
             await sealing.seal(transaction, scope.keyring, scope.policy, unsealed)
         rows = await read()
-    return [_endpoint(scope, row, with_url=with_url) for row in rows]
+    return [_to_endpoint(scope, row, with_url=with_url) for row in rows]
 
 
-def _filter(text: str | None) -> object:
-    """Returns a filter if it is valid. SQL stores any JSON object, also one that Python cannot read."""
+def _parse_filter(text: str | None) -> object:
+    """Parses a stored filter, or returns None if it is absent or invalid.
+
+    A filter written through SQL can be any JSON object, including one that Python cannot parse.
+    """
     if text is None:
         return None
     try:
@@ -107,11 +114,11 @@ def _filter(text: str | None) -> object:
     return read_json(text, keep_duplicates=False)
 
 
-def _endpoint(scope: TenantScope, found: EndpointRow, *, with_url: bool) -> Endpoint:
-    row, private, condition = found.public, found.private, found.condition
+def _to_endpoint(scope: TenantScope, endpoint_row: EndpointRow, *, with_url: bool) -> Endpoint:
+    row, private, condition = endpoint_row.public, endpoint_row.private, endpoint_row.condition
     why = endpoint_explanation.explain_wait(condition)
     credentials: Credentials | None = None
-    # Support staff have no keys, and so cannot tell which ones the replicas have.
+    # A process without any keys, such as the support staff's CLI, cannot tell whether the replicas lack this key.
     if scope.policy.keys and row.key_id is not None and row.key_id not in scope.keyring.ids:
         why = (
             "the endpoint's encryption key is missing from the relay's configuration, so its jobs wait; the "
@@ -124,7 +131,7 @@ def _endpoint(scope: TenantScope, found: EndpointRow, *, with_url: bool) -> Endp
         Endpoint,
         url=credentials and credentials.url,
         header_names=credentials and [header for header, _ in credentials.headers],
-        filter=_filter(row.filter),
+        filter=_parse_filter(row.filter),
         filter_text=format_filter(row.filter) or None,
         next_try_at=endpoint_explanation.next_try_at(condition),
         why=why,

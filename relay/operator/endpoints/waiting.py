@@ -1,4 +1,4 @@
-"""Shows which entities of an endpoint wait, and behind which job."""
+"""Finds an endpoint's blocked entities, and the failed jobs that block them."""
 
 from typing import NamedTuple
 
@@ -6,35 +6,36 @@ from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints.history import EndpointJob, find_jobs
 from relay.operator.endpoints.viewing import Endpoint
 
-#: How many entities or jobs are returned, and where counting the jobs behind one stops.
+#: The maximum number of entities or jobs returned.
 MAX_RESULTS = 10
+#: The cap on the count of jobs that wait behind a failed job.
 BLOCKED_JOBS_CAP = 100
-_WIDTH = 100
+_SCAN_SIZE = 100
 
 
 class BlockedEntity(NamedTuple):
-    """A failed job, and how many later jobs of its entity wait `behind` it."""
+    """An entity blocked by a failed `job`. `behind` is the number of later jobs that are waiting for that job."""
 
     job: EndpointJob
     behind: int
 
 
 async def blocked_entities(scope: TenantScope, endpoint: Endpoint) -> list[BlockedEntity]:
-    """Returns some of the entities that a failed job holds back, those with the most waiting jobs first."""
+    """Returns a sample of the entities that are blocked by a failed job, longest queue first."""
     [holders] = await scope.database.transact(
-        ("endpoint_holders", {"name": endpoint.name, "batch_size": _WIDTH, "limit": MAX_RESULTS})
+        ("endpoint_holders", {"name": endpoint.name, "batch_size": _SCAN_SIZE, "limit": MAX_RESULTS})
     )
     jobs = await find_jobs(scope, [row.id for row in holders])
     [counts] = await scope.database.transact(
         ("count_behind", {"ids": [job.id for job in jobs], "cap": BLOCKED_JOBS_CAP})
     )
     behind = {row.id: row.jobs for row in counts}
-    held = [BlockedEntity(job, behind[job.id]) for job in jobs if job.id in behind]
-    return sorted(held, key=lambda each: (-each.behind, each.job.id))
+    blocked = [BlockedEntity(job, behind[job.id]) for job in jobs if job.id in behind]
+    return sorted(blocked, key=lambda entity: (-entity.behind, entity.job.id))
 
 
 async def first_jobs_in_lane(scope: TenantScope, job: EndpointJob) -> list[EndpointJob]:
-    """Returns the first unfinished jobs of a job's entity at its endpoint, in the order in which they are sent."""
+    """Returns the first unfinished jobs with the same endpoint and entity as `job`, in delivery order."""
     if job.entity_key is None:
         return []
     lane = {"name": job.endpoint, "entity_key": job.entity_key, "limit": MAX_RESULTS}

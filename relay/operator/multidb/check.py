@@ -1,4 +1,4 @@
-"""Checks what only shows when several databases are seen together."""
+"""The part of `relay check` that finds problems across databases, such as connection limits and key collisions."""
 
 import contextlib
 from collections.abc import Iterator, Mapping
@@ -19,25 +19,26 @@ from relay.operator.findings.diagnosis import sample_job_hashes
 from relay.text.counts import pluralize
 from relay.text.times import exact_duration
 
-# How many of the newest jobs of each database are compared, and how many keys are remembered for that.
+# The number of recent jobs per database whose idempotency keys are checked for collisions.
 _NEWEST_JOBS = 1_000
-_MOST_KEYS = 200_000
+# The maximum number of idempotency keys held in memory for that check.
+_MAX_KEYS = 200_000
 
 
 def results_by_database(
     settings: Settings, outcomes: Mapping[str, Outcome[list[CheckResult]]]
 ) -> dict[str, list[CheckResult]]:
-    """Returns the verdicts of each database. For a database that was not checked, one verdict says why."""
+    """Returns each database's check results. A database that could not be checked gets one result with the reason."""
 
-    def found(name: str, outcome: Outcome[list[CheckResult]]) -> list[CheckResult]:
+    def to_results(name: str, outcome: Outcome[list[CheckResult]]) -> list[CheckResult]:
         if isinstance(outcome, Done):
             return outcome.result
         if isinstance(outcome, Duplicate):
             return [CheckResult("database", "warning", outcome.message, (unreadable_finding(name, outcome),))]
-        sentence = "; ".join([str(outcome.error), *database_file_errors(settings)])
-        return [CheckResult("database", "fault", sentence, (unreadable_finding(name, outcome),))]
+        message = "; ".join([str(outcome.error), *database_file_errors(settings)])
+        return [CheckResult("database", "fault", message, (unreadable_finding(name, outcome),))]
 
-    return {name: found(name, each) for name, each in outcomes.items()}
+    return {name: to_results(name, outcome) for name, outcome in outcomes.items()}
 
 
 @dataclass(slots=True)
@@ -49,20 +50,22 @@ class _Server:
 
 
 class CrossDatabaseCheck:
-    """Collects the servers, the newest idempotency keys and some jobs of the databases."""
+    """Collects each database's server, recent idempotency keys and job sample, and checks them across databases."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._servers: dict[datetime, _Server] = {}
-        self._unmarked = [name for name, each in settings.destinations.items() if DATABASE_FIELD not in each.key_suffix]
-        self._owners: dict[tuple[str, str], str] = {}
+        self._without_database_suffix = [
+            name for name, destination in settings.destinations.items() if DATABASE_FIELD not in destination.key_suffix
+        ]
+        self._database_by_key: dict[tuple[str, str], str] = {}
         self._collisions: dict[str, CheckResult] = {}
-        self._with_list: list[str] = []
+        self._list_databases: list[str] = []
         self._sampled_jobs: dict[str, frozenset[int]] = {}
 
     async def add(self, section: DatabaseSection) -> None:
-        """Reads one database. It adds nothing if a replica could not use it, which the other checks report."""
-        keys = {"destinations": self._unmarked, "limit": _NEWEST_JOBS}
+        """Collects data from one database. Skips a database that replicas cannot use, which other checks report."""
+        keys = {"destinations": self._without_database_suffix, "limit": _NEWEST_JOBS}
         with contextlib.suppress(*SCHEMA_ERRORS, *PRIVILEGE_ERRORS, *STANDBY_ERRORS):
             async with Database(
                 section.current_dsn, name="relay check", pool_size=1, prepared_statements=False
@@ -73,24 +76,27 @@ class CrossDatabaseCheck:
             server.databases += 1
             server.replicas = max(server.replicas, row.replicas)
             for destination, key in newest:
-                self._note(section.name, destination, key)
-            if self._has_list(section):
-                self._with_list.append(section.name)
+                self._record_key(section.name, destination, key)
+            if self._hosts_list(section):
+                self._list_databases.append(section.name)
 
     def results(self) -> list[CheckResult]:
-        """Returns the verdicts across all added databases: connections, databases kept awake, copies and collisions."""
-        collisions = [each for _, each in sorted(self._collisions.items())]
-        return [*self._connections(), *self._kept_awake(), *self._copies(), *collisions]
+        """Returns the results: connection limits, databases that cannot sleep, cloned databases and key collisions."""
+        collisions = [result for _, result in sorted(self._collisions.items())]
+        return [*self._check_connections(), *self._check_kept_awake(), *self._check_copies(), *collisions]
 
-    def _copies(self) -> Iterator[CheckResult]:
-        """One verdict for the databases that are copies of each other."""
-        by_sentence: dict[str, list[Finding]] = {}
-        for _, each in sorted(copy_findings(self._sampled_jobs).items()):
-            by_sentence.setdefault(each.message, []).append(each)
-        return (CheckResult("copy", "warning", sentence, tuple(found)) for sentence, found in by_sentence.items())
+    def _check_copies(self) -> Iterator[CheckResult]:
+        """Returns one warning per group of databases that are copies of each other."""
+        by_message: dict[str, list[Finding]] = {}
+        for _, finding in sorted(copy_findings(self._sampled_jobs).items()):
+            by_message.setdefault(finding.message, []).append(finding)
+        return (CheckResult("copy", "warning", message, tuple(findings)) for message, findings in by_message.items())
 
-    def _has_list(self, section: DatabaseSection) -> bool:
-        """Whether the list's query runs in this database, which should sleep. Only the addresses are compared."""
+    def _hosts_list(self, section: DatabaseSection) -> bool:
+        """Whether this database is allowed to sleep, but is kept awake by the `databases.listed` query.
+
+        Only the connection addresses are compared, so the same database under another address is not detected.
+        """
         listed = self._settings.databases.listed
         if not (section.sleeps and listed.is_present):
             return False
@@ -98,60 +104,61 @@ class CrossDatabaseCheck:
             control_section(self._settings.database, listed).current_dsn()
         )
 
-    def _kept_awake(self) -> Iterator[CheckResult]:
+    def _check_kept_awake(self) -> Iterator[CheckResult]:
         every = exact_duration(self._settings.databases.listed.every_s)
-        for name in sorted(self._with_list):
-            sentence = (
+        for name in sorted(self._list_databases):
+            message = (
                 f"every replica runs the databases.listed query in {name} every {every}, so that database is never "
                 "idle: to let it sleep, move the list to another database"
             )
-            yield CheckResult("sleep", "warning", sentence)
+            yield CheckResult("sleep", "warning", message)
 
-    def _note(self, database: str, destination: str, key: str) -> None:
-        if (other := self._owners.get((destination, key))) is None:
-            if len(self._owners) < _MOST_KEYS:
-                self._owners[destination, key] = database
+    def _record_key(self, database: str, destination: str, key: str) -> None:
+        if (other := self._database_by_key.get((destination, key))) is None:
+            if len(self._database_by_key) < _MAX_KEYS:
+                self._database_by_key[destination, key] = database
             return
-        sentence = (
+        message = (
             f"{' and '.join(sorted([other, database]))} both have a job for {destination} with the idempotency key "
             f"{key}, so the receiver may drop one as a duplicate: add {DATABASE_FIELD} to "
             f"destinations.{destination}.key_suffix; see docs/deploy/merging-relays.md#keep-the-keys"
         )
-        self._collisions.setdefault(destination, CheckResult("keys", "warning", sentence))
+        self._collisions.setdefault(destination, CheckResult("keys", "warning", message))
 
-    def _connections(self) -> Iterator[CheckResult]:
-        """Compares each server's connections with those that the replicas need.
+    def _check_connections(self) -> Iterator[CheckResult]:
+        """Compares each server's connection limit with the number of connections that the replicas may need.
 
-        A shortfall is only a warning, since a pooler may stand between the replicas and the server.
+        A shortfall is only a warning, because the replicas may connect through a pooler.
         """
         sleeps = self._settings.database.sleeps
         for server in sorted(self._servers.values(), key=lambda server: server.name):
-            of_replica, spread = self._of_replica(server.databases)
-            needed = server.replicas * of_replica
-            sentence = (
-                f"{server.name} allows {pluralize(server.allowed, 'connection')}; {pluralize(server.replicas, 'replica')} "
-                f"can use up to {needed:,} (per replica: {spread}), excluding rollouts, the dashboard and the portal"
+            per_replica, breakdown = self._connections_per_replica(server.databases)
+            needed = server.replicas * per_replica
+            message = (
+                f"{server.name} allows {pluralize(server.allowed, 'connection')}; "
+                f"{pluralize(server.replicas, 'replica')} can use up to {needed:,} (per replica: {breakdown}), "
+                "excluding rollouts, the dashboard and the portal"
             )
             if needed > server.allowed:
-                lower = "database.max_awake or database.pool_size" if sleeps else "database.pool_size"
+                settings_to_lower = "database.max_awake or database.pool_size" if sleeps else "database.pool_size"
                 yield CheckResult(
-                    "server", "warning", f"{sentence}: raise max_connections, lower {lower}, or use a pooler"
+                    "server", "warning", f"{message}: raise max_connections, lower {settings_to_lower}, or use a pooler"
                 )
             elif sleeps:
-                room = (
+                capacity_note = (
                     "replicas are counted only in awake databases; the server has room for "
-                    f"{pluralize(server.allowed // of_replica, 'replica')}"
+                    f"{pluralize(server.allowed // per_replica, 'replica')}"
                 )
-                yield CheckResult("server", "ok", f"{sentence}; {room}")
+                yield CheckResult("server", "ok", f"{message}; {capacity_note}")
             else:
-                yield CheckResult("server", "ok", sentence)
+                yield CheckResult("server", "ok", message)
 
-    def _of_replica(self, databases: int) -> tuple[int, str]:
-        """Returns how many connections a replica may have to a server with so many databases, and what for."""
+    def _connections_per_replica(self, databases: int) -> tuple[int, str]:
+        """Returns a replica's maximum connections to a server with this number of `databases`, and a text breakdown."""
         common = self._settings.database
         if not common.sleeps:
-            each = common.pool_size + self._settings.replica.notify
-            return databases * each, f"{each} to each of {pluralize(databases, 'database')}"
+            per_database = common.pool_size + self._settings.replica.notify
+            return databases * per_database, f"{per_database} to each of {pluralize(databases, 'database')}"
         awake = min(common.max_awake, databases)
-        most = common.model_copy(update={"max_awake": awake}).max_server_connections
-        return most, f"{most:,} for visits and for keeping {awake:,} of {pluralize(databases, 'database')} awake"
+        maximum = common.model_copy(update={"max_awake": awake}).max_server_connections
+        return maximum, f"{maximum:,} for visits and for keeping {awake:,} of {pluralize(databases, 'database')} awake"

@@ -1,4 +1,4 @@
-"""Brings the registry of one of several databases up to a replica's configuration, where `relay sync` has missed it."""
+"""Syncs a database's destination registry from a replica's configuration, if `relay sync` missed that database."""
 
 import asyncio
 import time
@@ -13,20 +13,20 @@ from relay.model.destination import Destination
 from relay.model.endpoints import EndpointPolicy
 from relay.operator.destinations.registry import Destinations
 
-# How long the first sync waits for open transactions. The first claim waits for that sync, so a forgotten transaction
-# must not prolong it without end.
-_OPEN_TRANSACTIONS_S = 5.0
-#: How many unrouted jobs one statement hands to the loop "route".
+# How long a database's first sync waits for open transactions. No jobs are claimed until that sync finishes, so an
+# abandoned transaction must not block it forever.
+_TRANSACTION_WAIT_S = 5.0
+#: The number of unrouted jobs that one statement queues for the background routing loop.
 ROUTE_BATCH_SIZE = 10_000
 _POLL_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
 class CatchUpResult:
-    """The result of `catch_up`. `gaps` names the destinations that may have missed jobs inserted before `until`.
+    """The result of `catch_up`. `gaps` lists the destinations that may have missed jobs inserted before `until`.
 
-    A database that had no registry has no gap: its jobs were all unrouted, and are routed now. `dropped` is that of
-    `Synced`.
+    A database that had no registry has no gaps, because all its jobs were unrouted and are now queued for routing.
+    `dropped` lists the topics that each destination has stopped receiving, as in `SyncResult`.
     """
 
     from_generation: int | None
@@ -43,29 +43,32 @@ async def catch_up(
     generation: int,
     actor: str,
 ) -> CatchUpResult | None:
-    """Syncs a database that has no registry, or one of a lower generation; otherwise returns None. Retires nothing.
+    """Syncs the registry if it is missing or has a lower generation, and otherwise returns None.
 
-    At the same generation, an old replica and a new one would overwrite each other. Raises RelayError as `sync` does.
+    A registry of the same generation is left unchanged, because replicas with the old and new configuration would keep
+    overwriting each other. No destination is retired. Raises RelayError if `Destinations.sync` fails.
     """
     registry = Destinations(database, actor=actor)
-    known = {each.name: each for each in await registry.registered()}
-    [[catalogue]] = await database.transact(("endpoint_readiness", {}))
-    # A pause adds a row without topics.
-    is_new = catalogue.enabled is None and not any(
-        each.topics or each.retired or each.generation for each in known.values()
+    registered = {entry.name: entry for entry in await registry.registered()}
+    [[catalog]] = await database.transact(("endpoint_readiness", {}))
+    # Pausing an unregistered destination inserts a row without topics, so such rows do not count as a registry.
+    is_new = catalog.enabled is None and not any(
+        entry.topics or entry.retired or entry.generation for entry in registered.values()
     )
-    newest = max([catalogue.generation, *(each.generation for each in known.values())])
-    would_register = endpoints is not None or any(each.topics or each.name not in known for each in destinations)
-    is_behind = (is_new and would_register) or (generation > newest and bool(destinations or endpoints))
-    # A sync writes the catalogue last, so it may have been interrupted before that.
-    lacks_catalogue = endpoints is not None and catalogue.enabled is None and generation >= newest
-    if not (is_behind or lacks_catalogue):
+    stored_generation = max([catalog.generation, *(entry.generation for entry in registered.values())])
+    would_register = endpoints is not None or any(
+        entry.topics or entry.name not in registered for entry in destinations
+    )
+    is_behind = (is_new and would_register) or (generation > stored_generation and bool(destinations or endpoints))
+    # A sync writes the topic catalog last, so an interrupted sync can leave a current registry without a catalog.
+    lacks_catalog = endpoints is not None and catalog.enabled is None and generation >= stored_generation
+    if not (is_behind or lacks_catalog):
         return None
     destinations = destinations if is_behind else ()
     if is_new:
         await _route_later(database)
     try:
-        # A registry with only some of the destinations would count as synced, and never get the others.
+        # Do not skip locked rows: a partly written registry would count as synced, and would never be completed.
         synced = await registry.sync(
             destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False
         )
@@ -77,19 +80,19 @@ async def catch_up(
     if is_new:
         await _route_late_commits(database)
     [[(now,)]] = await database.transact(("now", {}))
-    routed = {name: set(each.topics) for name, each in known.items() if not each.retired}
-    gaps = [each.name for each in destinations if set(each.topics) - routed.get(each.name, set())]
-    return CatchUpResult(None, [], now) if is_new else CatchUpResult(newest, gaps, now, synced.dropped)
+    routed_topics = {name: set(entry.topics) for name, entry in registered.items() if not entry.retired}
+    gaps = [entry.name for entry in destinations if set(entry.topics) - routed_topics.get(entry.name, set())]
+    return CatchUpResult(None, [], now) if is_new else CatchUpResult(stored_generation, gaps, now, synced.dropped)
 
 
 async def _route_late_commits(database: Database) -> None:
-    """Has the jobs routed whose INSERT saw no registry, and which are committed during the sync or soon after it."""
-    give_up_s = time.monotonic() + _OPEN_TRANSACTIONS_S
-    awaited = await _open_transactions(database)
+    """Queues for routing the jobs that were inserted before the first sync, but commit during or shortly after it."""
+    deadline_s = time.monotonic() + _TRANSACTION_WAIT_S
+    still_open = await _open_transactions(database)
     await _route_later(database)
-    while awaited and time.monotonic() < give_up_s:
-        if ended := awaited - await _open_transactions(database):
-            awaited -= ended
+    while still_open and time.monotonic() < deadline_s:
+        if ended := still_open - await _open_transactions(database):
+            still_open -= ended
             await _route_later(database)
         else:
             await asyncio.sleep(_POLL_S)

@@ -1,7 +1,8 @@
--- The idempotency keys of these destinations among the newest jobs, without the random ones that are the default.
+-- Returns the idempotency keys that these destinations have among the newest `limit` jobs. Random UUIDs (the default
+-- keys) are excluded, because they do not collide.
 --
 -- locks   none.
--- index   job_pkey, backwards: at limit `limit` rows.
+-- index   job_pkey, scanned backward for at most `limit` rows.
 SELECT DISTINCT newest.destination, newest.idempotency_key
   FROM (SELECT j.destination, j.idempotency_key FROM outbox.job j ORDER BY j.id DESC LIMIT %(limit)s) newest
  WHERE newest.destination = ANY (%(destinations)s::text[])

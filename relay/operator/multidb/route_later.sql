@@ -1,6 +1,8 @@
--- Hands the unrouted jobs of a database that had no registry to route_failed.sql: the next `limit` after the id `after`.
--- Returns the last id if more may follow. From now on the later jobs of their entities wait behind them, so they stay in
--- order although the registry is written meanwhile.
+-- Queues the next `limit` unrouted jobs after the id `after` for route_failed.sql to route. Used before and after a
+-- database's first sync. Returns the last id scanned, or null at the end.
+--
+-- Once a job is listed in routing_failure, later jobs of its entity wait behind it. This preserves ordering even if the
+-- registry is written before the job is routed.
 --
 -- locks   the new rows of routing_failure.
 -- index   job_unrouted.
@@ -12,7 +14,7 @@ WITH scanned AS MATERIALIZED (
      ORDER BY j.id
      LIMIT %(limit)s
 ),
-noted AS (
+queued AS (
     INSERT INTO outbox.routing_failure (job_id, entity_key)
     SELECT s.id, s.entity_key FROM scanned s ORDER BY s.id
         ON CONFLICT DO NOTHING

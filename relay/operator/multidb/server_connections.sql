@@ -1,5 +1,5 @@
--- Which server this is, how many connections it allows to ordinary users, and how many replicas serve this database.
--- The start time tells servers apart, as in identity.sql.
+-- Returns the server's start time, its connection limit for ordinary users, and the number of live replicas that serve
+-- this database. The start time identifies the server, as in identity.sql.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

@@ -1,1 +1,1 @@
-"""Sends past jobs: again by a replay, or to another destination by a backfill."""
+"""Replay, which resends a destination's delivered jobs, and backfill, which copies past jobs to another destination."""

@@ -1,21 +1,20 @@
 """`relay backfill`: registers a destination and copies another destination's past jobs to it.
 
-Producers insert jobs meanwhile. Still, the new destination must get each job once, in the source's order. So the steps
-are:
+Producers keep inserting jobs during a backfill. These steps ensure that the new destination still gets each job once,
+in the source's order:
 
-1. Reserve ids for the copies.
-2. Wait until every open transaction has ended. All later ones draw higher ids.
-3. Register the destination, paused. Wait again: an open transaction may still not see it.
-4. Note the last id drawn. Every later job of the source has been routed to the destination as well.
-5. Wait again, until every job up to that id is committed or rolled back.
-6. Copy the source's jobs up to that id. A copy replaces the job that was routed for the same event.
+1. Reserve a range of job ids for the copies.
+2. Wait for all open transactions to end. Every later job gets an id above the reserved range.
+3. Register the destination, paused. Wait again, because open transactions may not see the registration.
+4. Record the last allocated job id as the cutoff. Every later job of the source is also routed to the destination.
+5. Wait again, until every job up to the cutoff is committed or rolled back.
+6. Copy the source's jobs up to the cutoff. A copy replaces any job that was already routed for the same event.
 7. Resume the destination.
 
-Each step can be repeated, so a second run continues after a crash. The same holds for `abort`, which removes the
-destination with all that waits for it, as if the backfill had not begun.
+Every step is idempotent, so running the command again resumes after a crash. The same is true of `abort`, which removes
+the destination and its waiting jobs, as if the backfill had never started.
 
-A destination that is registered already has jobs of its own, and takes the steps of
-`relay.operator.replay.backfill_merge`.
+An already registered destination has jobs of its own, and is handled by `relay.operator.replay.backfill_merge`.
 """
 
 import asyncio
@@ -35,14 +34,19 @@ from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, list_backfills
 from relay.text.times import TimeRange
 
-# How many jobs of all destinations one step scans.
+# The number of jobs scanned per batch, including the jobs of other destinations.
 _BATCH_SIZE = 2_000
-# How many jobs one step of an abort removes. Each step reads the index entries of those that earlier ones removed.
+# The number of jobs that an abort removes per batch. It is large because each batch has to skip the dead index entries
+# left by earlier batches.
 _UNDO_BATCH_SIZE = 20_000
 
 
 class Backfiller:
-    """Runs a backfill. `tell` gets sentences for the operator, and `stop` ends it after the current step."""
+    """Runs or aborts a backfill.
+
+    `report` is called with messages for the operator. Setting the `stop` event interrupts the backfill after the
+    current batch.
+    """
 
     def __init__(
         self,
@@ -55,7 +59,7 @@ class Backfiller:
         self._database = database
         self._registry = Destinations(database, actor=actor)
         self._actor = actor
-        self._tell = report
+        self._report = report
         self.stop = asyncio.Event()
         self._steps = BackfillSteps(database, actor=actor, report=report, stop=self.stop, progress=progress)
 
@@ -69,11 +73,13 @@ class Backfiller:
         force: bool = False,
         retention_s: float | None = None,
     ) -> Backfill:
-        """Gives `new` the jobs of `selection.destination` that match its topic and `since`, the time of the insert.
+        """Copies the past jobs of `selection.destination` to `new`, and returns the finished backfill.
 
-        If `new` is registered, `force` accepts copies that are out of order, and `kept_s` is how long retention keeps
-        its delivered jobs. Returns the ended backfill. Raises RelayError if it cannot begin, and StoppedError after
-        `stop` is set.
+        Jobs are filtered by `selection.topic` and by `selection.since`, which bounds their insertion time. Two options
+        apply only if `new` is already registered: `force` allows out-of-order copies, and `retention_s` is how long the
+        delivered jobs of `new` are retained.
+
+        Raises RelayError if the backfill cannot start, and StoppedError if `stop` is set.
         """
         name, source = new.name, str(selection.destination)
         registration = {
@@ -85,27 +91,27 @@ class Backfiller:
             "actor": self._actor,
             "why": why,
         }
-        earlier = await self.state(name)
-        if earlier is not None and earlier.ended and not earlier.copied:
+        previous = await self.state(name)
+        if previous is not None and previous.ended and not previous.copied:
             await self._database.transact(("backfill_delete_empty", {"destination": name}))
-            earlier = None
-        if earlier is None:
-            await self._refuse(name, source)
+            previous = None
+        if previous is None:
+            await self._check_can_start(name, source)
             await self._registry.reject_unsupported_settings([new])
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
-            asked = {**registration, "topic": selection.topic, "since": since}
-            if known := [each for each in await self._registry.registered() if each.name == name]:
-                reject_older_generation(known, generation)
+            start_parameters = {**registration, "topic": selection.topic, "since": since}
+            if existing := [entry for entry in await self._registry.registered() if entry.name == name]:
+                reject_older_generation(existing, generation)
                 await self._merge(name, source).check_history(since, now, retention_s)
                 lock = ("destination_lock", {"name": name})
-                await self._database.transact(("registry_lock", {}), lock, ("merge_start", asked))
+                await self._database.transact(("registry_lock", {}), lock, ("merge_start", start_parameters))
             else:
-                await self._database.transact(("registry_lock", {}), ("backfill_start", asked))
-        state = await self._to_continue(name, source)
-        _refuse_other_filters(state, selection)
+                await self._database.transact(("registry_lock", {}), ("backfill_start", start_parameters))
+        state = await self._resumable_state(name, source)
+        _reject_changed_filters(state, selection)
         if state.since is not None:
-            self._tell(f"range: inserted {TimeRange(state.since, None).text}")
+            self._report(f"range: inserted {TimeRange(state.since, None).text}")
         if state.phase is not None:
             await self._merge(name, source).run(state, force=force)
         else:
@@ -116,51 +122,55 @@ class Backfiller:
         return ended
 
     async def abort(self, name: str, *, why: str | None) -> int:
-        """Removes a destination whose backfill has not ended, and its waiting jobs. Returns their number.
+        """Aborts an unfinished backfill: removes the destination and its waiting jobs, and returns the job count.
 
-        A destination that was registered before stays, and loses only the copies. Raises RelayError if there is no such
-        backfill, and StoppedError after `stop` is set.
+        If the destination was registered before the backfill, it is kept and only the copies are removed. Raises
+        RelayError if no backfill is in progress, and StoppedError if `stop` is set.
         """
         state = await self.state(name)
         if state is not None and state.phase is not None and not state.ended:
             return await self._merge(name, state.source).abort(why=why, copied=state.copied)
-        by = {"destination": name, "actor": self._actor, "why": why}
+        parameters = {"destination": name, "actor": self._actor, "why": why}
         lock = ("destination_lock", {"name": name})
-        _, _, found = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", by))
-        if not found:
+        _, _, aborted = await self._database.transact(("registry_lock", {}), lock, ("backfill_abort", parameters))
+        if not aborted:
             raise RelayError(f"no backfill of {name} is in progress")
-        # They may still route jobs to it.
+        # Transactions that began before the abort may still route jobs to the destination.
         await self._steps.wait_for_transactions()
         removed, jobs = 0, 1
         while jobs:
             self._steps.check_stop()
-            [[(jobs,)]] = await self._database.transact(("backfill_undo", {**by, "batch_size": _UNDO_BATCH_SIZE}))
+            [[(jobs,)]] = await self._database.transact(
+                ("backfill_undo", {**parameters, "batch_size": _UNDO_BATCH_SIZE})
+            )
             removed += jobs
             self._steps.report_removed(removed, state.copied if state else None)
         return removed
 
     async def state(self, name: str) -> Backfill | None:
-        """Returns the backfill of a destination, ended or not."""
-        return next((each for each in await list_backfills(self._database) if each.destination == name), None)
+        """Returns the destination's backfill, whether finished or not, or None if it has none."""
+        return next(
+            (backfill for backfill in await list_backfills(self._database) if backfill.destination == name), None
+        )
 
     def _merge(self, name: str, source: str) -> BackfillMerge:
         return BackfillMerge(self._database, self._steps, destination=name, source=source, actor=self._actor)
 
-    async def _refuse(self, name: str, source: str) -> None:
+    async def _check_can_start(self, name: str, source: str) -> None:
         """Raises RelayError if the backfill cannot begin."""
-        known = {each.name: each for each in await self._registry.registered()}
-        if source not in known:
-            raise RelayError(unknown_destination_error(source, known))
+        registered = {entry.name: entry for entry in await self._registry.registered()}
+        if source not in registered:
+            raise RelayError(unknown_destination_error(source, registered))
         if source == name:
             raise RelayError(f"{name} cannot be backfilled from itself; `relay replay` sends its jobs again")
-        if known[source].retired:
+        if registered[source].retired:
             raise RelayError(f"{source} is retired: no new jobs are routed to it")
-        for each in await list_backfills(self._database):
-            if each.destination == source and not each.ended:
+        for backfill in await list_backfills(self._database):
+            if backfill.destination == source and not backfill.ended:
                 raise RelayError(f"{source} is itself being backfilled; try again when that backfill finishes")
-            if each.source == name and not each.ended:
+            if backfill.source == name and not backfill.ended:
                 raise RelayError(
-                    f"{each.destination} is being backfilled from {name}; try again when that backfill finishes"
+                    f"{backfill.destination} is being backfilled from {name}; try again when that backfill finishes"
                 )
         for replay in await Replays(self._database).list():
             if replay.destination in {name, source} and not replay.ended_at:
@@ -168,8 +178,8 @@ class Backfiller:
                     f"a replay of {replay.destination} is in progress; wait for it or stop it (see relay replay list)"
                 )
 
-    async def _to_continue(self, name: str, source: str) -> Backfill:
-        """Returns the backfill that has begun. Raises RelayError if it is not one from `source` that can continue."""
+    async def _resumable_state(self, name: str, source: str) -> Backfill:
+        """Returns the destination's unfinished backfill from `source`. Raises RelayError if none can be resumed."""
         state = await self.state(name)
         if state is None:
             raise RelayError(f"{name} was registered or removed concurrently; run the command again")
@@ -206,9 +216,9 @@ class Backfiller:
         await self._steps.end(name)
 
 
-def _refuse_other_filters(state: Backfill, selection: Selection) -> None:
-    """Raises RelayError for a filter that a resumed backfill would ignore, because it keeps its original filters."""
-    # An age resolves to a different time in each run, so it only has to match a backfill that has a start time.
+def _reject_changed_filters(state: Backfill, selection: Selection) -> None:
+    """Raises RelayError if a backfill is resumed with different filters, which would otherwise be silently ignored."""
+    # A relative --since resolves to a different time on each run, so it matches any backfill that has a `since`.
     same_since = state.since is not None if isinstance(selection.since, timedelta) else selection.since == state.since
     if selection.topic in {None, state.topic} and (selection.since is None or same_since):
         return

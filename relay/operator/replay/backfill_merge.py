@@ -1,18 +1,21 @@
-"""A merge: the backfill of a destination that is registered already, and so has jobs of its own.
+"""Merge: a backfill of a destination that is already registered, and therefore has jobs of its own.
 
-The destination gets a copy of each job of the source whose event it lacks. Its own jobs have lower ids than any copy
-can get, so those that belong behind a copy are moved. Copied and moved jobs get reserved ids in the order of their
-old ids. The phases are:
+The destination gets a copy of each source job whose event it does not have. Its existing jobs have lower ids than any
+copy can get, so existing jobs that must follow a copy are *moved*, which means renumbered. Copied and moved jobs get
+reserved ids in the order of their old ids. A copy is *late* if a later job of the same entity has already been sent.
 
-- `check`: Pause the destination. Wait until every open transaction has ended, so that all later jobs are routed to it,
-  and until none of its jobs runs. Note its jobs. Count the late copies: those of which a later job of the entity was
-  sent. They would break the order, so the merge is undone unless the operator accepts them.
-- `copy`: Reserve ids, and wait until every job with a lower id is committed or rolled back. Note the destination's
-  newer jobs, and copy what it lacks. Late copies are marked as a redrive.
-- `move`: Move the destination's jobs, delivered ones too, so that a replay has the right order. End the pause.
-- `undo`: Delete the copies and end the pause. This is possible until `move` begins.
+The phases are:
 
-Each step can be repeated, so a second run continues after a crash.
+- `check`: Pause the destination. Wait for all open transactions to end, so that every later job is routed to the
+  destination, and for its running jobs to finish. Record its jobs in outbox.backfill_job, and count the late copies.
+  Late copies break ordering, so the merge is undone unless the operator accepts them.
+- `copy`: Reserve ids, and wait until every job with a lower id is committed or rolled back. Record the destination's
+  newer jobs, and copy the missing jobs. Late copies are marked as redrives.
+- `move`: Renumber the destination's jobs, including delivered jobs, so that a replay has the right order. Then end the
+  pause.
+- `undo`: Delete the copies and end the pause. A merge can be undone until `move` begins.
+
+Every step is idempotent, so running the command again resumes after a crash.
 """
 
 from datetime import datetime, timedelta
@@ -25,13 +28,13 @@ from relay.replay.backfills import Backfill
 from relay.text.counts import pluralize
 from relay.text.times import format_time
 
-# How many jobs one step scans, and how many one step of an abort removes.
+# The number of jobs scanned per batch, and the number that an abort removes per batch.
 _BATCH_SIZE = 2_000
 _UNDO_BATCH_SIZE = 20_000
 
 
 class BackfillMerge:
-    """Merges the jobs of `source` with those of `destination`. The audit log names `actor`."""
+    """Merges the jobs of `source` into those of `destination`. `actor` is recorded in the audit log."""
 
     def __init__(self, database: Database, steps: BackfillSteps, *, destination: str, source: str, actor: str) -> None:
         self._database = database
@@ -41,9 +44,10 @@ class BackfillMerge:
         self._parameters = {"destination": destination, "source": source, "actor": actor, "batch_size": _BATCH_SIZE}
 
     async def check_history(self, since: datetime | None, now: datetime, retention_s: float | None) -> None:
-        """Raises RelayError if the destination's jobs cannot tell which events it got since `since`.
+        """Raises RelayError if it cannot be determined which events the destination has received since `since`.
 
-        Retention keeps its delivered jobs for `kept_s`.
+        That is the case if retention, which keeps delivered jobs for `retention_s`, may have deleted some of them, or
+        if the source was itself backfilled after the destination was registered.
         """
         name = self._name
         [[(routed_since, source_is_newer)]] = await self._database.transact(("merge_history", self._parameters))
@@ -53,30 +57,33 @@ class BackfillMerge:
                 f"backfill {name} from the same source as {self._source}"
             )
         if retention_s is not None and max(since or routed_since, routed_since) <= now - timedelta(seconds=retention_s):
-            # Somewhat less, since retention goes on until the backfill has begun.
+            # Suggest slightly less than the retention period, because pruning continues until the backfill starts.
             age_s = int(0.99 * retention_s)
             age = f"{age_s // 3_600}h" if age_s >= 3_600 else f"{age_s}s"
             raise RelayError(
-                f"{name} has been registered since {format_time(routed_since)}, and retention may have deleted jobs that "
-                f"it already received, so a backfill could send duplicates; pass --since {age}, or backfill it under "
-                "a new name"
+                f"{name} has been registered since {format_time(routed_since)}, and retention may have deleted jobs "
+                f"that it already received, so a backfill could send duplicates; pass --since {age}, or backfill it "
+                "under a new name"
             )
 
     async def run(self, state: Backfill, *, force: bool) -> None:
-        """Continues a merge that has begun, up to its end. Without `force`, raises RelayError for late copies."""
-        noted = 0
+        """Runs a started merge to completion.
+
+        Raises RelayError if any copy would be sent out of order, unless `force` is true.
+        """
+        recorded_up_to = 0
         if state.phase == "check":
-            noted = await self._last_id()
+            recorded_up_to = await self._last_id()
             await self._steps.wait_for_transactions()
             await self._steps.wait_for_running_jobs(self._name)
-            await self._note(0, noted)
+            await self._record_jobs(0, recorded_up_to)
             if not force:
-                await self._refuse_late(noted)
+                await self._reject_late_copies(recorded_up_to)
             await self._database.transact(("merge_reserve", self._parameters))
         if state.phase in {"check", "copy"}:
             await self._steps.wait_for_transactions()
-            # Also above the reserved ids: the jobs of one event can have ids on both sides of them.
-            await self._note(noted, await self._last_id())
+            # Scan past the reserved id range too, because one event's jobs can have ids both below and above it.
+            await self._record_jobs(recorded_up_to, await self._last_id())
             await self._copy()
         await self._move()
 
@@ -88,12 +95,12 @@ class BackfillMerge:
                 f"all jobs have been copied to {self._name}, so the backfill can no longer be aborted; run "
                 f"`relay backfill {self._name} --from {self._source}` to finish it"
             )
-        removed, more = 0, True
-        while more:
+        removed, has_more = 0, True
+        while has_more:
             self._steps.check_stop()
             undo = {**self._parameters, "batch_size": _UNDO_BATCH_SIZE}
-            [[(copies, notes)]] = await self._database.transact(("merge_undo", undo))
-            removed, more = removed + copies, bool(copies or notes)
+            [[(copies, records)]] = await self._database.transact(("merge_undo", undo))
+            removed, has_more = removed + copies, bool(copies or records)
             self._steps.report_removed(removed, copied)
         await self._steps.end(self._name, "merge_delete")
         return removed
@@ -102,7 +109,7 @@ class BackfillMerge:
         [[(last_id,)]] = await self._database.transact(("last_id", {}))
         return int(last_id)
 
-    async def _note(self, after: int | None, up_to: int) -> None:
+    async def _record_jobs(self, after: int | None, up_to: int) -> None:
         [[history]] = await self._database.transact(("merge_history", self._parameters))
         scan = {**self._parameters, "up_to": up_to, "routed_since": history.since}
         advance = await self._steps.start_scan(f"to find the existing jobs of {self._name}")
@@ -111,8 +118,8 @@ class BackfillMerge:
             [[(after,)]] = await self._database.transact(("merge_record_jobs", {**scan, "after": after}))
             advance(_BATCH_SIZE)
 
-    async def _refuse_late(self, up_to: int) -> None:
-        """Undoes the merge and raises RelayError if any copy would be late."""
+    async def _reject_late_copies(self, up_to: int) -> None:
+        """Undoes the merge and raises RelayError if any copy would be sent after a later job of the same entity."""
         after: int | None = 0
         jobs, entities = 0, set[str]()
         advance = await self._steps.start_scan("to check ordering")
@@ -142,8 +149,8 @@ class BackfillMerge:
                 [(after, up_to)] = locked
                 scan = {**self._parameters, "after": after, "up_to": up_to}
                 [missing] = await transaction.fetch("merge_missing", scan)
-                found = {"scanned_ids": missing.scanned_ids, "ids": missing.ids, "late_ids": missing.late_ids}
-                await transaction.fetch("merge_copy", {**self._parameters, **found})
+                batch = {"scanned_ids": missing.scanned_ids, "ids": missing.ids, "late_ids": missing.late_ids}
+                await transaction.fetch("merge_copy", {**self._parameters, **batch})
                 progress = {"up_to": max(missing.scanned_ids, default=None), "lacking": missing.lacking}
                 await transaction.fetch("merge_copied", {**self._parameters, **progress})
             advance(len(missing.scanned_ids))

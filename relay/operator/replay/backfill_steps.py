@@ -1,4 +1,4 @@
-"""What every backfill does: it waits for other sessions, can be stopped between two steps, and ends its pause."""
+"""Steps shared by backfills and merges: waiting for other sessions, reporting progress, stopping and finishing."""
 
 import asyncio
 import time
@@ -13,14 +13,17 @@ from relay.operator.progress import ProgressCallback, estimate_job_count
 from relay.text.counts import pluralize
 
 _POLL_S = 0.05
-# After this time, the operator is told what the backfill waits for.
+# A wait that lasts longer than this is reported to the operator.
 _REPORT_WAIT_AFTER_S = 3.0
-# The count of running jobs stops here; see count_running.sql.
+# The cap on the count of running jobs; see count_running.sql.
 _RUNNING_CAP = 1_000
 
 
 class BackfillSteps:
-    """The steps that all backfills share. `tell` gets sentences for the operator, and `stop` ends every wait."""
+    """The steps that all backfills share.
+
+    `report` is called with messages for the operator. Setting the `stop` event interrupts any wait.
+    """
 
     def __init__(
         self,
@@ -33,12 +36,12 @@ class BackfillSteps:
     ) -> None:
         self._database = database
         self._actor = actor
-        self._tell = report
+        self._report = report
         self._stop = stop
         self._progress = progress
 
     async def start_scan(self, purpose: str) -> Callable[[int], None]:
-        """Begins a walk through the table. Returns the function that gets the number of jobs of each step."""
+        """Starts progress reporting for a scan of the job table. Returns a callback to call with each batch's size."""
         total, examined = await estimate_job_count(self._database), 0
 
         def advance(jobs: int) -> None:
@@ -49,7 +52,7 @@ class BackfillSteps:
         return advance
 
     def report_removed(self, jobs: int, copied: int | None) -> None:
-        """Tells how many jobs an abort has removed so far, of about as many as were `copied`."""
+        """Reports how many jobs an abort has removed so far. `copied` serves as the estimated total."""
         self._progress("jobs removed", jobs, copied or None)
 
     def check_stop(self) -> None:
@@ -59,18 +62,22 @@ class BackfillSteps:
 
     async def wait_for_transactions(self) -> None:
         """Waits until every transaction that is open now has ended."""
-        left: dict[str, str] | None = None
+        remaining: dict[str, str] | None = None
 
         async def still_open() -> str | None:
-            nonlocal left
-            [found] = await self._database.transact(("transactions", {}))
-            left = {row.id: row.session for row in found if left is None or row.id in left}
-            return f"{pluralize(len(left), 'open transaction')}: {'; '.join(left.values())}" if left else None
+            nonlocal remaining
+            [rows] = await self._database.transact(("transactions", {}))
+            remaining = {row.id: row.session for row in rows if remaining is None or row.id in remaining}
+            return (
+                f"{pluralize(len(remaining), 'open transaction')}: {'; '.join(remaining.values())}"
+                if remaining
+                else None
+            )
 
         await self._wait(still_open)
 
     async def wait_for_running_jobs(self, destination: str) -> None:
-        """Waits until no job of a paused destination runs."""
+        """Waits until the destination, which must be paused, has no running jobs."""
         count = {**JobQuery(Selection(destination=destination)).parameters, "cap": _RUNNING_CAP}
 
         async def still_running() -> str | None:
@@ -81,7 +88,7 @@ class BackfillSteps:
         await self._wait(still_running)
 
     async def end(self, destination: str, statement: str = "backfill_end") -> None:
-        """Ends a backfill with `statement`. Resumes the destination, unless the backfill has kept a pause for it."""
+        """Ends a backfill by running `statement`, then resumes the destination or restores an operator's pause."""
         async with self._database.transaction() as transaction:
             await transaction.fetch("destination_lock", {"name": destination})
             for why, until in await transaction.fetch(statement, {"destination": destination}):
@@ -91,12 +98,12 @@ class BackfillSteps:
                     await transaction.fetch("resume", {"name": destination, "actor": self._actor, "why": None})
         await notify_replicas(self._database, [destination])
 
-    async def _wait(self, obstacle: Callable[[], Awaitable[str | None]]) -> None:
-        """Polls until `obstacle` names nothing."""
-        began_s, told = time.monotonic(), False
-        while what := await obstacle():
-            if not told and time.monotonic() - began_s > _REPORT_WAIT_AFTER_S:
-                self._tell(f"waiting for {what}")
-                told = True
+    async def _wait(self, find_blocker: Callable[[], Awaitable[str | None]]) -> None:
+        """Polls `find_blocker`, which describes what the backfill is waiting for, until it returns None."""
+        began_s, reported = time.monotonic(), False
+        while blocker := await find_blocker():
+            if not reported and time.monotonic() - began_s > _REPORT_WAIT_AFTER_S:
+                self._report(f"waiting for {blocker}")
+                reported = True
             self.check_stop()
             await asyncio.sleep(_POLL_S)

@@ -1,4 +1,4 @@
-"""Replays: plans, starts, lists and stops them. The replicas do the work; see relay/replay/replayer.py."""
+"""Plans, starts, lists and stops replays of delivered jobs. Replicas execute them; see relay/replay/replayer.py."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
@@ -21,29 +21,29 @@ from relay.text.counts import pluralize
 from relay.text.escaping import printable
 from relay.text.times import EARLIEST, TimeRange, format_time
 
-#: Entities with more delivered jobs in the range are refused: one transaction makes all of an entity's jobs due.
+#: A replay skips entities with more matching jobs than this, because an entity's jobs are requeued in one transaction.
 MAX_JOBS_PER_ENTITY = 10_000
 DEFAULT_RATE_PER_S = 100.0
 # How many finished jobs one statement scans.
 _BATCH_SIZE = 10_000
-#: How many such statements one request of a page runs.
+#: The maximum number of batches that one dashboard request scans when it counts the jobs for a replay.
 MAX_COUNT_BATCHES = 20
-_INSTANT = timedelta(microseconds=1)
-#: How many replays are listed.
+_MICROSECOND = timedelta(microseconds=1)
+#: The maximum number of replays listed.
 LIST_LIMIT = 100
-# How many refused entities are named.
-_NAMED = 5
+# The maximum number of rejected entities that a plan's remarks list by name.
+_MAX_NAMED_ENTITIES = 5
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
 
 
 @dataclass(slots=True)
 class Plan:
-    """The jobs that a replay would send, and the first and last time of their delivery.
+    """A preview of the jobs that a replay would send. `first_at` and `last_at` are their first and last delivery times.
 
-    `refused` has the number of jobs of each entity with more than 10,000, which is not sent. `kept_since` is the oldest
-    delivery that retention has kept. `range` is None without `since` and `until`. `past_expiry` of the jobs are past
-    their `expires_at` or `max_age_s`, and are sent all the same.
+    `refused` maps each entity with more than 10,000 matching jobs to its job count; these entities are not replayed.
+    `kept_since` is the time of the oldest retained delivery. `range` is None if neither `since` nor `until` was given.
+    `past_expiry` counts the jobs that are past their `expires_at` or `max_age_s`, which are sent anyway.
     """
 
     destination: str
@@ -53,7 +53,7 @@ class Plan:
     last_at: datetime | None = None
     refused: dict[str, int] = field(default_factory=dict)
     kept_since: datetime | None = None
-    #: What is missing or refused, in sentences.
+    #: Notices for the operator about pruned history, expired jobs and rejected entities.
     remarks: list[str] = field(default_factory=list)
     range: TimeRange | None = None
     past_expiry: int = 0
@@ -61,7 +61,10 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """One replay. `jobs` were found so far; of these `delivered` arrived again, and `dead` did not."""
+    """A replay and its progress.
+
+    `jobs` counts the jobs found so far. Of those, `delivered` were delivered again and `dead` became dead letters.
+    """
 
     id: int
     destination: str
@@ -84,25 +87,26 @@ class Replay:
 
     @property
     def stop_preview(self) -> str:
-        """The effect that a stop would have, as a sentence."""
+        """A message that describes what stopping the replay now would do."""
         sent = self.delivered + self.dead
         return (
-            f"replay {self.id} has sent {sent:,} of {pluralize(self.jobs, 'job')}; the other {self.jobs - sent:,} would "
-            "not be resent, unless they are already running"
+            f"replay {self.id} has sent {sent:,} of {pluralize(self.jobs, 'job')}; the other {self.jobs - sent:,} "
+            "would not be resent, unless they are already running"
         )
 
 
 class PartialCount(NamedTuple):
-    """A count that has stopped early. It has found so many `jobs`, which were delivered `up_to` this time."""
+    """The progress of an incremental count: `jobs` matching jobs were delivered up to the time `up_to`."""
 
     jobs: int
     up_to: datetime
 
 
 class Replays:
-    """The replays of delivered jobs. The audit log names `actor` for each start and stop.
+    """Manages replays of delivered jobs. Each start and stop is recorded in the audit log under `actor`.
 
-    `configured` names the configured destinations, and `max_ages_s` has the `max_age_s` of those that have one.
+    `configured` contains the names of the configured destinations. `max_ages_s` maps a destination's name to its
+    `max_age_s` setting, if it has one.
     """
 
     def __init__(
@@ -119,12 +123,12 @@ class Replays:
         self._max_ages_s = max_ages_s or {}
 
     async def plan(self, selection: Selection, progress: ProgressCallback = no_progress) -> Plan:
-        """Returns what a replay of the selected delivered jobs would send; `since` and `until` bound their delivery.
+        """Returns a preview of the jobs that a replay would send. The selection's time range applies to delivery times.
 
-        Raises RelayError for an unknown or retired destination, or if no job matches.
+        Raises RelayError if the destination cannot be replayed, or if no job matches.
         """
         name = str(selection.destination)
-        await self._refuse(name)
+        await self._check_replayable(name)
         [[(now,)], [(kept_since,)]] = await self._database.transact(("now", {}), ("oldest_done", {}))
         since, until = selection.bounds(now)
         plan = Plan(name, kept_since=kept_since, range=selection.time_range(now))
@@ -143,35 +147,37 @@ class Replays:
         plan.remarks += [
             f"rejected: entity {printable(key)} has {pluralize(jobs, 'job')} in this range, more than the limit of "
             f"{MAX_JOBS_PER_ENTITY:,}"
-            for key, jobs in sorted(plan.refused.items())[:_NAMED]
+            for key, jobs in sorted(plan.refused.items())[:_MAX_NAMED_ENTITIES]
         ]
-        if len(plan.refused) > _NAMED:
-            plan.remarks.append(f"rejected: {pluralize(len(plan.refused) - _NAMED, 'more entity', 'more entities')}")
+        if len(plan.refused) > _MAX_NAMED_ENTITIES:
+            plan.remarks.append(
+                f"rejected: {pluralize(len(plan.refused) - _MAX_NAMED_ENTITIES, 'more entity', 'more entities')}"
+            )
         if not plan.jobs:
             within = f" {plan.range.text}" if plan.range else ""
             raise RelayError("; ".join([f"no delivered job of {name} matches{within}", *plan.remarks]))
         return plan
 
     async def count_partial(self, selection: Selection, before: PartialCount | None) -> tuple[PartialCount, bool]:
-        """Continues a count for at most MAX_COUNT_BATCHES. Returns how far it has come, and whether it has ended.
+        """Counts the matching jobs incrementally, scanning up to MAX_COUNT_BATCHES batches from where `before` stopped.
 
-        Raises RelayError if the destination cannot be replayed.
+        Returns the running count and whether it is complete. Raises RelayError if the destination cannot be replayed.
         """
         plan = Plan(str(selection.destination))
-        await self._refuse(plan.destination)
+        await self._check_replayable(plan.destination)
         [[(now,)]] = await self._database.transact(("now", {}))
         since, until = selection.bounds(now)
-        # The scan begins an instant before `first`, which must be a time too.
-        start = max(since or EARLIEST, EARLIEST + _INSTANT)
-        jobs, first = (before.jobs, before.up_to + _INSTANT) if before else (0, start)
-        rest = replace(selection, limit=selection.limit and max(0, selection.limit - jobs))
+        # The scan starts one microsecond before `first`, so leave room to avoid a datetime underflow.
+        start = max(since or EARLIEST, EARLIEST + _MICROSECOND)
+        jobs, first = (before.jobs, before.up_to + _MICROSECOND) if before else (0, start)
+        remaining = replace(selection, limit=selection.limit and max(0, selection.limit - jobs))
         up_to = await self._count(
-            plan, rest, first, min(until or now, now), lambda _: None, most_steps=MAX_COUNT_BATCHES
+            plan, remaining, first, min(until or now, now), lambda _: None, max_batches=MAX_COUNT_BATCHES
         )
         return PartialCount(jobs + plan.jobs + sum(plan.refused.values()), up_to or now), up_to is None
 
     async def start(self, plan: Plan, selection: Selection, *, rate_per_s: float, why: str | None) -> Replay:
-        """Starts the replay of a plan. Raises RelayError if another one of this destination runs, or a backfill."""
+        """Starts the planned replay. Raises RelayError if the destination has a replay or backfill in progress."""
         parameters = {
             "destination": plan.destination,
             "topic": selection.topic,
@@ -194,42 +200,42 @@ class Replays:
         return await self.show(started[0].id)
 
     async def stop(self, replay_id: int, *, why: str | None, dry_run: bool = False) -> Replay:
-        """Makes the replicas stop a replay and return its waiting jobs to what they were. Jobs that run are finished.
+        """Requests that a replay stop. Replicas restore its waiting jobs to their earlier state; running jobs finish.
 
-        Raises RelayError if it has ended.
+        Raises RelayError if the replay has ended or is already stopping.
         """
-        stop = {"id": replay_id, "actor": self._actor, "why": why}
+        parameters = {"id": replay_id, "actor": self._actor, "why": why}
         if dry_run:
             replay = await self.show(replay_id)
-            stops = replay.stopped_at is None and replay.ended_at is None
+            is_stoppable = replay.stopped_at is None and replay.ended_at is None
         else:
-            stopped = await self._database.fetch("replay_stop", stop)
+            stopped = await self._database.fetch("replay_stop", parameters)
             await notify_replicas(self._database, [NotifyCommand.REPLAY.value])
-            replay, stops = await self.show(replay_id), bool(stopped)
-        if not stops:
+            replay, is_stoppable = await self.show(replay_id), bool(stopped)
+        if not is_stoppable:
             raise RelayError(f"replay {replay_id} is already {replay.state}")
         return replay
 
     async def show(self, replay_id: int) -> Replay:
         """Returns one replay. Raises RelayError if there is none with this id."""
-        [found] = await self._database.transact(("replays", {"id": replay_id, "limit": 1}))
-        if not found:
+        [rows] = await self._database.transact(("replays", {"id": replay_id, "limit": 1}))
+        if not rows:
             raise RelayError(f"there is no replay {replay_id}")
-        return _replay(found[0])
+        return _to_replay(rows[0])
 
     async def list(self) -> list[Replay]:
         """Returns the newest 100 replays, newest first."""
-        [found] = await self._database.transact(("replays", {"id": None, "limit": LIST_LIMIT}))
-        return [_replay(row) for row in found]
+        [rows] = await self._database.transact(("replays", {"id": None, "limit": LIST_LIMIT}))
+        return [_to_replay(row) for row in rows]
 
-    async def _refuse(self, name: str) -> None:
+    async def _check_replayable(self, name: str) -> None:
         """Raises RelayError for a destination that cannot be replayed now."""
         registry = Destinations(self._database)
         await registry.reject_unknown(name, self._configured)
-        if any(each.retired for each in await registry.registered() if each.name == name):
+        if any(entry.retired for entry in await registry.registered() if entry.name == name):
             raise RelayError(f"{name} is retired: no replica sends to it")
         backfills = await list_backfills(self._database)
-        if any(name in {each.source, each.destination} and not each.ended for each in backfills):
+        if any(name in {backfill.source, backfill.destination} and not backfill.ended for backfill in backfills):
             raise RelayError(f"{name} cannot be replayed while a backfill copies its jobs")
 
     async def _count(
@@ -238,13 +244,14 @@ class Replays:
         selection: Selection,
         since: datetime,
         until: datetime,
-        tell: Callable[[int], None],
+        on_progress: Callable[[int], None],
         *,
-        most_steps: int | None = None,
+        max_batches: int | None = None,
     ) -> datetime | None:
-        """Scans the range in short statements, and counts the matching jobs. `tell` gets the number examined so far.
+        """Counts the matching jobs in batches, and stores the totals in `plan`.
 
-        Returns the time that it has reached if it stops after `most_steps`.
+        `on_progress` is called with the number of jobs examined so far. Returns the delivery time reached if the scan
+        stops after `max_batches`, or None if it is complete.
         """
         counts: Counter[str] = Counter()
         expired: Counter[str] = Counter()
@@ -258,29 +265,29 @@ class Replays:
             "batch_size": _BATCH_SIZE,
             "max_age_s": self._max_ages_s.get(plan.destination),
         }
-        after, scanned, left = since - _INSTANT, _BATCH_SIZE, selection.limit
-        examined = steps = 0
-        while scanned >= _BATCH_SIZE and left != 0 and steps != most_steps:
-            steps += 1
-            *entities, summary = await scan_delivered(self._database, {**scan, "after": after, "left": left})
+        after, scanned, remaining = since - _MICROSECOND, _BATCH_SIZE, selection.limit
+        examined = batches = 0
+        while scanned >= _BATCH_SIZE and remaining != 0 and batches != max_batches:
+            batches += 1
+            *entities, summary = await scan_delivered(self._database, {**scan, "after": after, "left": remaining})
             after, scanned = summary.last_at, summary.scanned
             examined += scanned
-            tell(examined)
+            on_progress(examined)
             for row in entities:
                 counts[row.entity_key] += row.jobs
                 expired[row.entity_key] += row.past_expiry
-                left = None if left is None else left - row.jobs
+                remaining = None if remaining is None else remaining - row.jobs
                 plan.first_at = min(plan.first_at or row.first_at, row.first_at)
                 plan.last_at = max(plan.last_at or row.last_at, row.last_at)
         plan.refused = {key: jobs for key, jobs in counts.items() if key and jobs > MAX_JOBS_PER_ENTITY}
         plan.jobs = counts.total() - sum(plan.refused.values())
         plan.past_expiry = sum(jobs for key, jobs in expired.items() if key not in plan.refused)
         plan.entities = len(counts.keys() - plan.refused.keys() - {""})
-        return after if scanned >= _BATCH_SIZE and left != 0 else None
+        return after if scanned >= _BATCH_SIZE and remaining != 0 else None
 
 
-def _replay(row: Row) -> Replay:
-    """Returns a row of replays.sql with its state."""
+def _to_replay(row: Row) -> Replay:
+    """Converts a row of replays.sql to a `Replay`, deriving its state."""
     state: State = "sending" if row.collected else "collecting"
     if row.stopped_at is not None:
         state = "stopping" if row.ended_at is None else "stopped"

@@ -1,4 +1,4 @@
--- Removes the capture of a table. Returns whether it had one.
+-- Stops capturing a table. Returns whether the table was captured.
 --
 -- locks   ACCESS EXCLUSIVE on the table.
 SELECT outbox.stop_capture(%(id)s::oid)

@@ -1,5 +1,5 @@
--- Looks a name up as the user's own sessions would, and leaves their search_path set until the transaction ends. So all
--- names here have their schema.
+-- Resolves a table name using the user's default search_path. That search_path stays in effect until the transaction
+-- ends, so every name in this statement is schema-qualified.
 --
 -- locks   none.
 SELECT s.path, pg_catalog.to_regclass(%(name)s::pg_catalog.text)::pg_catalog.oid AS id

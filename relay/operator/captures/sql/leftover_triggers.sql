@@ -1,11 +1,11 @@
--- The capture triggers that belong to no capture, such as the TRUNCATE trigger that a detached partition keeps. All
--- names are quoted for SQL.
+-- Returns orphaned capture triggers, such as the TRUNCATE trigger that remains on a detached partition. All names are
+-- quoted for SQL.
 --
 -- A trigger is in use if its table or an ancestor is captured. For the TRUNCATE trigger, only the ancestors of a
 -- partition count, as in outbox_capture.truncated. Row triggers also work on an inheritance child. The row triggers
 -- that partitions inherit are omitted, because PostgreSQL drops them with the parent's trigger or on a detach.
 --
---   is_row_trigger   the trigger still inserts jobs, which go to capture-fault
+--   is_row_trigger   the trigger still inserts jobs, which go to the error destination, capture-fault
 --   detaching_from   the parent, if DETACH PARTITION CONCURRENTLY has not finished
 --
 -- locks   none on the application's tables, so the statement does not wait for a migration.

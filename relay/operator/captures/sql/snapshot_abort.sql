@@ -1,4 +1,4 @@
--- Gives an unfinished snapshot up. Returns whether there was one.
+-- Aborts an unfinished snapshot. Returns whether there was one.
 --
--- locks   its row of outbox.snapshot.
+-- locks   the snapshot's row in outbox.snapshot.
 SELECT outbox.snapshot_save(%(id)s::oid, %(destination)s::text, NULL, NULL)

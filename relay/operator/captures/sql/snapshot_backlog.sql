@@ -1,4 +1,5 @@
--- The receiver of a snapshot for which most jobs wait, and their number up to `cap`. No row if it has no receiver.
+-- Returns the snapshot's receiver with the most waiting jobs, and its job count, capped at `cap`. Returns no row if the
+-- snapshot has no receivers.
 --
 -- locks   none.
 -- index   job_due.

@@ -1,4 +1,5 @@
--- Begins a snapshot, unless one is unfinished. Returns how far it has come.
+-- Starts a snapshot, or resumes an unfinished one. Returns the number of rows sent so far, and whether the snapshot is
+-- new.
 --
--- locks   its row of outbox.snapshot.
+-- locks   the snapshot's row in outbox.snapshot.
 SELECT s.sent, s.progress = '{}' AS is_new FROM outbox.snapshot_lock(%(id)s::oid, %(destination)s::text, true) s

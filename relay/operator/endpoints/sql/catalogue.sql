@@ -1,4 +1,4 @@
--- The topics that endpoints can receive.
+-- Returns the topic catalog: the topics that endpoints can subscribe to.
 --
 -- locks   none.
 -- index   topic_pkey.

@@ -1,6 +1,7 @@
--- Adds an endpoint with only the origin of its URL. endpoint_seal.sql writes its credentials in the same transaction.
+-- Adds an endpoint, storing only the origin of its URL. endpoint_seal.sql then writes the encrypted credentials in the
+-- same transaction.
 --
--- locks   the tenant's key in outbox.mutex, which only other additions wait for.
+-- locks   the tenant's key in outbox.mutex, which blocks only other transactions that add an endpoint.
 -- index   endpoint_slot.
 SELECT outbox.add_endpoint(
            tenant => %(tenant)s::text, url => %(origin)s::text, topics => %(topics)s::text[],

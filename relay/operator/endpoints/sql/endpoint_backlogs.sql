@@ -1,7 +1,8 @@
--- The waiting and the dead jobs of each of these endpoints. The counts stop at `cap`.
+-- Counts the waiting and dead jobs of each endpoint in `names`. Each count stops at `cap`.
 --
--- Blocked jobs are only in job_lane, and unordered ones only in job_due, so `waiting` reads both. Each subquery states
--- the order of its index, and BETWEEN keeps job_pkey out of its plan; see claim.sql.
+-- Blocked jobs appear only in the index job_lane, and jobs without an entity key only in job_due, so `waiting` reads
+-- both indexes. Each subquery's ORDER BY matches its index, and BETWEEN stops the planner from choosing job_pkey; see
+-- claim.sql.
 --
 -- locks   none.
 -- index   job_due, job_lane, job_dead.

@@ -1,7 +1,7 @@
--- Changes an endpoint, with only the origin of its URL and with no header. If either changes, or the filter,
--- endpoint_seal.sql follows in the same transaction.
+-- Updates an endpoint, passing only the origin of its URL and no header values. If the URL, headers or filter change,
+-- endpoint_seal.sql must follow in the same transaction to write the encrypted credentials.
 --
--- locks   the row, which the transaction has locked.
+-- locks   the endpoint's row, which the caller has already locked.
 -- index   endpoint_pkey.
 SELECT true AS changed
   FROM outbox.change_endpoint(

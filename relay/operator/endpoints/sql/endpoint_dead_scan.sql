@@ -1,5 +1,6 @@
--- Scans `batch_size` dead jobs of an endpoint after the id `after`. Returns the ids of up to `limit` that have died since a
--- time and may still be sent there, and the last id scanned if more may follow.
+-- Finds dead jobs to resend. Scans an endpoint's next `batch_size` dead jobs after the id `after`, and returns the ids
+-- of up to `limit` jobs that died at or after `since`, belong to `tenant`, and have a topic that is still in the
+-- catalog. `last_scanned` is the cursor for the next batch, or null at the end.
 --
 -- locks   none; redrive.sql checks the status again.
 -- index   job_dead; topic_pkey.

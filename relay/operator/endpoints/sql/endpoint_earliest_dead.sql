@@ -1,4 +1,4 @@
--- When the earliest of the first `batch_size` dead jobs of an endpoint died; null without one.
+-- Returns the earliest finish time among an endpoint's first `batch_size` dead jobs, or null if it has no dead jobs.
 --
 -- locks   none.
 -- index   job_dead.

@@ -1,9 +1,10 @@
--- Up to `limit` failed jobs of an endpoint that hold their lanes: dead ones first, then those that wait for a retry.
--- Among the retries of each priority, it scans the `batch_size` that are due first.
+-- Returns up to `limit` failed jobs of an endpoint that block later jobs of their entity: dead jobs first, then jobs
+-- that are waiting for a retry. Scans at most `batch_size` dead jobs, and the `batch_size` earliest retries of each
+-- priority.
 --
 -- locks   none.
--- index   job_standing, job_due. BETWEEN keeps job_pkey out of the plan; see claim.sql.
--- order   dead ones by id, then retries by priority and due time.
+-- index   job_standing, job_due. BETWEEN stops the planner from choosing job_pkey; see claim.sql.
+-- order   dead jobs by id, then retries by priority and due time.
 SELECT h.id
   FROM ((SELECT j.id, j.entity_key
            FROM outbox.job j

@@ -1,4 +1,5 @@
--- Whether this transaction has inserted the endpoint that endpoint_add.sql returned.
+-- Returns whether the current transaction inserted this endpoint. False means that endpoint_add.sql returned an
+-- existing endpoint with the same idempotency key.
 --
 -- locks   none.
 -- index   endpoint_pkey.

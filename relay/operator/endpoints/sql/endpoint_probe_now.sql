@@ -1,5 +1,6 @@
--- Gives an endpoint its next probe as soon as a job is due. It stays probing, so it gets one request until it answers.
+-- Lets a failing endpoint's next probe request be sent as soon as a job is due. The endpoint stays in the probing
+-- state, so it gets one request at a time until it responds.
 --
--- locks   the row, which the transaction has locked.
+-- locks   the endpoint's row, which the caller has already locked.
 -- index   endpoint_pkey.
 UPDATE outbox.endpoint e SET probe_at = NULL, changed = true WHERE e.name = %(name)s

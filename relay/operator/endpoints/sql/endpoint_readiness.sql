@@ -1,5 +1,6 @@
--- What may keep `relay sync` from enabling endpoints: a newer catalogue, a missing index, and live replicas of an
--- earlier release. `enabled` is null if endpoints were never enabled.
+-- Returns what `relay sync` checks before it enables endpoints: the stored catalog's generation, whether the required
+-- indexes are valid, and the live replicas too old to support endpoints. `enabled` is null if endpoints were never
+-- enabled.
 --
 -- locks   none.
 -- index   endpoint_setting_pkey; replica_pkey.

@@ -1,9 +1,10 @@
--- Scans `batch_size` endpoints after a position, and returns up to `limit` that match. The last one of a full scan is
--- returned too, as the position for the next page.
+-- Searches endpoints with keyset pagination. Scans `batch_size` endpoints after (`after_tenant`, `after_slot`), and
+-- returns up to `limit` matches. The last row of a full batch is returned even if it does not match, as the next
+-- cursor.
 --
--- An active endpoint whose last attempt has failed has the condition `failing`, and any other has its state. Unless the
--- search is `exact`, `active` also matches those that fail, and `failing` those that were paused or disabled
--- afterwards.
+-- An endpoint's condition is `failing` if it is active and its last attempt failed, and otherwise its state. If `exact`
+-- is false, `active` also matches failing endpoints, and `failing` also matches endpoints that were paused or disabled
+-- after a failure.
 --
 -- locks   none.
 -- index   endpoint_slot.

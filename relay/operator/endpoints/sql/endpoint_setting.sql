@@ -1,4 +1,4 @@
--- The settings of endpoints that `relay sync` has written. Returns no row if endpoints were never enabled.
+-- Returns the endpoint settings stored by `relay sync`, or no row if endpoints were never enabled.
 --
 -- locks   none.
 -- index   endpoint_setting_pkey.

@@ -1,6 +1,7 @@
--- Disables or enables an endpoint as the operator. The trigger endpoint_keep does the rest.
+-- Disables or enables an endpoint on behalf of an operator. The trigger endpoint_keep updates the columns that depend
+-- on the state.
 --
--- locks   the row, which the transaction has locked.
+-- locks   the endpoint's row, which the caller has already locked.
 -- index   endpoint_pkey.
 UPDATE outbox.endpoint e
    SET state = %(state)s::text, state_by = 'operator',

@@ -1,4 +1,4 @@
--- The tenant of an endpoint.
+-- Returns the tenant that owns an endpoint.
 --
 -- locks   none.
 -- index   endpoint_pkey.

@@ -1,9 +1,11 @@
--- What a retry would end at an endpoint of a tenant: whether jobs wait for their `backoff`, and whether they wait for
--- its next `probe`. A job whose early try is due still waits for its planned attempt. No index contains that time, so the
--- last `batch_size` retries of each priority are examined.
+-- Returns whether an endpoint has jobs waiting for their retry `backoff`, and whether it has jobs waiting for its next
+-- `probe`. A manual retry ends both waits.
+--
+-- A job with a due early try (an uncounted retry) is still in backoff until planned_at. That column is not indexed, so
+-- only the `batch_size` retries with the latest run_at are examined for each priority.
 --
 -- locks   none.
--- index   endpoint_pkey or endpoint_slot; job_due, from the end of each range of retries.
+-- index   endpoint_pkey or endpoint_slot; job_due, scanned backward over each priority's retries.
 SELECT ((SELECT max(greatest(r.run_at, r.planned_at))
            FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
           CROSS JOIN LATERAL (

@@ -1,7 +1,7 @@
--- The first `limit` jobs of a lane.
+-- Returns the first `limit` jobs of a lane: the ordered queue of one entity at one endpoint.
 --
 -- locks   none.
--- index   job_lane. A comparison of rows can only be read from that index.
+-- index   job_lane. The row comparison matches no other index, which forces this plan.
 -- order   id.
 SELECT j.id
   FROM outbox.job j

@@ -1,7 +1,8 @@
--- Turns an unused link into a session. Returns one row if the link is known: whether it was `opened`.
+-- Converts an unused, unexpired portal link into a session. Returns no row for an unknown link. Otherwise, `opened` is
+-- whether this call created the session.
 --
--- locks   the link's row. A second use waits for the first, and then finds that the row has a session.
--- index   portal_session_pkey, for which the other conditions are hidden in an expression.
+-- locks   the link's row. A concurrent use of the link waits, and then finds that the link is already used.
+-- index   portal_session_pkey. IS TRUE stops the planner from using an index for the other conditions.
 WITH opened AS (
     UPDATE outbox.portal_session s
        SET session_hash = %(session_hash)s, expires_at = now() + %(session_s)s::float8 * interval '1 s'

@@ -1,6 +1,6 @@
 -- Deletes up to `limit` links and sessions that expired more than `age_s` ago. Returns their number.
 --
--- locks   SKIP LOCKED, so processes that run it together do not wait for each other.
+-- locks   the deleted rows, SKIP LOCKED, so concurrent runs do not wait for each other.
 -- index   portal_session_end, then portal_session_pkey.
 -- order   oldest first.
 WITH deleted AS (

@@ -1,7 +1,8 @@
--- Counts `wanted` more for a tenant, in a new period if the last one has ended. Returns the count before, and the
--- seconds until the period ends. A caller that may start nothing rolls back.
+-- Adds `wanted` to a tenant's quota usage, starting a new period if the previous period has ended. Returns the usage
+-- before this call, and the seconds left in the period. The caller enforces the limit, and normally rolls back if the
+-- quota was already used up.
 --
--- locks   the row, waited for, so the callers for one tenant take turns.
+-- locks   the quota row, which serializes concurrent calls for the same tenant and kind.
 -- index   tenant_allowance_pkey.
 INSERT INTO outbox.tenant_allowance AS a (tenant, kind, used, ends_at)
 VALUES (%(tenant)s, %(kind)s, %(wanted)s::integer, now() + %(period_s)s::float8 * interval '1 s')

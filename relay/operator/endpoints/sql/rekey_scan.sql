@@ -1,7 +1,7 @@
--- The next `batch_size` endpoints after the name `after`. Those with another key than `key_id` are `stale`, and have their
--- credentials in the result if they could be locked.
+-- Returns the next `batch_size` endpoints after the name `after`. An endpoint is `stale` if it is encrypted with a key
+-- other than `key_id`. The encrypted credentials are returned only for stale rows that could be locked.
 --
--- locks   the stale rows, SKIP LOCKED: an application's transaction may hold one for long.
+-- locks   the stale rows, SKIP LOCKED, because an application's transaction may hold a row lock for a long time.
 -- index   endpoint_pkey.
 -- order   name.
 SELECT s.name, s.stale, e.tenant, e.key_id, e.sealed
@@ -11,6 +11,9 @@ SELECT s.name, s.stale, e.tenant, e.key_id, e.sealed
          ORDER BY k.name
          LIMIT %(batch_size)s) s
   LEFT JOIN LATERAL (
-       SELECT k.tenant, k.key_id, k.sealed FROM outbox.endpoint k WHERE s.stale AND k.name = s.name FOR UPDATE SKIP LOCKED
+       SELECT k.tenant, k.key_id, k.sealed
+         FROM outbox.endpoint k
+        WHERE s.stale AND k.name = s.name
+          FOR UPDATE SKIP LOCKED
        ) e ON true
  ORDER BY s.name

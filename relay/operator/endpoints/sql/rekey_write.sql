@@ -1,6 +1,6 @@
--- Writes the same credentials under another key. The version stays, so replicas keep the endpoints in their caches.
+-- Stores re-encrypted credentials. The endpoint's version does not change, so the replicas' caches stay valid.
 --
--- locks   the rows, which rekey_scan.sql has locked.
+-- locks   the endpoints' rows, which rekey_scan.sql has already locked.
 -- index   endpoint_pkey.
 UPDATE outbox.endpoint e
    SET key_id = %(key_id)s, sealed = s.sealed

@@ -1,8 +1,8 @@
--- Those of these jobs that belong to a tenant and to an endpoint, with their last error. The tenant may not see a job
--- that was discarded as forbidden, nor one of an erased tenant that had the same name.
+-- Returns the jobs in `ids` that belong to the tenant's endpoints, each with its last error. Excludes jobs that were
+-- discarded as forbidden, and jobs of an erased tenant with the same name, because the tenant must not see them.
 --
 -- locks   none.
--- index   job_pkey; attempt_pkey; erasure_pkey; endpoint_pkey. IS TRUE keeps job_tenant out of the plan.
+-- index   job_pkey; attempt_pkey; erasure_pkey; endpoint_pkey. IS TRUE stops the planner from choosing job_tenant.
 -- order   newest first.
 SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key, j.status, j.attempts, j.created_at,
        coalesce(j.max_attempts, %(max_attempts)s::integer) AS max_attempts,

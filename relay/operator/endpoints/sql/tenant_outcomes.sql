@@ -1,5 +1,6 @@
--- For each endpoint of a tenant, what has become of its newest `limit` jobs among the tenant's newest `batch_size`. Discarded
--- jobs are left out. No counter is kept for this, since every delivery would have to write it.
+-- For each endpoint of a tenant, counts the outcomes of its newest `limit` jobs among the tenant's newest `batch_size`
+-- jobs. Discarded jobs are excluded. The counts are computed on demand, because a stored counter would add a write to
+-- every delivery.
 --
 -- locks   none.
 -- index   job_tenant, as in scan_tenant.sql; endpoint_slot.

@@ -1,7 +1,8 @@
--- Aborts a backfill: no more jobs are routed to its destination, and retention deletes finished jobs again. Records the
--- operation. Returns a row unless the backfill has ended. Then outbox.undo_backfill removes the destination's jobs.
+-- Aborts a backfill and writes an audit entry. Jobs are no longer routed to its destination, and retention resumes
+-- deleting finished jobs. Returns a row if there is an unfinished backfill. backfill_undo.sql then removes the
+-- destination's jobs.
 --
--- locks   the backfill's row, after registry_lock.sql and destination_lock.sql. It waits for a step that copies jobs.
+-- locks   the backfill's row, after registry_lock.sql and destination_lock.sql. Waits for any batch being copied.
 -- index   backfill_pkey; destination_pkey.
 WITH aborted AS (
     UPDATE outbox.backfill b
@@ -9,7 +10,7 @@ WITH aborted AS (
      WHERE b.destination = %(destination)s AND b.ended_at IS NULL
     RETURNING b.destination
 ),
-closed AS (
+unsubscribed AS (
     UPDATE outbox.destination d
        SET topics = '{}', paused_why = 'its backfill is being aborted'
       FROM aborted a

@@ -1,4 +1,5 @@
--- Ends the range of jobs to copy at the last id drawn. Every later job was routed to the new destination as well.
+-- Sets a backfill's cutoff to the last allocated job id. Later jobs need no copy, because they are routed to the new
+-- destination when they are inserted.
 --
 -- locks   the backfill's row.
 -- index   backfill_pkey.

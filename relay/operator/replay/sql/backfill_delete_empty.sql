@@ -1,4 +1,4 @@
--- Deletes the record of a backfill that ended without a copy, so that one with a wider selection can begin.
+-- Deletes the record of a finished backfill that copied nothing, so that it can be run again with wider filters.
 --
 -- locks   the backfill's row.
 -- index   backfill_pkey.

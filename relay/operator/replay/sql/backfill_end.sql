@@ -1,5 +1,8 @@
--- Ends a backfill. Unless it had ended or was aborted, returns the reason and the end of the pause that it kept and
--- that still holds. Then pause_restore.sql follows in the same transaction, or without such a pause resume.sql.
+-- Marks a backfill as finished. Returns no row if it was already finished or aborted.
+--
+-- If an operator paused the destination before or during the backfill and that pause has not expired, returns its
+-- reason and end time, and the caller runs pause_restore.sql in the same transaction. Otherwise, the reason is null and
+-- the caller runs resume.sql.
 --
 -- locks   the backfill's row, after destination_lock.sql.
 -- index   backfill_pkey.

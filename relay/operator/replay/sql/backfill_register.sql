@@ -1,7 +1,9 @@
--- Registers the new destination, paused, and records the operation. From this commit on, jobs are routed to it.
--- A pause may have added its row already, without topics. Changes nothing if the backfill was aborted.
+-- Registers a backfill's new destination as paused, and writes an audit entry. Once this commits, jobs are routed to
+-- the destination. Does nothing if the backfill was aborted.
 --
--- locks   none that lasts, after registry_lock.sql. Producers do not wait.
+-- The destination may already have a row without topics, if an operator paused it before it was registered.
+--
+-- locks   only brief row locks, after registry_lock.sql. Producers are not blocked.
 -- index   destination_pkey; backfill_pkey.
 WITH registered AS (
     INSERT INTO outbox.destination (name, topics, on_dead, generation, paused_at, paused_why)

@@ -1,8 +1,8 @@
--- Begins a backfill and reserves ids for its copies. Changes nothing if another process has begun the same, or if the
--- destination is registered.
+-- Starts a backfill and reserves job ids for its copies. Does nothing if the destination already has a backfill or is
+-- already registered.
 --
--- locks   the reservation's advisory lock, until the commit; after registry_lock.sql, so that no `relay sync` registers
---         the destination meanwhile.
+-- locks   the advisory lock of outbox.reserve_ids, until commit. Run registry_lock.sql first, so that `relay sync`
+--         cannot register the destination concurrently.
 -- index   backfill_pkey; destination_pkey.
 INSERT INTO outbox.backfill (destination, source, topic, since, next_id, last_id)
 SELECT %(destination)s, %(source)s, %(topic)s, %(since)s, r.first_id, r.last_id

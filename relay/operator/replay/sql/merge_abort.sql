@@ -1,7 +1,7 @@
--- Aborts a merge that has not moved a job, and records the operation. Returns a row if it is aborted now. Then
--- merge_undo.sql removes its copies.
+-- Aborts a merge (a backfill of an already registered destination), and writes an audit entry. Returns no row if the
+-- merge has reached its `move` phase, when it can no longer be aborted. merge_undo.sql then removes the copies.
 --
--- locks   the backfill's row. It waits for a step that copies jobs.
+-- locks   the backfill's row. Waits for any batch being copied.
 -- index   backfill_pkey.
 WITH aborted AS (
     UPDATE outbox.backfill b

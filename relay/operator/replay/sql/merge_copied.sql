@@ -1,5 +1,6 @@
--- Records that a merge has copied the jobs up to an id, except `lacking` of them. Without an id no job was left, and
--- its phase `move` begins.
+-- Records that a backfill merge has copied the jobs up to the id `up_to`. `lacking` is the number of jobs in this batch
+-- that were not copied because the source had discarded them. A null `up_to` means that copying is complete, and starts
+-- the `move` phase.
 --
 -- locks   the backfill's row, after merge_lock.sql.
 -- index   backfill_pkey.

@@ -1,4 +1,5 @@
--- Deletes an aborted merge whose copies are gone, so that another one can begin. Returns what backfill_end.sql returns.
+-- Deletes an aborted backfill merge after its copies have been removed, so that a new backfill can start. Like
+-- backfill_end.sql, returns the reason and end time of any operator's pause that must be restored.
 --
 -- locks   the backfill's row, after destination_lock.sql.
 -- index   backfill_pkey.

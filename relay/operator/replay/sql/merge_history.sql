@@ -1,12 +1,14 @@
--- Since when jobs can have been routed to a destination, and whether the source of its merge was backfilled since then.
+-- Returns the earliest time at which jobs could have been routed to a destination, and whether `source` was itself
+-- backfilled after that time.
 --
--- Each `relay sync` with a new generation moves registered_at, so the audit log has the first registration. An aborted
--- backfill removed the destination, unless it was a merge. A row that only a pause has added has no topics.
+-- Each `relay sync` with a new generation updates registered_at, so the first registration is read from the audit log.
+-- Entries before an aborted backfill are ignored, because the abort removed the destination (unless that backfill was a
+-- merge). A row without topics is ignored too, because it was created by a pause and not by a registration.
 --
 -- locks   none.
 -- index   destination_pkey; operation_destination; backfill_pkey.
 WITH removed AS (
-    -- Without FILTER, a planner would walk operation_pkey from its end, through the operations of all destinations.
+    -- Without FILTER, the planner would scan operation_pkey backward through the entries of all destinations.
     SELECT coalesce(max(o.id) FILTER (WHERE o.verb = 'backfill abort' AND NOT o.detail ? 'merge'), 0) AS id
       FROM outbox.operation o
      WHERE o.destination = %(destination)s

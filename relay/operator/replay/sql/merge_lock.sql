@@ -1,7 +1,7 @@
--- Locks a merge that is in this phase. Returns the id up to which it has copied, and the last id before the reserved
--- ones.
+-- Locks a backfill merge if it is in `phase`. Returns the range that remains to be copied: the last id already copied,
+-- and the last id below the reserved range.
 --
--- locks   the backfill's row, so two processes take turns.
+-- locks   the backfill's row, which serializes concurrent runs.
 -- index   backfill_pkey.
 SELECT b.copied_up_to, b.next_id - 1
   FROM outbox.backfill b

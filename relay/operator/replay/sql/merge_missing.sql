@@ -1,12 +1,17 @@
--- Scans `batch_size` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
--- merge's destination lacks. Returns the ids scanned, in order; the ids of these jobs; and the ids and entity keys of
--- those that are late: a later job of their entity was sent. `lacking` counts those that are left out, since a rule has
--- discarded them at the source.
+-- Finds the jobs that a backfill merge must copy: the source's jobs that match the backfill's filters and whose event
+-- the destination does not have. Scans `batch_size` jobs of all destinations after the id `after`.
 --
--- The jobs of one event are equal in idempotency key, topic, entity key and the start of their transaction. An erased
--- job has lost its entity key.
+--   scanned_ids     all ids scanned, in order
+--   ids             the jobs to copy
+--   late_ids        the jobs to copy for which a later job of the same entity has already been sent
+--   late_entities   the entity keys of those late jobs
+--   lacking         the number of jobs that are not copied because a rule discarded them at the source
 --
--- The scan ends early after 32 MB of content, since the copy must end within the statement timeout.
+-- Two jobs belong to the same event if they have the same idempotency key, topic, entity key and created_at (the
+-- transaction's start time). A null entity key at the destination matches any key, because erasing a job clears its
+-- key.
+--
+-- A batch ends early after 32 MB of payloads, so that copying it stays within the statement timeout.
 --
 -- locks   none.
 -- index   backfill_pkey; job_pkey; backfill_job_key; backfill_job_sent.
@@ -28,7 +33,7 @@ found AS MATERIALIZED (
      WHERE c.bytes_before < 32000000
 ),
 subscribed AS MATERIALIZED (
-    -- Without OFFSET 0, a planner would look up the subscribers for each job, and not for each topic.
+    -- Without OFFSET 0, the planner would look up the subscribers once per job instead of once per topic.
     SELECT t.topic
       FROM (SELECT DISTINCT f.topic FROM found f OFFSET 0) t
      WHERE %(destination)s::text = ANY (outbox.subscribers(t.topic))
@@ -45,7 +50,7 @@ selected AS MATERIALIZED (
               AND (n.destination = m.destination AND n.topic = f.topic AND n.created_at = f.created_at
                    AND (n.entity_key IS NULL OR n.entity_key = f.entity_key)) IS TRUE
             LIMIT 1
-           ) twin ON true
+           ) existing ON true
       LEFT JOIN LATERAL (
            SELECT n.destination, n.entity_key
              FROM outbox.backfill_job n
@@ -54,10 +59,11 @@ selected AS MATERIALIZED (
             ORDER BY n.destination, n.entity_key, n.job_id
             LIMIT 1
            ) next ON true
-     WHERE twin.job_id IS NULL AND (f.status <> 'discarded' OR f.discard_reason IS NOT NULL)
+     WHERE existing.job_id IS NULL AND (f.status <> 'discarded' OR f.discard_reason IS NOT NULL)
        AND f.topic IN (SELECT s.topic FROM subscribed s)
        AND (m.since IS NULL OR f.created_at >= m.since)
-       AND (m.topic IS NULL OR f.topic = m.topic OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
+       AND (m.topic IS NULL OR f.topic = m.topic
+            OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
 ),
 missing AS (
     SELECT s.* FROM selected s WHERE s.status <> 'discarded'

@@ -1,10 +1,11 @@
--- Takes the last `batch_size` notes of a merge before the id `before`, and moves each of their jobs that has to follow a
--- copy in its lane. Returns the lowest id taken; null if there was none. It takes fewer after 32 MB of content.
+-- Renumbers one batch of the destination's existing jobs during a backfill merge. Consumes the last `batch_size` rows
+-- of outbox.backfill_job below the id `before`, and gives a job its new id if it must follow a copied job of the same
+-- entity. Returns the lowest id consumed, or null if no rows remain. A batch ends early after 32 MB of payloads.
 --
--- Later jobs move first. So the destination's own jobs are in order after every step, and no lane gets a blocked job as
--- its holder.
+-- Jobs are moved in descending id order. This keeps the destination's own jobs in order after every batch, and ensures
+-- that a blocked job never becomes the first job of its lane (the entity's queue).
 --
--- locks   the backfill's row, after merge_lock.sql; the moved jobs, waited for.
+-- locks   the backfill's row, after merge_lock.sql; the moved jobs, waiting if they are locked.
 -- index   backfill_job_pkey; job_pkey; job_lane.
 -- order   id, descending.
 WITH scanned AS MATERIALIZED (
@@ -14,7 +15,7 @@ WITH scanned AS MATERIALIZED (
      ORDER BY n.job_id DESC
      LIMIT %(batch_size)s
 ),
-judged AS MATERIALIZED (
+evaluated AS MATERIALIZED (
     SELECT s.job_id, behind.bytes
       FROM scanned s
       JOIN outbox.backfill b ON b.destination = %(destination)s
@@ -36,10 +37,10 @@ judged AS MATERIALIZED (
 ),
 taken AS MATERIALIZED (
     SELECT c.job_id, c.bytes IS NOT NULL AS moves
-      FROM (SELECT j.*, sum(j.bytes) OVER (ORDER BY j.job_id DESC) AS bytes_so_far FROM judged j) c
+      FROM (SELECT j.*, sum(j.bytes) OVER (ORDER BY j.job_id DESC) AS bytes_so_far FROM evaluated j) c
      WHERE coalesce(c.bytes_so_far, 0) < 32000000
 ),
-forgotten AS (
+deleted AS (
     DELETE FROM outbox.backfill_job n WHERE n.job_id = ANY (ARRAY(SELECT t.job_id FROM taken t))
 )
 SELECT (SELECT min(t.job_id) FROM taken t),

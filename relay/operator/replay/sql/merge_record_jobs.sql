@@ -1,10 +1,11 @@
--- Scans `batch_size` jobs of all destinations after the id `after`, and notes those of the merge's destination. Returns the
--- last id scanned; null if there was none, or the merge is past this step.
+-- Records the destination's existing jobs in outbox.backfill_job for a backfill merge. Scans `batch_size` jobs of all
+-- destinations after the id `after`. Returns the last id scanned, or null if no jobs remain or the merge is no longer
+-- in its `check` or `copy` phase.
 --
--- A job counts as sent if its receiver may have processed it. Jobs that were discarded before `routed_since` are left
--- from an aborted backfill, and their events are still missing.
+-- A job counts as `sent` if its receiver may have processed it. Jobs discarded before `routed_since` are not recorded:
+-- they are left over from an aborted backfill, so their events still have to be copied.
 --
--- locks   the backfill's row, so that an abort finds all notes.
+-- locks   the backfill's row, so that a concurrent abort cannot miss the rows inserted here.
 -- index   backfill_pkey; job_pkey; backfill_job_pkey.
 -- order   id.
 WITH merging AS MATERIALIZED (
@@ -22,7 +23,7 @@ scanned AS MATERIALIZED (
      ORDER BY j.id
      LIMIT %(batch_size)s
 ),
-noted AS (
+inserted AS (
     INSERT INTO outbox.backfill_job (job_id, destination, topic, entity_key, idempotency_key, created_at, sent)
     SELECT s.id, s.destination, s.topic, s.entity_key, s.idempotency_key, s.created_at, s.sent
       FROM scanned s

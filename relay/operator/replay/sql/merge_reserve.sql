@@ -1,7 +1,7 @@
--- Reserves the ids for the copied and moved jobs of a merge, and begins its phase `copy`. These jobs get started_at as
--- the time of their insert, which must follow the order of ids.
+-- Reserves ids for the jobs that a backfill merge copies or renumbers, and starts its `copy` phase. started_at is reset
+-- because those jobs use it as their insertion time, which must be consistent with id order.
 --
--- locks   the backfill's row; the reservation's advisory lock, until the commit.
+-- locks   the backfill's row; the advisory lock of outbox.reserve_ids, until commit.
 -- index   backfill_pkey.
 UPDATE outbox.backfill b
    SET (next_id, last_id) = (SELECT r.first_id, r.last_id FROM outbox.reserve_ids() AS r),

@@ -1,8 +1,8 @@
--- Begins a merge, which is the backfill of a registered destination: pauses the destination, registers it as
--- configured, and records the operation. The backfill keeps an earlier pause for its end. Changes nothing if another
--- process has begun it.
+-- Starts a merge (a backfill of an already registered destination): pauses the destination, updates its registration
+-- from the configuration, and writes an audit entry. An existing pause is saved in the backfill's row, to be restored
+-- at the end. Does nothing if the destination already has a backfill.
 --
--- locks   the destination's row, after registry_lock.sql and destination_lock.sql. Producers do not wait.
+-- locks   the destination's row, after registry_lock.sql and destination_lock.sql. Producers are not blocked.
 -- index   destination_pkey; backfill_pkey.
 WITH started AS (
     INSERT INTO outbox.backfill (destination, source, topic, since, next_id, last_id, registered_at, phase, pause_why,

@@ -1,8 +1,10 @@
--- Deletes at most `batch_size` copies and `batch_size` notes of an aborted merge, and returns both numbers.
+-- Undoes one batch of an aborted backfill merge. Deletes up to `batch_size` copied jobs and up to `batch_size` rows of
+-- outbox.backfill_job, and returns both counts.
 --
--- The destination has been paused since before the first copy, so no job waits blocked behind one.
+-- No job needs to be unblocked: the destination has been paused since before the first copy, so no job is blocked
+-- behind a copy.
 --
--- locks   the backfill's row, so two processes take turns; the copies.
+-- locks   the backfill's row, which serializes concurrent runs; the copied jobs.
 -- index   backfill_pkey; job_pkey; backfill_job_pkey.
 -- order   id.
 WITH aborted AS MATERIALIZED (
@@ -22,7 +24,7 @@ copies AS (
             LIMIT %(batch_size)s))
     RETURNING j.id
 ),
-notes AS (
+records AS (
     DELETE FROM outbox.backfill_job n
      WHERE n.job_id = ANY (ARRAY(
            SELECT k.job_id
@@ -32,4 +34,4 @@ notes AS (
             LIMIT %(batch_size)s))
     RETURNING n.job_id
 )
-SELECT (SELECT count(*) FROM copies), (SELECT count(*) FROM notes)
+SELECT (SELECT count(*) FROM copies), (SELECT count(*) FROM records)

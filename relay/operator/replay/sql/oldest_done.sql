@@ -1,4 +1,4 @@
--- The time at which the oldest remaining finished job ended; null if there is none.
+-- Returns the finish time of the oldest retained delivered or discarded job, or null if there is none.
 --
 -- locks   none.
 -- index   job_finished.

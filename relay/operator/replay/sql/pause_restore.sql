@@ -1,4 +1,5 @@
--- Replaces the pause of a backfill that has ended by the pause that it kept (pause_set.sql), which is recorded already.
+-- After a backfill ends, replaces its pause with the operator's pause that was saved in the backfill's row. Writes no
+-- audit entry, because pause_set.sql already recorded that pause.
 --
 -- locks   the destination's row, after destination_lock.sql.
 -- index   destination_pkey.

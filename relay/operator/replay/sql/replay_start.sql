@@ -1,14 +1,14 @@
--- Starts a replay and records the operation. Returns no row if another replay of the destination runs, or
--- a backfill that copies or moves its jobs.
+-- Starts a replay and writes an audit entry. Returns no row if the destination has another replay in progress, or is
+-- the source or target of an unfinished backfill.
 --
--- locks   none that lasts. It waits for a transaction that starts a replay of the same destination.
+-- locks   only brief locks. Waits for a concurrent transaction that starts a replay of the same destination.
 -- index   replay_running.
 WITH started AS (
     INSERT INTO outbox.replay (destination, topic, entity_key, since, until, job_limit, rate_per_s, refused, actor, why,
                                collected_up_to)
     SELECT %(destination)s, %(topic)s, %(entity_key)s, %(since)s, %(until)s, %(job_limit)s, %(rate_per_s)s,
            %(refused)s, %(actor)s, %(why)s,
-           -- Exclusive, while `since` is inclusive.
+           -- collected_up_to is an exclusive bound, whereas `since` is inclusive.
            %(since)s::timestamptz - interval '1 us'
      WHERE NOT EXISTS (SELECT
                          FROM outbox.backfill b

@@ -1,6 +1,7 @@
--- Asks the replicas to stop a replay, and records the operation. Returns no row unless it runs and is not stopping yet.
+-- Marks a replay for the replicas to stop, and writes an audit entry. Returns no row if the replay does not exist, has
+-- ended or is already stopping.
 --
--- locks   the replay's row. It waits for a replica that advances the replay, which is one short transaction.
+-- locks   the replay's row. May wait briefly for a replica that is advancing the replay.
 -- index   replay_pkey.
 WITH stopped AS (
     UPDATE outbox.replay r

@@ -1,4 +1,4 @@
--- Replays and their progress: the newest `limit`, or the one with this id.
+-- Returns the newest `limit` replays with their progress, or only the replay `id` if that is not null.
 --
 -- locks   none.
 -- index   replay_pkey, read backwards.
