@@ -1,1 +1,1 @@
-"""The operations that people perform on the outbox, from the command line or the dashboard."""
+"""Operator actions on the outbox, shared by the command line, the dashboard and the API."""

@@ -8,10 +8,15 @@ from relay.model.finding import Finding
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """A sentence that says what was found and what to do about it. `findings` are those that it reports, if any."""
+    """One line of `relay check` output.
+
+    `sentence` is the message: what was found and what to do about it. The level "fault" is an error that makes the
+    command exit with status 1. `findings` lists the findings that this result reports, if any.
+    """
 
     subject: str
     level: Literal["ok", "warning", "fault"]
     sentence: str
-    # Equal sentences about several databases are printed once, although their findings began at different times.
+    # Excluded from comparison, so that identical messages from several databases are printed once even if their
+    # findings began at different times.
     findings: tuple[Finding, ...] = field(default=(), compare=False)

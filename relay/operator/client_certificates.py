@@ -21,30 +21,30 @@ _WARNING_FRACTION = 0.25
 
 
 def check_destination_certificates(destinations: Iterable[Destination], now_epoch_s: float) -> Iterator[CheckResult]:
-    """Yields a fault for each client certificate that is not valid now, and a warning if it expires soon."""
+    """Yields an error for each client certificate that is not valid now, and a warning for each that expires soon."""
     users: dict[str, list[str]] = {}
-    for each in destinations:
-        if each.tls.client_certificate_file and each.url.lower().startswith("https:"):
-            users.setdefault(each.tls.client_certificate_file, []).append(each.name)
+    for destination in destinations:
+        if destination.tls.client_certificate_file and destination.url.lower().startswith("https:"):
+            users.setdefault(destination.tls.client_certificate_file, []).append(destination.name)
     for file, names in users.items():
-        yield from _check(file, join_names(names), "tls.client_certificate_file", now_epoch_s)
+        yield from _check_validity(file, join_names(names), "tls.client_certificate_file", now_epoch_s)
 
 
 def check_database_certificates(settings: Settings, now_epoch_s: float) -> Iterator[CheckResult]:
-    """Yields only warnings, because the connection check shows whether the server needs the certificate."""
+    """Checks the database client certificates. Only warns, because the server may not require a certificate."""
     for file in sorted({file for key, file, _ in database_files(settings) if key == "sslcert"}):
-        for verdict in _check(file, "the database", "sslcert", now_epoch_s):
-            yield replace(verdict, level="warning")
+        for result in _check_validity(file, "the database", "sslcert", now_epoch_s):
+            yield replace(result, level="warning")
 
 
-def _check(file: str, users: str, setting: str, now_epoch_s: float) -> Iterator[CheckResult]:
-    # Only the first certificate is the relay's own. A server may verify it without the rest of the chain.
+def _check_validity(file: str, users: str, setting: str, now_epoch_s: float) -> Iterator[CheckResult]:
+    # Check only the first (leaf) certificate, because a server may verify it without the rest of the chain.
     block = _CERTIFICATE.search(file_content(file))
     try:
         start_s, end_s = validity_epoch_s(base64.b64decode(block[1] if block else b""))
     except ValueError:  # other checks report unreadable files
         return
-    start, end = (format_time(datetime.fromtimestamp(each, UTC)) for each in (start_s, end_s))
+    start, end = (format_time(datetime.fromtimestamp(epoch_s, UTC)) for epoch_s in (start_s, end_s))
     subject, renew = f"the relay's client certificate for {users}", f"renew {file} (`{setting}`)"
     if now_epoch_s > end_s:
         yield CheckResult("tls", "fault", f"{subject} expired at {end}: {renew}")

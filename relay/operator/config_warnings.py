@@ -1,4 +1,4 @@
-"""Checks for settings that are valid, but silently do something else than was meant."""
+"""Warnings about settings that are valid, but probably do not do what the user intended."""
 
 from collections.abc import Iterator, Sequence
 
@@ -12,108 +12,117 @@ from relay.rules.requests.method_and_path import field_names, find_template
 from relay.text.counts import join_names
 from relay.text.escaping import printable
 
-# The keys of an event whose values differ from event to event (schema/events.sql).
-_VARYING = frozenset({"timestamp", "destination", "data"})
+# The payload keys of relay events whose values cannot be known in advance (schema/events.sql).
+_VARIABLE_EVENT_KEYS = frozenset({"timestamp", "destination", "data"})
 
 
-def check_filtered_events(each: Destination) -> Iterator[CheckResult]:
-    """Warns if a destination subscribes to events about the relay, and its filter can pass none of them."""
-    topics = [topic for topic in EVENT_TOPICS if matches(each.topics, topic)]
-    if each.filter is None or not topics:
+def check_filtered_events(destination: Destination) -> Iterator[CheckResult]:
+    """Warns if a destination subscribes to relay events, but its filter rejects all of them."""
+    topics = [topic for topic in EVENT_TOPICS if matches(destination.topics, topic)]
+    if destination.filter is None or not topics:
         return
-    if not any(may_pass(each.filter, {"type": topic, "version": 1}, _VARYING) for topic in topics):
-        sentence = (
-            f"destinations.{each.name}.filter discards every relay event that {each.name} subscribes to, such as "
-            f'{topics[0]}: change the filter to accept a `type` with the prefix "relay.", or send these events to '
-            "another destination"
+    if not any(may_pass(destination.filter, {"type": topic, "version": 1}, _VARIABLE_EVENT_KEYS) for topic in topics):
+        message = (
+            f"destinations.{destination.name}.filter discards every relay event that {destination.name} "
+            f'subscribes to, such as {topics[0]}: change the filter to accept a `type` with the prefix "relay.", '
+            "or send these events to another destination"
         )
-        yield CheckResult("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", message)
 
 
-def check_filtered_deletes(each: Destination) -> Iterator[CheckResult]:
-    """Warns if a destination that keeps a copy of rows discards the changes that should remove a row from the copy."""
-    if each.filter is not None and any(form.may_delete for form in each.requests):
-        sentence = (
-            f"destinations.{each.name}.filter discards jobs, but {each.name} sends DELETE requests, so a row that "
-            "stops matching the filter stays at the receiver: move the condition to `when` in the requests entry, "
-            "and set `otherwise` to the DELETE"
+def check_filtered_deletes(destination: Destination) -> Iterator[CheckResult]:
+    """Warns if a destination that mirrors rows has a filter, which leaves stale rows once they stop matching."""
+    if destination.filter is not None and any(template.may_delete for template in destination.requests):
+        message = (
+            f"destinations.{destination.name}.filter discards jobs, but {destination.name} sends DELETE requests, "
+            "so a row that stops matching the filter stays at the receiver: move the condition to `when` in the "
+            "requests entry, and set `otherwise` to the DELETE"
         )
-        yield CheckResult("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", message)
 
 
-def check_delete_paths(each: Destination) -> Iterator[CheckResult]:
-    """Warns of a DELETE whose path, query and body template identify no document. In `otherwise`, it is an error."""
-    for form in each.requests:
-        has_target = form.path.startswith("/") or field_names(form.path) or (form.body and form.body.text)
-        if form.method == "DELETE" and not has_target:
-            sentence = (
-                f"destinations.{each.name}.requests.{form.topic} has no path and does not inherit one, so this DELETE "
-                'could delete the whole collection: set path, such as "/{entity_id}"'
+def check_delete_paths(destination: Destination) -> Iterator[CheckResult]:
+    """Warns if a DELETE request identifies no resource in its path, query or body template.
+
+    The same mistake in an `otherwise` branch is a configuration error, and is not checked here.
+    """
+    for template in destination.requests:
+        has_target = (
+            template.path.startswith("/") or field_names(template.path) or (template.body and template.body.text)
+        )
+        if template.method == "DELETE" and not has_target:
+            message = (
+                f"destinations.{destination.name}.requests.{template.topic} has no path and does not inherit one, "
+                'so this DELETE could delete the whole collection: set path, such as "/{entity_id}"'
             )
-            yield CheckResult("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", message)
 
 
-def check_deleted_row_conditions(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
-    """Warns if `when` applies to a deleted row, whose event has the row's last values or an empty payload."""
+def check_deleted_row_conditions(
+    destination: Destination, captures: Sequence[CaptureDefinition]
+) -> Iterator[CheckResult]:
+    """Warns if a `when` condition applies to row deletions, whose payload is empty or has the row's last values."""
     for capture in captures:
         topic = f"{capture.topic}.deleted"
-        form = find_template(each.requests, topic)
-        if form.when is None or not matches(each.topics, topic):
+        template = find_template(destination.requests, topic)
+        if template.when is None or not matches(destination.topics, topic):
             continue
         if capture.shape == "row":
             result = "whose payload is empty, so every delete becomes a dead letter"
-        elif form.may_delete and form.topic != topic:
+        elif template.may_delete and template.topic != topic:
             result = "so a deleted row can stay at the receiver"
         else:
             continue
-        sentence = (
-            f"destinations.{each.name}.requests.{form.topic}.when applies to {topic}, {result}: give that topic its "
-            "own entry without `when`"
+        message = (
+            f"destinations.{destination.name}.requests.{template.topic}.when applies to {topic}, {result}: "
+            "give that topic its own entry without `when`"
         )
-        yield CheckResult("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", message)
 
 
-def check_unused_requests(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
-    """Warns of an entry of `requests` that looks like a topic of a captured table, but is none."""
+def check_unused_requests(destination: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
+    """Warns if a `requests` entry has the topic prefix of a captured table, but matches none of the table's topics."""
     captured = [f"{capture.topic}.{event}" for capture in captures for event in EVENTS]
-    named = {form.topic for form in each.requests}
+    entry_topics = {template.topic for template in destination.requests}
     for capture in captures:
         prefix = f"{capture.topic}."
-        # If each topic has an entry of its own, a further one is meant for other jobs.
-        unnamed = [prefix + event for event in EVENTS if prefix + event not in named]
-        unnamed = [topic for topic in unnamed if matches(each.topics, topic)]
-        for entry in sorted(named):
-            if unnamed and entry.startswith(prefix) and not any(matches([entry], topic) for topic in captured):
-                sent = join_names([f"{topic} as {find_template(each.requests, topic).method}" for topic in unnamed])
-                sentence = (
-                    f"destinations.{each.name}.requests.{entry} matches no topic of the captured table "
+        # If every topic of the table has its own entry, an extra entry is meant for other jobs and is not a typo.
+        without_entry = [prefix + event for event in EVENTS if prefix + event not in entry_topics]
+        without_entry = [topic for topic in without_entry if matches(destination.topics, topic)]
+        for entry in sorted(entry_topics):
+            if without_entry and entry.startswith(prefix) and not any(matches([entry], topic) for topic in captured):
+                sent = join_names(
+                    [f"{topic} as {find_template(destination.requests, topic).method}" for topic in without_entry]
+                )
+                message = (
+                    f"destinations.{destination.name}.requests.{entry} matches no topic of the captured table "
                     f"{capture.table}, so it sends {sent}: correct the entry's topic"
                 )
-                yield CheckResult("configuration", "warning", sentence)
+                yield CheckResult("configuration", "warning", message)
 
 
-def check_doubled_braces(each: Destination) -> Iterator[CheckResult]:
-    """Warns of a field in the form of Jinja or Handlebars."""
-    for key, form in (branch for entry in each.requests for branch in entry.branches.items()):
-        if form.body and (names := double_braced_fields(form.body)):
+def check_doubled_braces(destination: Destination) -> Iterator[CheckResult]:
+    """Warns if a body template uses Jinja or Handlebars syntax, `{{field}}`, instead of single braces."""
+    for key, template in (branch for entry in destination.requests for branch in entry.branches.items()):
+        if template.body and (names := double_braced_fields(template.body)):
             field = f"{{{printable(names[0])}}}"
-            sentence = (
-                f"destinations.{each.name}.requests.{key}.body has {{{field}}}, which sends the text {field}: "
+            message = (
+                f"destinations.{destination.name}.requests.{key}.body has {{{field}}}, which sends the text {field}: "
                 "write single braces to send the value"
             )
-            yield CheckResult("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", message)
 
 
-def check_deleted_row_bodies(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
-    """Warns if a body reads the payload of a deleted row, which is empty in the shape `row`."""
+def check_deleted_row_bodies(destination: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
+    """Warns if a body template reads the payload of a row deletion, which is empty with the capture shape `row`."""
     for capture in captures:
         topic = f"{capture.topic}.deleted"
-        form = find_template(each.requests, topic)
-        fields = payload_fields(form.body) if form.body else []
-        if fields and capture.shape == "row" and matches(each.topics, topic):
-            sentence = (
-                f"destinations.{each.name}.requests.{form.topic}.body uses {{{printable(fields[0])}}}, but the table "
-                f'{capture.table} is captured with shape "row", so {topic} has an empty payload: give that topic an '
-                'entry that does not read the payload, or use shape "change"'
+        template = find_template(destination.requests, topic)
+        fields = payload_fields(template.body) if template.body else []
+        if fields and capture.shape == "row" and matches(destination.topics, topic):
+            message = (
+                f"destinations.{destination.name}.requests.{template.topic}.body uses {{{printable(fields[0])}}}, "
+                f'but the table {capture.table} is captured with shape "row", so {topic} has an empty payload: '
+                'give that topic an entry that does not read the payload, or use shape "change"'
             )
-            yield CheckResult("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", message)

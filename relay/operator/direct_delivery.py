@@ -1,4 +1,4 @@
-"""The test delivery of `relay ping` and of an endpoint's test: one signed request, sent directly and not stored."""
+"""Test deliveries for `relay ping` and endpoint tests: one signed request, sent directly without storing a job."""
 
 import time
 import uuid
@@ -19,9 +19,10 @@ from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, PING_TEMPLATE
 
 @dataclass(frozen=True, slots=True)
 class DirectDeliveryResult:
-    """A test delivery that has ended.
+    """The result of a test delivery.
 
-    `response` is the start of the answer's body without credentials, which `headers` and `result` may contain.
+    `response` is the start of the response body, with credentials redacted. `headers` and `result` are not redacted,
+    and may contain credentials.
     """
 
     headers: list[tuple[str, str]] = field(repr=False)
@@ -32,29 +33,29 @@ class DirectDeliveryResult:
 
     @property
     def delivered(self) -> bool:
-        """Whether the receiver has accepted it."""
+        """Whether the receiver accepted the delivery."""
         return isinstance(self.outcome, Delivered)
 
     @property
     def status(self) -> int | None:
-        """The status of the answer, if there is one."""
+        """The HTTP status, or None if there was no response."""
         return self.result.status if isinstance(self.result, Response) else None
 
     @property
     def error_class(self) -> str | None:
-        """The class of the error; None if it was delivered."""
+        """The error class, or None if the delivery succeeded."""
         if self.delivered:
             return None
         return (ErrorClass.STATUS if isinstance(self.result, Response) else self.result.error_class).value
 
     @property
     def detail(self) -> str | None:
-        """The detail of the error; None if it was delivered."""
+        """The error detail, or None if the delivery succeeded."""
         return None if isinstance(self.outcome, Delivered) else self.outcome.detail
 
 
 def synthetic_job(destination: str, topic: str, json_text: str, database: str = "") -> Job:
-    """Returns the first attempt of a job that has no row, with a new idempotency key, as if from `database`."""
+    """Builds an in-memory job with a new idempotency key, as if on its first attempt from the database `database`."""
     return Job(
         id=0,
         destination=destination,
@@ -77,7 +78,10 @@ async def send(
     form: RequestTemplate = DEFAULT_TEMPLATE,
     via: Sender | None = None,
 ) -> DirectDeliveryResult:
-    """Sends the job as a replica would, on a connection of its own. An endpoint needs a new sender of its kind."""
+    """Sends the job as a replica would, but on a new connection.
+
+    For an endpoint, pass an unused sender that is set up for endpoints as `via`. The sender is closed afterward.
+    """
     async with via or Sender() as sender:
         if destination.url.startswith("https:"):
             await sender.preload_tls_context(destination.tls)
@@ -87,17 +91,17 @@ async def send(
         duration_s = time.monotonic() - started_s
     if destination.endpoint_context is not None:
         result = redact_address(result)
-    withheld = list(attempt_redactions(destination, result))
+    redactions = list(attempt_redactions(destination, result))
     url = append_path(destination.url, form.path)
-    # `success_statuses` says how the receiver answers a job, and not how it answers OPTIONS.
+    # `success_statuses` describes the receiver's responses to jobs, so it does not apply to an OPTIONS ping.
     statuses = replace(destination.statuses, success=frozenset()) if form == PING_TEMPLATE else destination.statuses
     permanent = destination.permanent_statuses
-    outcome = classify(result, permanent, now_epoch_s, withheld, url, form.also_delivered, statuses)
+    outcome = classify(result, permanent, now_epoch_s, redactions, url, form.also_delivered, statuses)
     if (
         isinstance(result, Response)
         and isinstance(outcome, Delivered)
-        and (fault := check_body(result, destination, form))
+        and (body_error := check_body(result, destination, form))
     ):
-        outcome = classify_body_error(result.status, fault)
-    response = sanitize_body(result, withheld) if isinstance(result, Response) else b""
+        outcome = classify_body_error(result.status, body_error)
+    response = sanitize_body(result, redactions) if isinstance(result, Response) else b""
     return DirectDeliveryResult(sent_headers, result, outcome, duration_s, response.decode(errors="replace"))

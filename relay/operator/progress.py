@@ -5,17 +5,17 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 
-#: Gets what is counted, such as `jobs examined`, the number so far, and the expected total if that is known.
+#: Called with a label such as `jobs examined`, the count so far, and the expected total (None if unknown).
 ProgressCallback = Callable[[str, int, int | None], None]
 
 
 def no_progress(_what: str, _done: int, _total: int | None) -> None:
-    """The `ProgressCallback` of work that nobody watches."""
+    """A `ProgressCallback` that does nothing."""
 
 
 @dataclass(slots=True)
 class LastProgress:
-    """A `ProgressCallback` that keeps what it was last told."""
+    """A `ProgressCallback` that stores the arguments of its latest call."""
 
     what: str = ""
     done: int = 0
@@ -26,6 +26,6 @@ class LastProgress:
 
 
 async def estimate_job_count(database: Database) -> int | None:
-    """Returns about how many jobs a walk through the whole table examines."""
+    """Returns the planner's row estimate for the job table, or None if there is no estimate."""
     [(jobs,)] = await database.fetch("job_estimate", {})
     return None if jobs is None else int(jobs)

@@ -1,7 +1,7 @@
--- Deletes the timers with these keys, and records an operation for each. Returns how many it has deleted.
+-- Deletes the timers with the given keys, and writes an audit log entry for each. Returns the number deleted.
 --
--- A timer with another `created_at` was scheduled again and may no longer be meant, so it stays. The operation of an
--- erasure leaves the name out, which may identify the person.
+-- A timer whose `created_at` differs has been rescheduled since it was selected, so it is kept. For an erasure, the
+-- audit log entry omits the timer's name, which may identify a person.
 --
 -- locks   the rows, SKIP LOCKED: waiting for one while holding others could deadlock with a producer.
 -- index   timer_pkey.
@@ -13,7 +13,8 @@ WITH found AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT k.tenant, k.topic, k.name
              FROM outbox.timer k
-            WHERE (k.tenant, k.topic, k.name) = (coalesce(i.tenant, ''), i.topic, i.name) AND k.created_at = i.created_at
+            WHERE (k.tenant, k.topic, k.name) = (coalesce(i.tenant, ''), i.topic, i.name)
+              AND k.created_at = i.created_at
               FOR UPDATE SKIP LOCKED
            ) t
 ),

@@ -1,4 +1,5 @@
--- The first `limit` timers that are set aside, and unless `set_aside` the `limit` that fire next.
+-- Returns the first `limit` timers that failed to fire and were set aside. Unless `set_aside` is true, also returns the
+-- next `limit` timers to fire.
 --
 -- locks   none.
 -- index   timer_failed and timer_due, each from its start.

@@ -1,13 +1,13 @@
--- Examines the next `batch_size` timers after a key, and returns the first `limit` that match. Each row also has the number of
--- all matches, and the last key that was examined. Without a match there is one row, whose timer is NULL. At the end of
--- the table there is none.
+-- Scans the next `batch_size` timers after the keyset cursor `after_*`, and returns the first `limit` that match the
+-- filters. Every row also contains the batch's total number of matches and the next cursor. If there is no timer to
+-- return, the result is one row with NULL timer columns. At the end of the table, no rows are returned.
 --
 -- locks   none.
 -- index   timer_pkey.
--- order   those that are set aside, and then by time, as in timer_next.sql.
+-- order   set-aside (failed) timers first, then by `run_at`, as in timer_next.sql.
 WITH examined AS MATERIALIZED (
-    SELECT t.tenant, t.topic, t.name, t.run_at, t.created_at, t.entity_key, t.destination, t.idempotency_key, t.priority,
-           t.failed_at, t.error
+    SELECT t.tenant, t.topic, t.name, t.run_at, t.created_at, t.entity_key, t.destination, t.idempotency_key,
+           t.priority, t.failed_at, t.error
       FROM outbox.timer t
      WHERE (t.tenant, t.topic, t.name) > (%(after_tenant)s::text, %(after_topic)s::text, %(after_name)s::text)
      ORDER BY t.tenant, t.topic, t.name

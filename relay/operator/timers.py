@@ -1,4 +1,4 @@
-"""Lists and deletes timers. Only their key and their time have an index, so a search reads the table in steps."""
+"""Lists and deletes timers. Only their key and time are indexed, so a filtered search scans the table in batches."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -14,12 +14,12 @@ from relay.text.counts import pluralize
 
 #: How many timers one statement examines, and how many one transaction deletes.
 SCAN_SIZE = 5_000
-_BATCH = 100
+_DELETE_BATCH_SIZE = 100
 
 
 @dataclass(frozen=True, slots=True)
 class TimerSelection:
-    """The timers that match every filter. None matches everything, and `topic` may be a pattern."""
+    """Timer filters, combined with AND. A filter of None matches everything, and `topic` may be a pattern."""
 
     topic: str | None = None
     name: str | None = None
@@ -32,7 +32,7 @@ class TimerSelection:
 
 @dataclass(frozen=True, slots=True)
 class Timer:
-    """A timer without its content. One that is set aside has `failed_at` and `error`."""
+    """A timer without its content. `failed_at` and `error` are set if the timer failed to fire and was set aside."""
 
     topic: str
     name: str
@@ -49,7 +49,11 @@ class Timer:
 
 @dataclass(slots=True)
 class DeletedTimers:
-    """Of the `matched` timers, `changed` were deleted or would be. `left` ones were locked, replaced or had fired."""
+    """The result of deleting timers.
+
+    `changed` counts the timers that were deleted, or would be in a dry run. `left` counts matched timers that were
+    skipped because they were locked, had been rescheduled or had already fired.
+    """
 
     dry_run: bool
     matched: int = 0
@@ -58,13 +62,13 @@ class DeletedTimers:
 
     @property
     def reasons(self) -> list[str]:
-        """The sentence that explains `left`, if there are any."""
+        """A message that explains the skipped timers, or an empty list if none were skipped."""
         why = "locked, just scheduled or already fired; try again"
         return [f"{pluralize(self.left, 'timer')} skipped: {why}"] if self.left else []
 
 
 class Timers:
-    """The timers of a database that `selection` matches. `progress` is told how far a search has come."""
+    """Lists or deletes the timers that match `selection`. `progress` is called after each scanned batch."""
 
     def __init__(self, database: Database, selection: TimerSelection, progress: ProgressCallback = no_progress) -> None:
         self._database = database
@@ -72,14 +76,14 @@ class Timers:
         self._progress = progress
 
     async def first(self, limit: int) -> list[Timer]:
-        """Returns the timers that are set aside, and then those that fire next."""
+        """Returns up to `limit` timers: first the set-aside (failed) timers, then the timers that fire next."""
         set_aside = self._selection.set_aside
         if self._selection == TimerSelection(set_aside=set_aside):
             rows = await self._database.fetch("timer_next", {"limit": limit, "set_aside": set_aside})
-            return sorted((row.into(Timer) for row in rows), key=_position)[:limit]
+            return sorted((row.into(Timer) for row in rows), key=_sort_key)[:limit]
         found: list[Timer] = []
         async for _, timers in self._pages(limit):
-            found = sorted([*found, *timers], key=_position)[:limit]
+            found = sorted([*found, *timers], key=_sort_key)[:limit]
         return found
 
     async def delete(
@@ -92,32 +96,34 @@ class Timers:
         stop: asyncio.Event,
         scheduled_until: datetime | None = None,
     ) -> None:
-        """Deletes the timers in small transactions, and counts them in `report`, whose dry run changes nothing.
+        """Deletes the timers in short transactions, and counts them in `report`. Only counts if `report.dry_run`.
 
         Timers that were scheduled after `scheduled_until` are skipped. Raises StoppedError once `stop` is set.
         """
         async for matched, found in self._pages(0 if report.dry_run else SCAN_SIZE):
-            _raise_if_set(stop)
+            _raise_if_stopped(stop)
             report.matched += matched
             report.changed += matched if report.dry_run else 0
-            timers = [each for each in found if scheduled_until is None or each.created_at <= scheduled_until]
+            timers = [timer for timer in found if scheduled_until is None or timer.created_at <= scheduled_until]
             report.left += len(found) - len(timers)
-            for batch in (timers[start : start + _BATCH] for start in range(0, len(timers), _BATCH)):
-                _raise_if_set(stop)
-                record = {"verb": verb, "actor": actor, "why": why}
-                [(deleted,)] = await self._database.fetch("timer_delete", {**_keys(batch), **record})
+            for batch in (
+                timers[start : start + _DELETE_BATCH_SIZE] for start in range(0, len(timers), _DELETE_BATCH_SIZE)
+            ):
+                _raise_if_stopped(stop)
+                audit_fields = {"verb": verb, "actor": actor, "why": why}
+                [(deleted,)] = await self._database.fetch("timer_delete", {**_key_parameters(batch), **audit_fields})
                 report.changed += deleted
                 report.left += len(batch) - deleted
 
     async def _pages(self, limit: int) -> AsyncIterator[tuple[int, list[Timer]]]:
-        """Yields for each step the number of matches, and the first `limit` of them."""
+        """Yields, for each scanned batch, the number of matching timers and the first `limit` of them."""
         tenant = self._selection.tenant
         scan = {**asdict(self._selection), "batch_size": SCAN_SIZE, "limit": limit}
         after, examined = {"after_tenant": tenant or "", "after_topic": "", "after_name": ""}, 0
         while rows := await self._database.fetch("timer_scan", {**scan, **after}):
             yield rows[0].matched, [row.into(Timer) for row in rows if row.name is not None]
             after = {name: getattr(rows[0], name) for name in after}
-            # The key begins with the tenant, so its timers have ended.
+            # The primary key starts with the tenant, so no more timers can match once the scan has passed that tenant.
             if tenant is not None and after["after_tenant"] != tenant:
                 return
             examined += SCAN_SIZE
@@ -125,9 +131,9 @@ class Timers:
 
 
 async def timer_list_command(database: Database, *, entity_key: str | None, tenant: str | None) -> str | None:
-    """Returns the command that lists the timers of an entity or a tenant; None without either, or without any timer.
+    """Returns the command that lists an entity's or tenant's timers, or None if neither is given or no timer exists.
 
-    A list of jobs only suggests that search, since it may read all timers.
+    Job lists suggest this command instead of running the search, because it may scan the whole timer table.
     """
     options = [f"--{name} {shell_quote(text)}" for name, text in (("tenant", tenant), ("entity", entity_key)) if text]
     if options and await Timers(database, TimerSelection()).first(1):
@@ -135,19 +141,19 @@ async def timer_list_command(database: Database, *, entity_key: str | None, tena
     return None
 
 
-def _position(timer: Timer) -> tuple[bool, datetime, datetime]:
+def _sort_key(timer: Timer) -> tuple[bool, datetime, datetime]:
     return timer.failed_at is None, timer.failed_at or timer.run_at, timer.run_at
 
 
-def _keys(timers: Sequence[Timer]) -> dict[str, object]:
+def _key_parameters(timers: Sequence[Timer]) -> dict[str, object]:
     return {
-        "tenants": [each.tenant for each in timers],
-        "topics": [each.topic for each in timers],
-        "names": [each.name for each in timers],
-        "created": [each.created_at for each in timers],
+        "tenants": [timer.tenant for timer in timers],
+        "topics": [timer.topic for timer in timers],
+        "names": [timer.name for timer in timers],
+        "created": [timer.created_at for timer in timers],
     }
 
 
-def _raise_if_set(stop: asyncio.Event) -> None:
+def _raise_if_stopped(stop: asyncio.Event) -> None:
     if stop.is_set():
         raise StoppedError("interrupted; the remaining timers are unchanged; run the same command again to continue")

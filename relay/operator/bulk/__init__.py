@@ -1,1 +1,1 @@
-"""Changes many jobs at once: redrives, discards, retries, cancels, erases or routes them."""
+"""Bulk operations on jobs: redrive, discard, retry, cancel, erase and route."""

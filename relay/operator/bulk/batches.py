@@ -1,6 +1,7 @@
-"""Changes the selected jobs in small transactions.
+"""The base class of bulk operations, which change the selected jobs in batches, one short transaction per batch.
 
-Each subclass of `BulkOperation` plans a search for its jobs. A *pinned* selection has a fixed time range; see `BulkOperation.pin`.
+Each subclass of `BulkOperation` plans the search for its jobs. A *pinned* selection is one whose time range has been
+resolved to absolute times; see `BulkOperation.pin`.
 """
 
 import asyncio
@@ -25,14 +26,14 @@ from relay.operator.jobs.search.plan import Scan
 from relay.operator.jobs.selection import Selection, pin_range
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
 
-_BATCH = 100
-# The number of rows that one statement scans for a change. Matches are rare when it has to scan the whole table.
+_MAX_BATCH_SIZE = 100
+# Rows scanned per search statement. A full table scan uses a larger size, because few of its rows match.
 SCAN_SIZE = 1_000
 FULL_SCAN_SIZE = 10_000
 
 
 class BulkOptions(TypedDict, total=False):
-    """How jobs are changed: for which reason, and at most how many a second. A dry run only counts them."""
+    """Options of a bulk operation: the audit log reason, a limit in jobs per second, and whether to only count."""
 
     why: str | None
     rate_per_s: float | None
@@ -40,7 +41,7 @@ class BulkOptions(TypedDict, total=False):
 
 
 class ChangedJob(NamedTuple):
-    """A job that a statement changed; `marked` jobs are sent with `Relay-Redrive: true`."""
+    """A job that a bulk statement changed. If `marked` is true, the job will be sent with `Relay-Redrive: true`."""
 
     id: int
     destination: str | None
@@ -49,18 +50,18 @@ class ChangedJob(NamedTuple):
 
 
 class BulkOperation:
-    """Changes many jobs in small transactions. The audit log names `actor` for each change.
+    """Changes many jobs in short transactions, and records each change in the audit log under `actor`.
 
-    `report` counts the changes so far, even if a later one fails. After `stop` is set, the current transaction ends and
-    StoppedError is raised. `max_ages_s` has the `max_age_s` of the destinations that have one. `progress` is
-    told how far a change or its search has come.
+    `report` counts the changes made so far, and remains valid if a later batch fails. Setting `stop` raises
+    StoppedError once the current transaction has finished. `max_ages_s` maps destination names to their `max_age_s`
+    setting, if set. `progress` is called as the search and the changes advance.
     """
 
     def __init__(self, database: Database, *, actor: str, max_ages_s: Mapping[str, float] | None = None) -> None:
         self._database = database
         self._actor = actor
         self._max_ages_s = as_jsonb(dict(max_ages_s or {}))
-        # What the dry runs have counted, so that the change that follows one need not count again for its progress.
+        # Dry-run counts by selection. The real run reuses them as its progress total instead of counting again.
         self._counts: dict[Selection, list[JobGroup]] = {}
         self._counted_ids: IdSet | None = None
         self.report: Report | None = None
@@ -68,7 +69,7 @@ class BulkOperation:
         self.progress: ProgressCallback = no_progress
 
     async def pin(self, selection: Selection) -> Selection:
-        """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
+        """Resolves the selection's time range to absolute times no later than now, which excludes newer jobs."""
         return await pin_range(self._database, selection)
 
     async def select(self, selection: Selection) -> list[int]:
@@ -84,18 +85,18 @@ class BulkOperation:
         self._counted_ids = IdSet()
 
     async def has_jobs(self, destination: str) -> bool:
-        """Whether there is such a job for this destination, registered or not."""
+        """Whether the destination, registered or not, has any job that this operation would select."""
         async for jobs in self._pages(await self.pin(Selection(destination=destination, limit=1))):
             if jobs:
                 return True
         return False
 
     async def _pages(self, pinned: Selection) -> AsyncIterator[list[JobSummary]]:
-        """The selected jobs, in lists of those that one statement finds."""
+        """Yields the selected jobs in pages, one page per search batch."""
         if pinned.ids:
             yield (await self._load_summaries(pinned.ids))[: pinned.limit]
             return
-        scans, left = await self._plan(pinned), pinned.limit
+        scans, remaining = await self._plan(pinned), pinned.limit
         if self._needs_full_scan(pinned):
             total = await estimate_job_count(self._database)
             search = Search(self._database, scans, Budget(FULL_SCAN_SIZE), self.progress, total)
@@ -103,47 +104,47 @@ class BulkOperation:
             search = Search(self._database, scans, Budget(SCAN_SIZE))
         async for ids in search.batches():
             jobs = await self._load_eligible(pinned, ids)
-            yield jobs[:left]
-            if left is not None and (left := max(0, left - len(jobs))) == 0:
+            yield jobs[:remaining]
+            if remaining is not None and (remaining := max(0, remaining - len(jobs))) == 0:
                 return
             if search.can_continue:
                 self._raise_if_stopped()
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
-        """Returns the scans that find the selected jobs, in the order in which they are changed."""
+        """Returns the scans that find the selected jobs, in the order in which the jobs are to be changed."""
         raise NotImplementedError
 
     def _is_eligible(self, _pinned: Selection, _job: JobSummary, /) -> bool:
-        """Whether the change applies to a job that the search found. The job may have changed since the scan."""
+        """Whether the operation still applies to a job that the search found, which may have changed since."""
         return True
 
     def _needs_full_scan(self, pinned: Selection) -> bool:
-        """Whether no index has the selected jobs, so that the search takes longer than the change."""
+        """Whether no index covers the selection, so that the search takes longer than the changes themselves."""
         return not pinned.ids and pinned.discard_reason is not None and pinned.tenant is None
 
     async def _count_groups(self, pinned: Selection, record: IdSet | None = None) -> list[JobGroup]:
-        """Counts the jobs that the filters select, with the same plan as the change. Adds their ids to `record`."""
+        """Counts the selected jobs by group, using the real run's search plan. Adds their ids to `record`, if given."""
         total = await estimate_job_count(self._database) if self._needs_full_scan(pinned) else None
-        found, left = list[JobGroup](), pinned.limit
+        groups, remaining = list[JobGroup](), pinned.limit
         search = Search(self._database, await self._plan(pinned), Budget(), self.progress, total)
         is_eligible = partial(self._is_eligible, pinned)
         async for ids in search.batches():
-            some = await count_batch(
-                self._database, ids, is_eligible, limit=left, max_ages_s=self._max_ages_s, record=record
+            batch_groups = await count_batch(
+                self._database, ids, is_eligible, limit=remaining, max_ages_s=self._max_ages_s, record=record
             )
-            found += some
-            if left is not None and (left := left - sum(each.jobs for each in some)) == 0:
+            groups += batch_groups
+            if remaining is not None and (remaining := remaining - sum(group.jobs for group in batch_groups)) == 0:
                 break
             if search.can_continue:
                 self._raise_if_stopped()
-        return found
+        return groups
 
-    async def _total(self, pinned: Selection, report: Report) -> int | None:
-        """How many jobs a change will handle, if somebody watches it."""
+    async def _progress_total(self, pinned: Selection, report: Report) -> int | None:
+        """Returns the expected number of jobs for the progress display, or None if unknown or not worth counting."""
         if pinned.ids or pinned.limit or self.progress is no_progress or self._needs_full_scan(pinned):
             return len(pinned.ids) or pinned.limit
-        counted = self._counts.pop(pinned, None) or await self._count_groups(pinned)
-        return report.matched + sum(each.jobs for each in counted) if counted else None
+        groups = self._counts.pop(pinned, None) or await self._count_groups(pinned)
+        return report.matched + sum(group.jobs for group in groups) if groups else None
 
     async def _load_eligible(self, pinned: Selection, ids: list[int]) -> list[JobSummary]:
         """Loads the jobs that a search found, and returns the eligible ones in the same order."""
@@ -151,7 +152,7 @@ class BulkOperation:
         return [jobs[job_id] for job_id in ids if job_id in jobs and self._is_eligible(pinned, jobs[job_id])]
 
     async def _load_summaries(self, ids: Sequence[int]) -> list[JobSummary]:
-        """The jobs with these ids, by destination and id."""
+        """Returns the jobs with these ids, sorted by destination and id."""
         parameters = {"ids": list(ids), "max_ages_s": self._max_ages_s}
         [rows] = await self._database.transact(("job_summaries", parameters)) if ids else [[]]
         return [row.into(JobSummary) for row in rows]
@@ -160,49 +161,49 @@ class BulkOperation:
         self,
         selection: Selection,
         report: Report,
-        allowed: EligibilityRule,
-        act: BatchTransaction[JobSummary, ChangedJob],
-        how: BulkOptions,
+        rule: EligibilityRule,
+        change_batch: BatchTransaction[JobSummary, ChangedJob],
+        options: BulkOptions,
     ) -> Report:
-        """Changes the selected jobs in batches and counts them in `report`, which it returns.
+        """Changes the selected jobs in batches, counts them in `report`, and returns the report.
 
-        `act` changes one batch in one transaction.
+        `rule` filters out the ineligible jobs. `change_batch` changes one batch in one transaction.
         """
         selection.reject_all_endpoints()
-        self.report, rate_per_s = report, how.get("rate_per_s")
-        # Ten batches a second at a low rate, full batches at a high one.
-        size = _BATCH if rate_per_s is None else max(1, min(_BATCH, round(rate_per_s / 10)))
-        next_s = time.monotonic()
-        redrives = report.verb == "redrive"
+        self.report, rate_per_s = report, options.get("rate_per_s")
+        # With a rate limit, aim for 10 batches per second, but never exceed the maximum batch size.
+        batch_size = _MAX_BATCH_SIZE if rate_per_s is None else max(1, min(_MAX_BATCH_SIZE, round(rate_per_s / 10)))
+        next_batch_s = time.monotonic()
+        is_redrive = report.verb == "redrive"
         pinned = await self.pin(selection)
         if report.dry_run and not pinned.ids:
             self._counts[pinned] = await self._count_groups(pinned, self._counted_ids)
-            return predict_report(report, self._counts[pinned], allowed)
-        total = await self._total(pinned, report)
-        # For a scan of the whole table, `_pages` reports the progress.
-        tell = no_progress if self._needs_full_scan(pinned) else self.progress
-        what = "jobs counted" if report.dry_run else f"jobs {report.past_tense}"
+            return predict_report(report, self._counts[pinned], rule)
+        total = await self._progress_total(pinned, report)
+        # During a full table scan, `_pages` reports the progress instead.
+        report_progress = no_progress if self._needs_full_scan(pinned) else self.progress
+        label = "jobs counted" if report.dry_run else f"jobs {report.past_tense}"
         async for jobs in self._pages(pinned):
-            tell(what, report.changed + report.refused + report.left, total)
+            report_progress(label, report.changed + report.refused + report.left, total)
             report.matched += len(jobs)
-            _refuse_missing(report, selection.ids, jobs)
-            some = allowed(report, jobs if pinned.ids else self._skip_uncounted(report, jobs))
-            for batch in (some[start : start + size] for start in range(0, len(some), size)):
+            _reject_missing(report, selection.ids, jobs)
+            eligible = rule(report, jobs if pinned.ids else self._skip_uncounted(report, jobs))
+            for batch in (eligible[start : start + batch_size] for start in range(0, len(eligible), batch_size)):
                 if report.dry_run:
-                    changed = [ChangedJob(each.id, each.destination, None, redrives and each.marked) for each in batch]
+                    changed = [ChangedJob(job.id, job.destination, None, is_redrive and job.marked) for job in batch]
                 else:
-                    await self._wait(next_s)
-                    next_s = time.monotonic() + len(batch) / rate_per_s if rate_per_s is not None else 0.0
-                    changed = await apply_skipping_locked(batch, act)
+                    await self._sleep_until(next_batch_s)
+                    next_batch_s = time.monotonic() + len(batch) / rate_per_s if rate_per_s is not None else 0.0
+                    changed = await apply_skipping_locked(batch, change_batch)
                 report.changed += len(changed)
                 report.left += len(batch) - len(changed)
-                tell(what, report.changed + report.refused + report.left, total)
-                expired = {each.id for each in batch if redrives and each.past_expiry}
-                for each in changed:
-                    report.past_expiry += each.id in expired
-                    report.marked += each.marked
-                    if each.destination is not None:
-                        report.destinations[each.destination] = report.destinations.get(each.destination, 0) + 1
+                report_progress(label, report.changed + report.refused + report.left, total)
+                expired = {job.id for job in batch if is_redrive and job.past_expiry}
+                for job in changed:
+                    report.past_expiry += job.id in expired
+                    report.marked += job.marked
+                    if job.destination is not None:
+                        report.destinations[job.destination] = report.destinations.get(job.destination, 0) + 1
         add_summary_reasons(report)
         return report
 
@@ -213,11 +214,11 @@ class BulkOperation:
         report.left += len(jobs) - len(counted)
         return counted
 
-    async def _wait(self, until_s: float) -> None:
+    async def _sleep_until(self, until_s: float) -> None:
         """Sleeps until `until_s` on the monotonic clock. Raises StoppedError once `stop` is set."""
-        if (left_s := until_s - time.monotonic()) > 0:
+        if (remaining_s := until_s - time.monotonic()) > 0:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self.stop.wait(), left_s)
+                await asyncio.wait_for(self.stop.wait(), remaining_s)
         self._raise_if_stopped()
 
     def _raise_if_stopped(self) -> None:
@@ -228,26 +229,29 @@ class BulkOperation:
 async def discard_jobs(
     database: Database, parameters: Parameters, batch: Sequence[JobSummary], *, wait_for_locks: bool
 ) -> list[ChangedJob]:
-    """Discards jobs and advances their lanes. Returns the jobs that it discarded; see discard.sql."""
-    touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
-    async with lanes.lock(database, touched, wait_for_locks=wait_for_locks) as transaction:
+    """Discards a batch of jobs, unblocks the next jobs of their entities, and returns the discarded jobs."""
+    lane_keys = {(job.destination, job.entity_key) for job in batch if job.destination and job.entity_key}
+    async with lanes.lock(database, lane_keys, wait_for_locks=wait_for_locks) as transaction:
         jobs = sorted(batch, key=lambda job: job.id)
-        which = {"ids": [job.id for job in jobs], "destinations": [job.destination for job in jobs]}
-        rows = await transaction.fetch("discard", {**which, **parameters})
+        job_keys = {"ids": [job.id for job in jobs], "destinations": [job.destination for job in jobs]}
+        rows = await transaction.fetch("discard", {**job_keys, **parameters})
     return [row.into(ChangedJob, marked=False) for row in rows]
 
 
 async def make_due(
     database: Database, statement: str, parameters: Parameters, batch: Sequence[JobSummary], *, wait_for_locks: bool
 ) -> list[ChangedJob]:
-    """Makes jobs due with `statement`, which locks only their rows, and wakes the replicas. Returns them."""
+    """Makes jobs due by running `statement`, notifies the replicas, and returns the changed jobs.
+
+    The statement locks only the job rows, not their lanes.
+    """
     async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
         rows = await transaction.fetch(statement, {"ids": [job.id for job in batch], **parameters})
     await notify_replicas(database, (row.destination for row in rows))
     return [row.into(ChangedJob) for row in rows]
 
 
-def _refuse_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:
+def _reject_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:
     missing = sorted(set(ids) - {job.id for job in jobs})
     report.refused += len(missing)
     report.reasons += [f"there is no job {job_id}" for job_id in missing]

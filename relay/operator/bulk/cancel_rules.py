@@ -1,4 +1,4 @@
-"""Which jobs may be cancelled."""
+"""Eligibility rules for cancelling jobs."""
 
 from collections.abc import Collection, Sequence
 
@@ -10,12 +10,12 @@ from relay.operator.bulk.summary import JobSummary
 def filter_cancellable(
     report: Report, jobs: Sequence[JobSummary], *, backfilled: Collection[str | None] = ()
 ) -> list[JobSummary]:
-    """Returns the jobs that are neither started nor finished, and counts the others as refused.
+    """Returns the jobs that are neither running nor finished, and counts the rest as refused in `report`.
 
-    Refuses the jobs of `backfilled` destinations too, since the backfill would copy them again.
+    Jobs of the `backfilled` destinations are refused too, because the backfill would copy them again.
     """
-    if copied := sum(job.destination in backfilled for job in jobs):
-        report.refused += copied
+    if backfilled_count := sum(job.destination in backfilled for job in jobs):
+        report.refused += backfilled_count
         jobs = [job for job in jobs if job.destination not in backfilled]
         reason = "a backfill would copy some of the jobs again; cancel them after the backfill finishes"
         report.reasons += [reason] if reason not in report.reasons else []

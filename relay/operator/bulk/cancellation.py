@@ -1,4 +1,4 @@
-"""Cancels many waiting jobs at once."""
+"""Cancels waiting jobs in bulk."""
 
 from dataclasses import replace
 from functools import partial
@@ -16,36 +16,38 @@ from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from relay.replay.backfills import backfilling_destinations
 
-# The count of running jobs stops here; see count_running.sql.
+# The maximum number of running jobs that are counted or listed in a preview; see count_running.sql.
 _RUNNING_CAP = 1_000
 
 
 class WaitingJobs(BulkOperation):
     """Cancels jobs that are pending, blocked or unrouted."""
 
-    async def cancel(self, selection: Selection, **how: Unpack[BulkOptions]) -> Report:
-        """Cancels the selected jobs and advances their lanes in the same transaction. Refuses running jobs.
+    async def cancel(self, selection: Selection, **options: Unpack[BulkOptions]) -> Report:
+        """Cancels the selected jobs and advances their lanes in the same transaction. Running jobs are refused.
 
-        Jobs with an entity key come first, by destination, entity key and id; then jobs without one. Those of a tenant
-        come by id, and so do unrouted jobs.
+        Jobs with an entity key are cancelled first, ordered by destination, entity key and id, followed by jobs without
+        an entity key. A selection by tenant or of unrouted jobs is cancelled in id order.
         """
-        report = Report("cancel", how.get("dry_run", False))
+        report = Report("cancel", options.get("dry_run", False))
         pinned = await self.pin(selection)
-        await self._refuse_running(report, pinned)
+        await self._reject_running(report, pinned)
         backfilled = await backfilling_destinations(self._database)
-        parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": how.get("why")}
-        act = partial(discard_jobs, self._database, parameters)
-        return await self._apply(pinned, report, partial(filter_cancellable, backfilled=backfilled), act, how)
+        parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": options.get("why")}
+        change_batch = partial(discard_jobs, self._database, parameters)
+        return await self._apply(
+            pinned, report, partial(filter_cancellable, backfilled=backfilled), change_batch, options
+        )
 
     async def select(self, selection: Selection) -> list[int]:
-        """Returns the selected jobs, followed by the running ones, so that a preview reports those as refused."""
+        """Returns the selected job ids, then the ids of matching running jobs, which a preview reports as refused."""
         ids = await super().select(selection)
-        room = _RUNNING_CAP if selection.limit is None else selection.limit - len(ids)
+        running_limit = _RUNNING_CAP if selection.limit is None else selection.limit - len(ids)
         query = JobQuery(await self.pin(selection), "running")
-        running = await Search(self._database, status_scans(query, Facts()), Budget()).take(room)
+        running = await Search(self._database, status_scans(query, Facts()), Budget()).take(running_limit)
         return list(dict.fromkeys(ids + running))
 
-    async def _refuse_running(self, report: Report, pinned: Selection) -> None:
+    async def _reject_running(self, report: Report, pinned: Selection) -> None:
         if pinned.unrouted or pinned.ids:
             return
         [(running,)] = await self._database.fetch("count_running", {**JobQuery(pinned).parameters, "cap": _RUNNING_CAP})

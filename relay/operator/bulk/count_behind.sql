@@ -1,6 +1,7 @@
--- Counts the jobs that wait in the lane behind each of these jobs, up to `cap`. Returns only jobs with `holds_lane`.
+-- For each job in `ids`, counts the other jobs that wait in its lane (same destination and entity key), up to `cap`.
+-- Returns rows only for jobs with an entity key and `holds_lane`.
 --
--- A job with a lower id can enter the lane while this one runs, by a late commit or a redrive. It waits too.
+-- For a running job, jobs with a lower id are counted too: a late commit or a redrive can add them to the lane.
 --
 -- locks   none.
 -- index   job_pkey, then job_lane.

@@ -1,7 +1,7 @@
 -- Counts the running jobs that match a JobQuery, up to `cap`.
 --
 -- locks   none.
--- index   job_running, which has one row for each open request; attempt_pkey.
+-- index   job_running, which has one row per in-flight request; attempt_pkey.
 SELECT count(*)::integer
   FROM (SELECT
           FROM outbox.job j

@@ -1,4 +1,4 @@
-"""Counts the jobs that a bulk change would select, and predicts its report without reading them one by one."""
+"""Dry runs of bulk operations: counts the selected jobs in groups, and predicts the report from those counts."""
 
 from collections.abc import Callable, Sequence
 from itertools import islice
@@ -9,13 +9,13 @@ from relay.operator.bulk.id_set import IdSet
 from relay.operator.bulk.report import Report, add_summary_reasons
 from relay.operator.bulk.summary import JobSummary
 
-#: Returns those of some jobs that may be changed, and counts the others in the report as refused.
+#: Takes a report and jobs, returns the jobs that may be changed, and counts the rest as refused in the report.
 EligibilityRule = Callable[[Report, Sequence[JobSummary]], list[JobSummary]]
-_UNREAD: dict[str, Any] = {"topic": "", "attempts": 0, "finished_at": None, "error": None}
+_PLACEHOLDER_FIELDS: dict[str, Any] = {"topic": "", "attempts": 0, "finished_at": None, "error": None}
 
 
 class JobGroup(NamedTuple):
-    """A selected job, and the number of selected `jobs` that every rule treats like it."""
+    """Selected jobs that all eligibility rules treat alike: one representative `job`, and the group size `jobs`."""
 
     job: JobSummary
     jobs: int
@@ -32,31 +32,34 @@ async def count_batch(
 ) -> list[JobGroup]:
     """Counts the first `limit` eligible jobs in a batch of ids, and adds their ids to `record`."""
     rows = await database.fetch("count_selected", {"ids": batch, "max_ages_s": max_ages_s}) if batch else []
-    jobs = [row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_UNREAD) for row in rows]
+    jobs = [
+        row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_PLACEHOLDER_FIELDS)
+        for row in rows
+    ]
     groups = [(job, row.ids) for job, row in zip(jobs, rows, strict=True) if is_eligible(job)]
     if limit is not None:
-        fitting = {each for _, ids in groups for each in ids}
-        first = set(islice((each for each in batch if each in fitting), min(limit, len(fitting))))
-        groups = [(job, first.intersection(ids)) for job, ids in groups]
+        eligible_ids = {job_id for _, ids in groups for job_id in ids}
+        first_ids = set(islice((job_id for job_id in batch if job_id in eligible_ids), min(limit, len(eligible_ids))))
+        groups = [(job, first_ids.intersection(ids)) for job, ids in groups]
     if record is not None:
-        record.update(each for _, ids in groups for each in ids)
+        record.update(job_id for _, ids in groups for job_id in ids)
     return [JobGroup(job, len(ids)) for job, ids in groups if ids]
 
 
-def predict_report(report: Report, selected: Sequence[JobGroup], allowed: EligibilityRule) -> Report:
-    """Completes the report of a dry run."""
-    redrives, refused = report.verb == "redrive", list[JobSummary]()
-    for job, jobs in selected:
-        report.matched += jobs
-        if not allowed(Report(report.verb, dry_run=True), [job]):
-            refused += [job] * jobs
+def predict_report(report: Report, groups: Sequence[JobGroup], rule: EligibilityRule) -> Report:
+    """Fills in and returns a dry run's report by applying `rule` to each group's representative job."""
+    is_redrive, refused = report.verb == "redrive", list[JobSummary]()
+    for job, count in groups:
+        report.matched += count
+        if not rule(Report(report.verb, dry_run=True), [job]):
+            refused += [job] * count
             continue
-        report.changed += jobs
-        report.marked += jobs * (redrives and job.marked)
-        report.past_expiry += jobs * (redrives and job.past_expiry)
+        report.changed += count
+        report.marked += count * (is_redrive and job.marked)
+        report.past_expiry += count * (is_redrive and job.past_expiry)
         if job.destination is not None:
-            report.destinations[job.destination] = report.destinations.get(job.destination, 0) + jobs
-    # The rule gets all refused jobs at once, since the reason that it adds to the report may state their number.
-    allowed(report, refused)
+            report.destinations[job.destination] = report.destinations.get(job.destination, 0) + count
+    # Pass all refused jobs in one call, because the reason that the rule adds to the report may include their count.
+    rule(report, refused)
     add_summary_reasons(report)
     return report

@@ -21,20 +21,20 @@ from relay.operator.jobs.selection import Selection, resolve_range
 from relay.operator.jobs.single import JobDetails, Jobs
 from relay.text.times import TimeRange
 
-# The count of jobs behind a dead letter stops here; see count_behind.sql.
+# Counting the jobs that wait behind a dead letter stops at this number; see count_behind.sql.
 BEHIND_CAP = 100
 
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterDetails(JobDetails):
-    """A dead letter, and how many jobs wait behind it in its lane, up to BEHIND_CAP."""
+    """A dead letter's details. `behind` is the number of jobs that wait behind it in its lane, up to 100."""
 
     behind: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterPage:
-    """Some of the selected dead letters, and the position of the next page; None after the last one."""
+    """One page of dead letters. `after` is the cursor for the next page, or None on the last page."""
 
     jobs: list[JobSummary]
     after: Position | None
@@ -45,10 +45,10 @@ class DeadLetters(BulkOperation):
     """Lists, redrives and discards dead letters."""
 
     async def find(self, selection: Selection) -> list[JobSummary]:
-        """Returns the selected dead letters, by destination and id."""
+        """Returns the selected dead letters, sorted by destination and id."""
         found: list[JobSummary] = []
         async for jobs in self._pages(await self.pin(selection)):
-            found += await self._listed(jobs, BEHIND_CAP) if jobs else []
+            found += await self._add_list_fields(jobs, BEHIND_CAP) if jobs else []
             self.progress("dead letters found", len(found), None)
         return found
 
@@ -61,10 +61,10 @@ class DeadLetters(BulkOperation):
         behind_cap: int,
         max_batches: int | None = None,
     ) -> DeadLetterPage:
-        """Returns at most `most` of the selected dead letters after a position.
+        """Returns up to `limit` of the selected dead letters, starting after the cursor `after`.
 
-        Counts the jobs behind each, up to `behind_cap`. Only the last page is short, and it can be empty, unless the
-        search stops after `max_batches`.
+        Counts the jobs that wait behind each dead letter, up to `behind_cap`. A page has fewer than `limit` jobs
+        (possibly none) only if it is the last page, or if the search stopped after `max_batches` batches.
         """
         selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
@@ -73,7 +73,9 @@ class DeadLetters(BulkOperation):
         while search.can_continue and len(found) < limit:
             found += await self._load_eligible(pinned, await search.next_batch(limit - len(found)))
         return DeadLetterPage(
-            await self._listed(found, behind_cap), search.cursor.position if search.cursor else None, time_range
+            await self._add_list_fields(found, behind_cap),
+            search.cursor.position if search.cursor else None,
+            time_range,
         )
 
     async def show(self, job_id: int, *, budgets: Mapping[str, int]) -> DeadLetterDetails:
@@ -84,29 +86,33 @@ class DeadLetters(BulkOperation):
         [details] = found
         if details.job.status != "dead":
             raise RelayError(f"job {job_id} is {details.job.status}, not dead; see `relay job show {job_id}`")
-        behind = await self._behind([job_id], BEHIND_CAP)
+        behind = await self._count_behind([job_id], BEHIND_CAP)
         return DeadLetterDetails(details.why, details.job, details.timeline, details.content, behind.get(job_id))
 
     async def redrive(
-        self, selection: Selection, *, force: bool = False, delivered: bool = True, **how: Unpack[BulkOptions]
+        self, selection: Selection, *, force: bool = False, delivered: bool = True, **options: Unpack[BulkOptions]
     ) -> Report:
-        """Makes dead letters due again, with the same idempotency key and all their attempts.
+        """Makes dead letters due again, with the same idempotency key and a reset attempt count.
 
-        With `delivered`, delivered jobs that are selected by id are sent again too. A job is refused if later jobs of
-        its entity may already have been delivered; `force` sends it anyway, marked. Jobs that a rule has discarded are
-        selected by id or by `discard_reason`.
+        If `delivered` is true, delivered jobs that are selected by id are sent again too. A job is refused if later
+        jobs of its entity may already have been delivered; `force` sends it anyway, with `Relay-Redrive: true`. Jobs
+        that a discard rule (such as a filter or expiry) discarded can be selected by id or by `discard_reason`.
         """
         delivered = delivered and bool(selection.ids)
-        parameters = {"force": force, "delivered": delivered, "actor": self._actor, "why": how.get("why")}
-        act = partial(make_due, self._database, "redrive", parameters)
-        allowed = partial(filter_eligible, force=force, delivered=delivered)
-        return await self._apply(selection, Report("redrive", how.get("dry_run", False)), allowed, act, how)
+        parameters = {"force": force, "delivered": delivered, "actor": self._actor, "why": options.get("why")}
+        change_batch = partial(make_due, self._database, "redrive", parameters)
+        rule = partial(filter_eligible, force=force, delivered=delivered)
+        return await self._apply(
+            selection, Report("redrive", options.get("dry_run", False)), rule, change_batch, options
+        )
 
-    async def discard(self, selection: Selection, **how: Unpack[BulkOptions]) -> Report:
+    async def discard(self, selection: Selection, **options: Unpack[BulkOptions]) -> Report:
         """Discards dead letters and advances the lanes that they blocked, in the same transaction."""
-        parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": how.get("why")}
-        act = partial(discard_jobs, self._database, parameters)
-        return await self._apply(selection, Report("discard", how.get("dry_run", False)), filter_eligible, act, how)
+        parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": options.get("why")}
+        change_batch = partial(discard_jobs, self._database, parameters)
+        return await self._apply(
+            selection, Report("discard", options.get("dry_run", False)), filter_eligible, change_batch, options
+        )
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
         if pinned.discard_reason is None:
@@ -123,16 +129,16 @@ class DeadLetters(BulkOperation):
     def _is_eligible(self, pinned: Selection, job: JobSummary, /) -> bool:
         return job.status == "dead" if pinned.discard_reason is None else job.discard_reason is not None
 
-    async def _listed(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
-        """Returns the jobs with their `behind` and `endpoint`."""
-        behind = await self._behind([job.id for job in jobs if job.holds_lane], cap)
+    async def _add_list_fields(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
+        """Returns the jobs with their `behind` count and `endpoint` label filled in."""
+        behind = await self._count_behind([job.id for job in jobs if job.holds_lane], cap)
         return await add_endpoint_labels(self._database, [replace(job, behind=behind.get(job.id)) for job in jobs])
 
-    async def _behind(self, ids: Sequence[int], cap: int) -> dict[int, int]:
+    async def _count_behind(self, ids: Sequence[int], cap: int) -> dict[int, int]:
         [rows] = await self._database.transact(("count_behind", {"ids": list(ids), "cap": cap}))
         return dict(rows)
 
 
 def excludes_endpoints(selection: Selection) -> bool:
-    """Whether a selection of dead letters leaves out those of endpoints, which concern their tenants."""
+    """Whether a dead letter selection skips endpoints. By default it does, because tenants handle their own."""
     return not (selection.ids or selection.destination or selection.tenant or selection.discard_reason)

@@ -1,16 +1,17 @@
--- Discards jobs in one of the `statuses`, which are dead or wait, and records the operations. Returns their previous
--- status.
+-- Discards the given jobs if their status is in `statuses` (dead, or a waiting status), and writes audit log entries.
+-- Returns the discarded jobs with their previous status.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction. With only these rows locked, a lane could be
--- stranded: a settle of the holder finds one of them as the next job, still blocked, and waits for its lock. It then
--- finds the job discarded and unblocks nothing, while this transaction still sees the holder running and unblocks
--- nothing either. That can also happen to a dead job that blocks its lane: a job with a lower id may have been committed
--- late and be running.
+-- Must run between lock_lanes.sql and settle_lanes.sql in one transaction. Locking only these rows could leave a lane
+-- blocked forever: a transaction that settles the lane's holder (its current job) picks one of these jobs as the next
+-- to unblock, and waits for its row lock. That transaction then finds the job discarded and unblocks nothing. Meanwhile
+-- this transaction still sees the holder as running, so it unblocks nothing either. The same race affects a dead job
+-- that blocks its lane, because a job with a lower id may have committed late and be running.
 --
--- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
---         again. Running jobs are left alone.
+-- locks   the job rows, after the holders of their lanes. Waits for any claim that has locked a row, then rechecks the
+--         status. Running jobs are skipped.
 -- index   job_pkey.
--- order   id, as given: jobs without an entity key have no holder that is locked already.
+-- order   id, as sorted by the caller. Jobs without an entity key are not covered by a lane lock, so they need a
+--         consistent lock order.
 WITH found AS MATERIALIZED (
     SELECT j.id, j.status
       FROM unnest(%(ids)s::bigint[], %(destinations)s::text[]) AS i (id, destination)
@@ -18,9 +19,9 @@ WITH found AS MATERIALIZED (
            SELECT k.id, k.status
              FROM outbox.job k
             WHERE k.id = i.id
-              -- A job that was routed meanwhile has a lane that is not locked.
+              -- Skip a job that was routed in the meantime, because its new lane is not locked.
               AND k.destination IS NOT DISTINCT FROM i.destination
-              -- Without IS TRUE a planner may choose an index of these statuses and read all of it.
+              -- Without IS TRUE, the planner may choose a partial index on these statuses and scan all of it.
               AND (k.status = ANY (%(statuses)s::text[])) IS TRUE
               FOR UPDATE
            ) j
@@ -30,7 +31,7 @@ discarded AS (
        SET status = 'discarded',
            holds_lane = false,
            finished_at = now(),
-           -- The snapshot may have the job as running; see claim.sql.
+           -- Clear the lease, because this statement's snapshot may still show the job as running; see claim.sql.
            locked_by = NULL,
            locked_until = NULL
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))

@@ -1,7 +1,9 @@
--- The endpoints whose planned probe keeps a due job waiting. A `name` that is null matches everything.
+-- Returns the endpoints that have a due job waiting for a probe scheduled in the future. If `name` is not null, only
+-- that endpoint is checked.
 --
 -- locks   none.
--- index   endpoint_probe; job_due, from the start of each range. outbox_reader may not call outbox.first_run_at.
+-- index   endpoint_probe; job_due, the first row of each range. The lookup is written out because outbox_reader may not
+--         call outbox.first_run_at.
 -- order   name.
 SELECT e.name
   FROM outbox.endpoint e

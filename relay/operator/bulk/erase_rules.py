@@ -1,4 +1,4 @@
-"""Which jobs may have their content erased, and why an erasure is incomplete."""
+"""Eligibility rules for erasing job content, and the messages that explain an incomplete erasure."""
 
 from collections.abc import Sequence
 
@@ -8,9 +8,9 @@ from relay.text.counts import pluralize
 
 
 def filter_erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> list[JobSummary]:
-    """Returns the jobs whose content may be erased, and counts the others as refused.
+    """Returns the jobs whose content may be erased, and counts the rest as refused in `report`.
 
-    `discard` allows it for undelivered jobs, which are discarded as well.
+    Undelivered jobs are eligible only if `discard` is true, in which case they are also discarded.
     """
     allowed = [job for job in jobs if job.status in {"done", "discarded"} or (discard and job.status != "running")]
     running = sum(job.status == "running" for job in jobs)
@@ -24,7 +24,7 @@ def filter_erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool
 
 
 def locked_responses_reason(deleted_jobs: int) -> str:
-    """Explains that the error responses of this number of deleted jobs remain."""
+    """Returns the message for error responses of deleted jobs that could not be cleared because of row locks."""
     return (
         f"the error responses of {pluralize(deleted_jobs, 'deleted job')} were not cleared and may contain the erased "
         "data: another session has locked them in outbox.attempt; try again after its transaction ends"

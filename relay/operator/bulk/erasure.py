@@ -1,4 +1,4 @@
-"""Erases the content of jobs, for example of everything about one person."""
+"""Erases the content of jobs, for example to remove all data about one person."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -19,46 +19,46 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.timers import DeletedTimers, Timers, TimerSelection
 from relay.text.counts import pluralize
 
-_REMAINS = (
+_RETAINED_DATA_NOTICE = (
     "ids, idempotency keys, topics, timestamps and trace ids are kept; erasure does not affect receivers, logs, "
     "backups, or the reasons and filters recorded for earlier operations and replays"
 )
 
 
 class Erasure(BulkOperation):
-    """Erases body, headers, entity key and stored responses of jobs: by id, entity key or idempotency key."""
+    """Erases the body, headers, entity key and stored responses of jobs selected by id, entity or idempotency key."""
 
     #: Whether the latest erasure reached its limit, and may therefore be incomplete.
     stopped_at_limit = False
 
-    async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[BulkOptions]) -> Report:
-        """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too.
+    async def erase(self, selection: Selection, *, discard: bool = False, **options: Unpack[BulkOptions]) -> Report:
+        """Erases the selected jobs in id order. Undelivered jobs are refused, or discarded too if `discard` is true.
 
-        The timers of the entity or the key are undelivered too, and `discard` deletes them.
+        Timers with the selected entity key or idempotency key count as undelivered, so `discard` deletes them.
         """
-        act = partial(self._erase, {"discard": discard, "actor": self._actor, "why": how.get("why")})
-        report = Report("erase", how.get("dry_run", False))
+        change_batch = partial(self._erase, {"discard": discard, "actor": self._actor, "why": options.get("why")})
+        report = Report("erase", options.get("dry_run", False))
         timers = DeletedTimers(dry_run=report.dry_run or not discard)
         if selection.entity_key is not None or selection.idempotency_key is not None:
-            # The timers come first and the time is pinned after them, so one that fires meanwhile is found as a job.
-            await self._delete_timers(selection, timers, how.get("why"))
+            # Delete the timers before fixing the time range, so that a timer that fires meanwhile is found as a job.
+            await self._delete_timers(selection, timers, options.get("why"))
             selection = replace(selection, until=None)
         report.timers = timers.changed if discard else 0
-        await self._apply(selection, report, partial(filter_erasable, discard=discard), act, how)
+        await self._apply(selection, report, partial(filter_erasable, discard=discard), change_batch, options)
         self.stopped_at_limit = not selection.ids and report.matched == selection.limit
         if self.stopped_at_limit:
             report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
         _add_timers(report, timers, discard=discard)
         if report.changed:
-            report.reasons.append(_REMAINS)
+            report.reasons.append(_RETAINED_DATA_NOTICE)
         if not report.dry_run:
             await self.clear_orphaned_responses(selection)
         return report
 
     async def clear_orphaned_responses(self, selection: Selection) -> None:
-        """Clears the responses of deleted jobs that may have matched, and adds the locked ones to the latest report.
+        """Clears the stored error responses of deleted jobs that may have matched, and reports any that are locked.
 
-        It must run after the search, so that it also covers jobs that were deleted before the search reached them.
+        Must run after the search, so that it also covers jobs that were deleted before the search reached them.
         """
         if selection.ids:
             locked = await orphaned_responses.clear_jobs(self._database, selection.ids)
@@ -70,25 +70,25 @@ class Erasure(BulkOperation):
             self.report.reasons.append(locked_responses_reason(locked))
 
     async def _delete_timers(self, selection: Selection, deleted: DeletedTimers, why: str | None) -> None:
-        chosen = TimerSelection(entity_key=selection.entity_key, idempotency_key=selection.idempotency_key)
-        timers = Timers(self._database, chosen, self.progress)
+        timer_selection = TimerSelection(entity_key=selection.entity_key, idempotency_key=selection.idempotency_key)
+        timers = Timers(self._database, timer_selection, self.progress)
         await timers.delete(deleted, "erase", actor=self._actor, why=why, stop=self.stop)
 
     async def _erase(
         self, parameters: Parameters, batch: Sequence[JobSummary], *, wait_for_locks: bool
     ) -> list[ChangedJob]:
-        touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
-        jobs = {"ids": [each.id for each in batch], "destinations": [each.destination for each in batch]}
-        async with lanes.lock(self._database, touched, wait_for_locks=wait_for_locks) as transaction:
+        lane_keys = {(job.destination, job.entity_key) for job in batch if job.destination and job.entity_key}
+        jobs = {"ids": [job.id for job in batch], "destinations": [job.destination for job in batch]}
+        async with lanes.lock(self._database, lane_keys, wait_for_locks=wait_for_locks) as transaction:
             erased = [row.into(ChangedJob) for row in await transaction.fetch("erase", {**jobs, **parameters})]
-            await transaction.fetch("erase_attempts", {"ids": [each.id for each in erased]})
+            await transaction.fetch("erase_attempts", {"ids": [job.id for job in erased]})
         return erased
 
     def _needs_full_scan(self, pinned: Selection) -> bool:
         return not pinned.ids
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
-        # Without the optional index job_entity, no index has the keys of finished jobs, so this reads the whole table.
+        # Without the optional index job_entity, the keys of finished jobs are not indexed, so this is a full scan.
         query = JobQuery(pinned, sort="oldest")
         return plan(query, await load_facts(self._database, query))
 

@@ -1,12 +1,14 @@
--- Jobs by id in any status, with their last error. `retry_at` is null unless the job waits for a retry. It
--- is the time of the next request, or of the planned attempt if an early try is already due.
--- `max_ages_s` has the `max_age_s` of the destinations that have one, by name.
+-- Returns the jobs with the given `ids`, in any status, each with its last error.
+--
+-- `retry_at` is null unless the job is waiting for a retry. It is the time of the next request, or the time of the
+-- planned attempt if an early try (a retry that does not count as an attempt) is already due. `max_ages_s` is a JSON
+-- object that maps destination names to their `max_age_s` setting.
 --
 -- locks   none.
 -- index   job_pkey; attempt_pkey.
--- order   destination, id; so id within a lane.
-SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.holds_lane, j.redrive, j.attempts, j.finished_at, a.error,
-       NULL AS behind,
+-- order   destination, id. Each lane's jobs are therefore in id order.
+SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.holds_lane, j.redrive, j.attempts, j.finished_at,
+       a.error, NULL AS behind,
        CASE WHEN j.status <> 'pending' OR j.attempts = 0 THEN NULL
             WHEN j.run_at > now() THEN j.run_at
             WHEN j.planned_at > now() THEN j.planned_at END AS retry_at,

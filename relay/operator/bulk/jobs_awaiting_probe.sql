@@ -1,4 +1,4 @@
--- Those of these jobs that are due, and wait only for the planned probe of their endpoint.
+-- Returns the jobs in `ids` that are due and are waiting only for their endpoint's next scheduled probe.
 --
 -- locks   none.
 -- index   job_pkey; endpoint_pkey. IS TRUE keeps job_due out of the plan.

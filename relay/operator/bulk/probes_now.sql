@@ -1,7 +1,9 @@
--- Makes the planned probes of these endpoints due for an operator, as endpoint_probe_now.sql does for a tenant, and
--- records the operations. Returns the endpoints that keep their planned probe because their row is locked.
+-- Makes the scheduled probes of the given endpoints due immediately, and writes audit log entries. This is the
+-- operator's counterpart of endpoint_probe_now.sql, which serves tenants. Returns the endpoints that were skipped
+-- because their row is locked.
 --
--- locks   the rows, SKIP LOCKED: an application may hold one for long. The transaction holds no job.
+-- locks   the endpoint rows, SKIP LOCKED, because an application may hold such a lock for a long time. The transaction
+--         locks no job.
 -- index   endpoint_pkey.
 WITH planned AS MATERIALIZED (
     SELECT e.name

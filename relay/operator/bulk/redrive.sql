@@ -1,15 +1,16 @@
--- Makes dead jobs due again, with a new budget and the same idempotency key, and records the operations. It does so
--- for jobs that a rule has discarded too, and with `delivered` for done jobs. No rule applies to them any more.
--- The delivery of a done job is kept in outbox.delivery.
+-- Makes dead jobs due again, with a reset attempt count and the same idempotency key, and writes audit log entries.
+-- Also redrives jobs that a discard rule discarded and, if `delivered` is true, done jobs. Discard rules no longer
+-- apply to a redriven job. A done job's earlier delivery is saved in outbox.delivery.
 --
--- A dead job that blocks its lane (`holds_lane`) was not overtaken: the lane continues with it. A job with an entity
--- key and without `holds_lane` may have been overtaken. It is refused without `force`, and with `force` it is marked as
--- redriven, which the receiver sees. A job that was delivered once is always marked. `run_at` becomes now, since claims
--- may already have passed its old position in the due index.
+-- A dead job that blocks its lane (`holds_lane`) cannot have been overtaken, so the lane simply continues with it. A
+-- job with an entity key but without `holds_lane` may have been overtaken by later jobs. Such a job is redriven only
+-- with `force`, and is then marked so that the receiver gets `Relay-Redrive: true`. A job that was delivered before is
+-- always marked. `run_at` is set to now, because claims may already have scanned past the job's old position in
+-- job_due.
 --
--- locks   the rows, waited for; their status is checked again. A dead holder is its lane's mutex. A job without
---         `holds_lane` returns like a late commit: it is due and never blocked, so the next claim finds it, and
---         settle_lanes.sql need not follow.
+-- locks   the job rows; waits for each lock, then rechecks the status. The row of a dead job that blocks its lane
+--         serves as the lane's mutex. A job without `holds_lane` reenters its lane like a late commit: it is pending
+--         rather than blocked, so the next claim finds it, and settle_lanes.sql is not needed.
 -- index   job_pkey; replay_running and replay_job_pkey; operation_job.
 -- order   id, as given.
 WITH found AS MATERIALIZED (
@@ -20,9 +21,10 @@ WITH found AS MATERIALIZED (
              FROM outbox.job k
             WHERE k.id = i.id
               AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean)
-                   -- An erasure by an earlier release leaves the reason.
+                   -- Exclude erased jobs. Earlier releases did not clear discard_reason when erasing a job.
                    OR (k.status = 'discarded' AND k.discard_reason NOT IN ('no subscriber', 'endpoint deleted')
-                       AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id) IS NOT TRUE))
+                       AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id)
+                           IS NOT TRUE))
               AND (k.holds_lane OR k.entity_key IS NULL OR %(force)s::boolean)
               FOR UPDATE
            ) j
@@ -33,7 +35,7 @@ redriven AS (
            attempts = 0,
            run_at = now(),
            finished_at = NULL,
-           -- The snapshot may have the job as running; see claim.sql.
+           -- Clear the lease, because this statement's snapshot may still show the job as running; see claim.sql.
            locked_by = NULL,
            locked_until = NULL,
            redrive = j.redrive OR j.status = 'done' OR (j.entity_key IS NOT NULL AND NOT j.holds_lane),
@@ -44,17 +46,18 @@ redriven AS (
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination, j.entity_key, j.redrive
 ),
-kept AS (
+saved_deliveries AS (
     INSERT INTO outbox.delivery (job_id, delivered_at, attempt, status, duration_s)
     SELECT f.id, f.finished_at, f.attempts, f.locked_by::integer,
            CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
       FROM found f
      WHERE f.status = 'done'
-        -- The row exists if an earlier release has stopped a replay of the job.
+        -- The row can already exist if a replay of this job was stopped by an earlier release.
         ON CONFLICT DO NOTHING
 ),
-replayed AS (
-    -- Otherwise stopping a replay that has sent the job before could undo this redrive; see replay_restore.sql.
+removed_from_replay AS (
+    -- Remove the job from any running replay. Otherwise stopping the replay could undo this redrive; see
+    -- replay_restore.sql.
     DELETE FROM outbox.replay_job r
      USING redriven d, outbox.replay p
      WHERE p.ended_at IS NULL AND p.destination = d.destination

@@ -1,4 +1,4 @@
-"""Which jobs may be redriven or discarded.
+"""Eligibility rules for redriving and discarding jobs.
 
 | job                                        | redrive                             | discard |
 |--------------------------------------------|-------------------------------------|---------|
@@ -11,8 +11,8 @@
 | discarded by a rule, with entity key       | with `force`, marked                | no      |
 | any other                                  | no                                  | no      |
 
-A marked job is sent with `Relay-Redrive: true`. The statements (redrive.sql, discard.sql) check the job again once they
-have locked its row.
+A "marked" job is sent with `Relay-Redrive: true`. A lane is the ordered queue of one entity's jobs at one destination.
+redrive.sql and discard.sql check these rules again after locking the job's row.
 """
 
 from collections.abc import Sequence
@@ -20,8 +20,8 @@ from collections.abc import Sequence
 from relay.operator.bulk.report import Report, suggest_command
 from relay.operator.bulk.summary import JobSummary
 
-# The reasons of discarded jobs that no destination could get.
-_NOWHERE = {
+# Discard reasons that leave a job without a destination, each with the message that explains the failed redrive.
+_UNDELIVERABLE_REASONS = {
     "no subscriber": "had no subscriber, so it has no destination; the application has to insert it again",
     "endpoint deleted": "cannot be sent, because its endpoint was deleted",
 }
@@ -30,25 +30,26 @@ _NOWHERE = {
 def filter_eligible(
     report: Report, jobs: Sequence[JobSummary], *, force: bool = False, delivered: bool = False
 ) -> list[JobSummary]:
-    """Returns the jobs that `report.verb` may change, and counts the others as refused.
+    """Returns the jobs that may be redriven or discarded, as `report.verb` specifies, and counts the rest as refused.
 
-    `delivered` allows a redrive of delivered jobs. One that a rule has discarded can always be redriven.
+    If `delivered` is true, delivered jobs may be redriven. Jobs that a discard rule discarded may be redriven
+    regardless of `delivered`.
     """
-    redrives = report.verb == "redrive"
-    statuses, wanted = (
-        ({"dead", "done"}, "neither dead nor delivered") if redrives and delivered else ({"dead"}, "not dead")
+    is_redrive = report.verb == "redrive"
+    statuses, mismatch = (
+        ({"dead", "done"}, "neither dead nor delivered") if is_redrive and delivered else ({"dead"}, "not dead")
     )
 
-    def fits(job: JobSummary) -> bool:
-        return job.status in statuses or (redrives and job.discard_reason not in {None, *_NOWHERE})
+    def has_eligible_status(job: JobSummary) -> bool:
+        return job.status in statuses or (is_redrive and job.discard_reason not in {None, *_UNDELIVERABLE_REASONS})
 
-    def refusal(job: JobSummary) -> str:
-        nowhere = _NOWHERE.get(job.discard_reason or "") if redrives else None
-        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}{suggest_command(report, job)}'}"
+    def rejection_message(job: JobSummary) -> str:
+        undeliverable = _UNDELIVERABLE_REASONS.get(job.discard_reason or "") if is_redrive else None
+        return f"job {job.id} {undeliverable or f'is {job.status}, {mismatch}{suggest_command(report, job)}'}"
 
-    report.reasons += [refusal(job) for job in jobs if not fits(job)]
-    known = [job for job in jobs if fits(job)]
-    allowed = [job for job in known if force or not redrives or not job.overtaken]
-    report.overtaken += len(known) - len(allowed)
+    report.reasons += [rejection_message(job) for job in jobs if not has_eligible_status(job)]
+    candidates = [job for job in jobs if has_eligible_status(job)]
+    allowed = [job for job in candidates if force or not is_redrive or not job.overtaken]
+    report.overtaken += len(candidates) - len(allowed)
     report.refused += len(jobs) - len(allowed)
     return allowed

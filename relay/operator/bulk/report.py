@@ -1,4 +1,4 @@
-"""The report of an operation on many jobs: how many were changed, and why the others were not."""
+"""The report of a bulk operation: how many jobs were changed, and why the rest were not."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -7,7 +7,7 @@ from typing import Literal
 from relay.operator.bulk.summary import JobSummary
 from relay.text.counts import pluralize
 
-_DONE = {
+_PAST_PARTICIPLES = {
     "redrive": "redriven",
     "discard": "discarded",
     "cancel": "cancelled",
@@ -18,13 +18,16 @@ _DONE = {
 
 @dataclass(slots=True)
 class Report:
-    """The number of jobs that were redriven, discarded, cancelled, retried or erased, or that would be.
+    """The result of a bulk redrive, discard, cancel, retry or erase, or the predicted result of a dry run.
 
-    `changed` counts these jobs; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be
-    changed; `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons`
-    explains `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they
-    have expired. An erasure also deletes `timers`, and counts timers in `matched`, `refused` and `left`. Its `left`
-    includes deleted jobs whose error responses are locked.
+    `changed` is the number of changed jobs. Among them, `marked` counts jobs that are sent with `Relay-Redrive: true`,
+    and `past_expiry` counts redriven jobs that are sent although they have expired. `refused` counts ineligible jobs,
+    and `overtaken` counts the refused jobs that `force` would allow. `left` counts jobs that were skipped because
+    another session locked or changed them. `reasons` explains `refused` and `left`, and lists the data that an erasure
+    keeps.
+
+    For an erasure, `timers` is the number of deleted timers, and `matched`, `refused` and `left` include timers. `left`
+    also includes deleted jobs whose error responses are locked.
     """
 
     verb: Literal["redrive", "discard", "cancel", "retry", "erase"]
@@ -42,24 +45,24 @@ class Report:
 
     @property
     def past_tense(self) -> str:
-        """The operation's verb as a past participle, for use in a sentence."""
-        return _DONE[self.verb]
+        """The operation's verb as a past participle, such as "redriven"."""
+        return _PAST_PARTICIPLES[self.verb]
 
 
 def filter_jobs(
-    report: Report, jobs: Sequence[JobSummary], fits: Callable[[JobSummary], bool], otherwise: str
+    report: Report, jobs: Sequence[JobSummary], is_eligible: Callable[[JobSummary], bool], explanation: str
 ) -> list[JobSummary]:
-    """Returns the jobs that fit. Each other one is counted as refused, with a reason that ends in `otherwise`."""
-    refused = [job for job in jobs if not fits(job)]
+    """Returns the eligible jobs. Counts every other job as refused, with a message that includes `explanation`."""
+    refused = [job for job in jobs if not is_eligible(job)]
     report.refused += len(refused)
     report.reasons += [
-        f"job {job.id} is {job.status}, and {otherwise}{suggest_command(report, job)}" for job in refused
+        f"job {job.id} is {job.status}, and {explanation}{suggest_command(report, job)}" for job in refused
     ]
-    return [job for job in jobs if fits(job)]
+    return [job for job in jobs if is_eligible(job)]
 
 
 def suggest_command(report: Report, job: JobSummary) -> str:
-    """Returns the end of a refusal: the command that does for this job what `report.verb` was meant to, if any."""
+    """Returns a suffix for a rejection message that suggests the right command for this job's status, or ""."""
     if report.verb in {"retry", "redrive"}:
         if job.status in {"dead", "done"}:
             return f"; `relay dead redrive {job.id}` sends it again"
@@ -75,7 +78,7 @@ def suggest_command(report: Report, job: JobSummary) -> str:
 
 
 def add_summary_reasons(report: Report) -> None:
-    """Adds the reasons that apply to many jobs at once."""
+    """Adds one summary message to `report.reasons` for the overtaken jobs, and one for the skipped jobs."""
     if report.overtaken:
         whose, them = ("its entity", "it") if report.overtaken == 1 else ("their entities", "them")
         report.reasons.append(

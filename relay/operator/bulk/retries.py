@@ -1,4 +1,4 @@
-"""Retries many waiting jobs at once."""
+"""Retries waiting jobs in bulk, ahead of their scheduled retry time."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -17,64 +17,68 @@ from relay.operator.jobs.search.plan import IndexScan, Scan, entity_lanes_scan, 
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 
-# How many endpoints one transaction locks.
-_PROBES = 100
-# How many ranges of job_due one statement finds.
+# The maximum number of endpoints that one transaction locks to reschedule their probes.
+_PROBE_BATCH_SIZE = 100
+# The maximum number of job_due index ranges that one run of retry_ranges.sql returns.
 _RANGE_BATCH_SIZE = 1_000
 
 
 class Retries(BulkOperation):
-    """Makes jobs due that wait for a retry: for their own backoff, or for the next probe of their endpoint.
+    """Retries jobs immediately that are waiting for their own backoff or for their endpoint's next probe.
 
-    A probe is the single request with which a replica tries a failing endpoint again.
+    A probe is a single request that tests whether a failing endpoint has recovered.
     """
 
-    async def retry(self, selection: Selection, *, reset_attempts: bool = False, **how: Unpack[BulkOptions]) -> Report:
-        """Makes the selected jobs due, by destination, priority and the time of their retry; a tenant's by id.
+    async def retry(
+        self, selection: Selection, *, reset_attempts: bool = False, **options: Unpack[BulkOptions]
+    ) -> Report:
+        """Makes the selected jobs due, in order of destination, priority and retry time.
 
-        Without a tenant, an entity's jobs come by destination and id. Each job keeps its position in its entity's
-        order, and the attempts that it has used unless `reset_attempts` and it was backing off. The probes come last,
-        so that an endpoint gets one however many batches its jobs fill.
+        A selection by tenant is processed in id order, and a selection by entity alone in order of destination and id.
+        Per-entity ordering is preserved. `reset_attempts` resets the attempt count of jobs that were in backoff. Probes
+        are rescheduled last, so that each endpoint gets one probe even if its jobs span several batches.
         """
-        recorded = {"actor": self._actor, "why": how.get("why")}
-        parameters = {"reset_attempts": reset_attempts, **recorded}
-        waiting = Counter[str]()
+        audit_fields = {"actor": self._actor, "why": options.get("why")}
+        parameters = {"reset_attempts": reset_attempts, **audit_fields}
+        awaiting_by_endpoint = Counter[str]()
 
-        async def act(some: Sequence[JobSummary], *, wait_for_locks: bool) -> list[ChangedJob]:
-            made_due = await make_due(self._database, "retry", parameters, some, wait_for_locks=wait_for_locks)
-            waiters = await self._probe_waiters(some)
-            waiting.update(row.destination for row in waiters)
-            return list({*made_due, *(row.into(ChangedJob, marked=False) for row in waiters)})
+        async def change_batch(batch: Sequence[JobSummary], *, wait_for_locks: bool) -> list[ChangedJob]:
+            made_due = await make_due(self._database, "retry", parameters, batch, wait_for_locks=wait_for_locks)
+            awaiting = await self._jobs_awaiting_probe(batch)
+            awaiting_by_endpoint.update(row.destination for row in awaiting)
+            return list({*made_due, *(row.into(ChangedJob, marked=False) for row in awaiting)})
 
-        report = await self._apply(selection, Report("retry", how.get("dry_run", False)), filter_retryable, act, how)
-        names = sorted(waiting)
-        for start in range(0, len(names), _PROBES):
-            probes = {"names": names[start : start + _PROBES], **recorded}
+        report = await self._apply(
+            selection, Report("retry", options.get("dry_run", False)), filter_retryable, change_batch, options
+        )
+        names = sorted(awaiting_by_endpoint)
+        for start in range(0, len(names), _PROBE_BATCH_SIZE):
+            probes = {"names": names[start : start + _PROBE_BATCH_SIZE], **audit_fields}
             [locked] = await self._database.transact(("probes_now", probes))
             for (name,) in locked:
-                report_locked_probe(report, name, waiting[name])
+                report_locked_probe(report, name, awaiting_by_endpoint[name])
         return report
 
     async def _load_summaries(self, ids: Sequence[int]) -> list[JobSummary]:
-        """Returns the jobs with these ids. If a job waits only for its endpoint's probe, that is its `retry_at`."""
+        """Loads the jobs, and sets `retry_at` to the probe time for jobs that wait only for their endpoint's probe."""
         jobs = await super()._load_summaries(ids)
-        probes = {row.id: row.probe_at for row in await self._probe_waiters(jobs)}
+        probes = {row.id: row.probe_at for row in await self._jobs_awaiting_probe(jobs)}
         return [replace(job, retry_at=probes.get(job.id, job.retry_at)) for job in jobs]
 
-    async def _probe_waiters(self, jobs: Sequence[JobSummary]) -> list[Row]:
+    async def _jobs_awaiting_probe(self, jobs: Sequence[JobSummary]) -> list[Row]:
         ids = [job.id for job in jobs if is_endpoint(job.destination or "")]
         [rows] = await self._database.transact(("jobs_awaiting_probe", {"ids": ids})) if ids else [[]]
         return rows
 
-    async def _ranges(self, pinned: Selection) -> list[tuple[str, int]]:
+    async def _retry_ranges(self, pinned: Selection) -> list[tuple[str, int]]:
         """Returns the selected destinations and priorities that have pending jobs with a failed attempt."""
         rows, after = list[Row](), Position(0, pinned.first_destination)
         limits = {"only": pinned.one_destination, "cap": _RANGE_BATCH_SIZE}
-        while some := await self._database.fetch("retry_ranges", {**after.parameters, **limits}):
-            rows += some
-            if len(some) < _RANGE_BATCH_SIZE:
+        while page := await self._database.fetch("retry_ranges", {**after.parameters, **limits}):
+            rows += page
+            if len(page) < _RANGE_BATCH_SIZE:
                 break
-            after = Position(0, some[-1].destination, "", some[-1].priority, some[-1].retries)
+            after = Position(0, page[-1].destination, "", page[-1].priority, page[-1].retries)
         return [
             (name, priority)
             for name, priority, retries in rows
@@ -88,17 +92,20 @@ class Retries(BulkOperation):
             return plan(replace(query, sort="oldest"), facts)
         if pinned.entity_key is not None:
             return [entity_lanes_scan(query, facts)]
-        [[(began,)], awaited] = await self._database.transact(
+        [[(started_at,)], awaiting_probe] = await self._database.transact(
             ("now", {}), ("endpoints_awaiting_probe", {"name": pinned.one_destination})
         )
-        # Due jobs that wait for a probe come first. Otherwise, the jobs that were just made due would be found again.
+        # Scan the due jobs that wait for a probe first. A later scan would also match the jobs just made due.
         scans: list[Scan] = []
-        for (name,) in awaited:
+        for (name,) in awaiting_probe:
             scans += status_scans(JobQuery(replace(pinned, destination=name), "pending", due="now"), facts)
-        backing_off, failing_endpoints = replace(query, backing_off_since=began), {name for (name,) in awaited}
-        for name, priority in await self._ranges(pinned):
-            # The due jobs of failing endpoints are already covered, and a dry run must not count them twice.
-            run_at = began.isoformat() if name in failing_endpoints else "-infinity"
+        backing_off, failing_endpoints = (
+            replace(query, backing_off_since=started_at),
+            {name for (name,) in awaiting_probe},
+        )
+        for name, priority in await self._retry_ranges(pinned):
+            # The scans above cover the due jobs of failing endpoints, and a dry run must not count them twice.
+            run_at = started_at.isoformat() if name in failing_endpoints else "-infinity"
             start = Position(destination=name, priority=priority, run_at=run_at)
             scans.append(IndexScan(backing_off, Order.CLAIM, "scan_retries", after=start))
         return scans

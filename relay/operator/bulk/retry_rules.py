@@ -1,4 +1,4 @@
-"""Which jobs may be retried before their time."""
+"""Eligibility rules for retrying jobs ahead of schedule."""
 
 from collections.abc import Sequence
 
@@ -8,17 +8,17 @@ from relay.text.counts import pluralize
 
 
 def waits_for_retry(job: JobSummary) -> bool:
-    """Whether the job's next request is planned for later, because it or its endpoint has failed."""
+    """Whether the job's next request is scheduled for later, because the job or its endpoint has failed."""
     return job.retry_at is not None
 
 
 def filter_retryable(report: Report, jobs: Sequence[JobSummary]) -> list[JobSummary]:
-    """Returns the jobs that wait for a retry, and counts the others as refused."""
+    """Returns the jobs that are waiting for a retry, and counts the rest as refused in `report`."""
     return filter_jobs(report, jobs, waits_for_retry, "is not waiting for a retry")
 
 
 def report_locked_probe(report: Report, endpoint: str, jobs: int) -> None:
-    """Counts retried jobs as left instead, since their endpoint keeps its planned probe."""
+    """Moves an endpoint's jobs from `changed` to `left`, because a row lock prevented rescheduling its probe."""
     report.changed -= jobs
     report.left += jobs
     report.destinations[endpoint] -= jobs

@@ -1,12 +1,13 @@
--- Unrouted jobs and the current subscribers of their topic: scans `batch_size` of them after the id `after`. Returns a row
--- for each job scanned; `names` is null if its topic does not match the filter. A job with a tenant is `in_catalog` if
--- endpoints can receive its topic.
+-- Scans up to `batch_size` unrouted jobs with ids above `after`, and returns each with the current subscribers of its
+-- topic in `names`. `names` is null if the job's topic does not match the `topic` filter. `in_catalog` is true if the
+-- job has a tenant and endpoints can receive its topic.
 --
 -- locks   none; route.sql checks again.
 -- index   job_unrouted; job_due, at its end; destination_topics; topic_pkey, endpoint_slot and erasure_pkey.
 -- order   id.
 WITH skipped AS MATERIALIZED (
-    -- Only a dry run finds these, since route_skipped.sql comes first otherwise. Each scan reads them anew.
+    -- Jobs whose INSERT fired no routing trigger. Only a dry run finds any, because a real run first converts them with
+    -- route_skipped.sql. Every batch reads them again.
     SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at
       FROM outbox.job j
      WHERE j.status = 'pending' AND j.destination IS NULL

@@ -16,13 +16,13 @@ from relay.operator.jobs.search import executor
 from relay.operator.progress import ProgressCallback, no_progress
 from relay.replay.backfills import Backfill
 
-# How many rows one statement scans. Each row can become one job for each subscriber of its topic.
+# Unrouted jobs scanned per statement. Kept small because routing creates one job per subscriber of the topic.
 _BATCH_SIZE = 100
 
 
 @dataclass(slots=True)
 class Topic:
-    """How many of the unrouted jobs have a topic, and which destinations now subscribe to it."""
+    """The number of unrouted jobs with one topic, and the destinations that now subscribe to that topic."""
 
     jobs: int
     destinations: Sequence[str]
@@ -30,11 +30,11 @@ class Topic:
 
 @dataclass(slots=True)
 class Routed:
-    """The number of unrouted jobs that were routed, or that would be.
+    """The result of routing unrouted jobs, or the predicted result of a dry run.
 
-    `routed` jobs have subscribers, `unrouted` jobs have none. `destinations` counts the jobs for each destination.
-    `left` jobs have subscribers but stay unrouted, because they or earlier jobs of their entity are locked. `topics`
-    groups all other jobs by topic.
+    `routed` counts jobs with subscribers, and `unrouted` counts jobs without any. `destinations` gives the number of
+    jobs per destination. `left` counts jobs that have subscribers but were skipped, because they or earlier jobs of
+    their entity are locked. `topics` groups the `routed` and `unrouted` jobs by topic.
     """
 
     dry_run: bool
@@ -45,20 +45,21 @@ class Routed:
     topics: dict[str, Topic] = field(default_factory=dict)
 
     def add(self, topic: str, destinations: Sequence[str]) -> None:
-        """Counts one job that these destinations get. All endpoints count as one, `ep.*`."""
+        """Counts one job that is routed to `destinations`. All endpoints are grouped under the name `ep.*`."""
         destinations = [ALL_ENDPOINTS if is_endpoint(name) else name for name in destinations]
         self.routed += bool(destinations)
         self.unrouted += not destinations
         for name in destinations:
             self.destinations[name] = self.destinations.get(name, 0) + 1
-        known = self.topics.get(topic)
-        self.topics[topic] = Topic(1 + (known.jobs if known else 0), list(dict.fromkeys(destinations)))
+        previous = self.topics.get(topic)
+        self.topics[topic] = Topic(1 + (previous.jobs if previous else 0), list(dict.fromkeys(destinations)))
 
 
 class _Unrouted(NamedTuple):
-    """An unrouted job. `subscribers` is None if its topic was not selected.
+    """An unrouted job. `subscribers` is None if the job's topic does not match the topic filter.
 
-    Routing discards a job that is `in_catalog` and has no subscriber, as its INSERT would.
+    `in_catalog` is true if the job has a tenant and endpoints can receive its topic. Routing discards such a job if it
+    has no subscribers, as the routing trigger does on INSERT.
     """
 
     id: int
@@ -81,28 +82,30 @@ async def route(
     stop: asyncio.Event | None = None,
     progress: ProgressCallback = no_progress,
 ) -> int | None:
-    """Routes unrouted jobs in the order of their ids. `topic` is a topic or a pattern, as in a subscription.
+    """Routes unrouted jobs in id order, and counts them in `report`. Changes nothing if `report.dry_run` is true.
 
-    The first subscriber gets the row itself, and the others get copies with new ids. A locked job stays unrouted, and
-    so do the later jobs of its entity: their copies would otherwise have lower ids than its own. `report` counts the
-    jobs so far; if it is a dry run, nothing changes. It ends once `most` jobs or a few more are routed. Raises
-    StoppedError after `stop` is set; jobs routed before that stay routed.
+    `topic` is a topic or a pattern, as in a subscription. The first subscriber gets the original row, and the other
+    subscribers get copies with new ids. A locked job stays unrouted, and so do the later jobs of its entity, because
+    their copies would otherwise get lower ids than the locked job's copies. Raises StoppedError once `stop` is set;
+    jobs that are already routed stay routed.
 
-    If it stops after `most` jobs or `most_steps`, it returns the id `after` which the next call can continue; that
-    passes no locked job. A change may continue there only while the `subscriptions` are the same, or it could route a
-    job before an earlier one of its entity.
+    Returns None when no jobs remain. Stops early after `max_batches` batches, or after the batch that reaches `limit`
+    routed jobs, and then returns the `after` value for the next call. That cursor never skips a locked job. A real run
+    may resume from the cursor only while `subscription_digest` is unchanged, or it could route a job before an earlier
+    job of the same entity.
     """
-    locked, began = list[_Unrouted](), after
+    locked, initial_after = list[_Unrouted](), after
 
-    def stays(job: _Unrouted) -> bool:
-        return any(job.id == each.id or job.entity_key == each.entity_key is not None for each in locked)
+    def is_blocked(job: _Unrouted) -> bool:
+        return any(job.id == other.id or job.entity_key == other.entity_key is not None for other in locked)
 
-    async def route_some(some: Sequence[_Unrouted], *, wait_for_locks: bool) -> list[tuple[int, list[str]]]:
-        ids = [job.id for job in some if not stays(job)]
+    async def route_batch(batch: Sequence[_Unrouted], *, wait_for_locks: bool) -> list[tuple[int, list[str]]]:
+        ids = [job.id for job in batch if not is_blocked(job)]
         async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
-            # In each transaction, since a backfill may begin between two, and waits for those that are open.
+            # Check in every transaction: a backfill can start between two batches, and waits only for open
+            # transactions.
             backfills = [row.into(Backfill) for row in await transaction.fetch("backfills", {})]
-            if names := [each.destination for each in backfills if not each.ended]:
+            if names := [backfill.destination for backfill in backfills if not backfill.ended]:
                 raise RelayError(
                     f"jobs cannot be routed during the backfill of {', '.join(names)}; try again when it finishes"
                 )
@@ -110,17 +113,17 @@ async def route(
         await notify_replicas(database, (name for _, names in rows for name in names))
         return [(job_id, destinations) for job_id, destinations in rows]
 
-    await _take_skipped(database, dry_run=report.dry_run)
-    total = None if progress is no_progress else await _total(database)
+    await _mark_skipped_as_unrouted(database, dry_run=report.dry_run)
+    total = None if progress is no_progress else await _count_unrouted(database)
     examined = 0
     for _ in count() if max_batches is None else range(max_batches):
         [found] = await database.transact(("routable", {"after": after, "topic": topic, "batch_size": _BATCH_SIZE}))
         scanned = [row.into(_Unrouted, subscribers=row.names) for row in found]
-        wanted = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalog)]
-        routed = {job.id: job.subscribers or [] for job in wanted}
+        routable = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalog)]
+        routed = {job.id: job.subscribers or [] for job in routable}
         if not report.dry_run:
-            routed = dict(await apply_skipping_locked(wanted, route_some, locked))
-        _count(report, scanned, routed, stays)
+            routed = dict(await apply_skipping_locked(routable, route_batch, locked))
+        _add_to_report(report, scanned, routed, is_blocked)
         examined += len(scanned)
         progress("jobs examined", examined, total)
         if len(scanned) < _BATCH_SIZE:
@@ -132,33 +135,36 @@ async def route(
             raise StoppedError(
                 "interrupted; the remaining jobs are still unrouted; run the same command again to continue"
             )
-    return began if locked else after
+    return initial_after if locked else after
 
 
 async def subscription_digest(database: Database) -> str:
-    """Returns a digest of what decides whether a job stays unrouted: the destinations' topics, and the catalogue."""
-    registry, catalogue = await database.transact(("registry", {}), ("routed_topics", {}))
-    topics = [(row.name, row.topics, row.retired) for row in registry], sorted(row.name for row in catalogue)
+    """Returns a hash of the data that determines routing: the destinations' topics and the endpoint topic catalog."""
+    registry, catalog = await database.transact(("registry", {}), ("routed_topics", {}))
+    topics = [(row.name, row.topics, row.retired) for row in registry], sorted(row.name for row in catalog)
     return hashlib.sha256(repr(topics).encode()).hexdigest()
 
 
-async def _total(database: Database) -> int | None:
-    """Returns the number of unrouted jobs, if one step can count them."""
+async def _count_unrouted(database: Database) -> int | None:
+    """Returns the number of unrouted jobs, or None if there are too many to count in one batch."""
     [(jobs,)] = await database.fetch("unrouted", {"cap": executor.BATCH_SIZE})
     return int(jobs) if jobs < executor.BATCH_SIZE else None
 
 
-def _count(
-    report: Routed, scanned: Sequence[_Unrouted], routed: Mapping[int, list[str]], stays: Callable[[_Unrouted], bool]
+def _add_to_report(
+    report: Routed,
+    scanned: Sequence[_Unrouted],
+    routed: Mapping[int, list[str]],
+    is_blocked: Callable[[_Unrouted], bool],
 ) -> None:
     for job in scanned:
         if job.id in routed or job.subscribers == []:
             report.add(job.topic, routed.get(job.id, []))
         elif job.subscribers:
-            report.left += stays(job)
+            report.left += is_blocked(job)
 
 
-async def _take_skipped(database: Database, *, dry_run: bool) -> None:
-    """Sets the status `unrouted` on the jobs whose INSERT fired no trigger, as a replica would."""
+async def _mark_skipped_as_unrouted(database: Database, *, dry_run: bool) -> None:
+    """Sets the status `unrouted` on jobs whose INSERT fired no routing trigger, as a replica would."""
     while not dry_run and await database.transact(("route_skipped", {"batch_size": _BATCH_SIZE})) != [[(0,)]]:
         pass

@@ -1,10 +1,10 @@
--- Routes unrouted jobs to the current subscribers of their topic and records the operations. Returns a row for each
+-- Routes unrouted jobs to the current subscribers of their topic, and writes audit log entries. Returns one row per
 -- routed job.
 --
--- A routed job is due and in the due index, so the next claim finds it like a late commit, and settle_lanes.sql need
--- not follow.
+-- A routed job is pending and appears in job_due, so the next claim finds it as it would find a late commit.
+-- settle_lanes.sql is therefore not needed afterward.
 --
--- locks   the rows, waited for, in outbox.route_unrouted.
+-- locks   the job rows, in outbox.route_unrouted, which waits for each lock.
 -- index   job_pkey; destination_topics.
 -- order   id.
 WITH routed AS MATERIALIZED (

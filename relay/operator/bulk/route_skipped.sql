@@ -1,12 +1,12 @@
--- Sets the status `unrouted` on at most `batch_size` jobs whose INSERT fired no trigger, and returns their number. Such a
--- job is pending without a destination, so no claim finds it. It gets a row in outbox.routing_failure, and
--- route_failed.sql then routes it.
+-- Sets the status `unrouted` on up to `batch_size` jobs whose INSERT fired no trigger, and returns their count. Such a
+-- job is pending but has no destination, so it is never claimed. Each job also gets a row in outbox.routing_failure, so
+-- that route_failed.sql routes it.
 --
--- A job that breaks a rule of job.sql fails this statement; `relay check` names it.
+-- This statement fails if a job violates a constraint in job.sql. `relay check` reports such jobs.
 --
--- locks   the jobs, SKIP LOCKED: another replica is doing the same.
+-- locks   the jobs, SKIP LOCKED, because another replica may be running the same statement.
 -- index   job_due, at its end; job_pkey.
--- order   none. The caller repeats the statement until no such job is left, and only then routes them, by id.
+-- order   none. The caller repeats the statement until no such jobs remain, and only then routes them in id order.
 WITH skipped AS (
     UPDATE outbox.job j
        SET status = 'unrouted'
@@ -17,7 +17,8 @@ WITH skipped AS (
                                 FOR UPDATE SKIP LOCKED))
     RETURNING j.id, j.entity_key
 ),
-noted AS (
-    INSERT INTO outbox.routing_failure (job_id, entity_key) SELECT s.id, s.entity_key FROM skipped s ON CONFLICT DO NOTHING
+queued_for_routing AS (
+    INSERT INTO outbox.routing_failure (job_id, entity_key)
+    SELECT s.id, s.entity_key FROM skipped s ON CONFLICT DO NOTHING
 )
 SELECT count(*) AS jobs FROM skipped

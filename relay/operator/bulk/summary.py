@@ -1,4 +1,4 @@
-"""What lists show of a job, and what the operations need to know of it."""
+"""The job fields that lists display and that bulk operations need to check eligibility."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,13 +10,13 @@ from relay.model.endpoints import EndpointLabel
 
 @dataclass(frozen=True, slots=True)
 class JobSummary:
-    """A job in a list. `error` is that of its last failed attempt.
+    """A job as shown in a list. `error` is the error of its last failed attempt.
 
-    `holds_lane` is false for a finished job, and for a dead one that does not block its lane. `behind` counts the jobs
-    that wait behind it in its lane, up to a cap; None without `holds_lane`. `retry_at` is the time of its next request,
-    None unless it waits for a retry. `discard_reason` is the rule that has discarded it. A job is `past_expiry` after
-    its `expires_at`, or when it is older than the `max_age_s` of its destination. `endpoint` is None unless its
-    destination is an endpoint that still exists.
+    `holds_lane` is false for a finished job, and for a dead job that does not block its lane. `behind` is a capped
+    count of the jobs that wait behind this job in its lane, or None if `holds_lane` is false. `retry_at` is the time of
+    the next request, or None unless the job is waiting for a retry. `discard_reason` names the rule that discarded the
+    job. `past_expiry` is true if `expires_at` has passed, or if the job is older than its destination's `max_age_s`.
+    `endpoint` is None unless the destination is an endpoint that still exists.
     """
 
     id: int
@@ -43,5 +43,5 @@ class JobSummary:
 
     @property
     def marked(self) -> bool:
-        """Whether a redrive sends it with `Relay-Redrive: true`."""
+        """Whether a redrive would send this job with `Relay-Redrive: true`."""
         return self.redrive or self.status == "done" or self.overtaken

@@ -1,4 +1,5 @@
--- Counts the unrouted jobs, up to `cap`, with those that route_skipped.sql has yet to make unrouted.
+-- Counts the unrouted jobs, up to `cap`. Includes pending jobs without a destination, which route_skipped.sql has not
+-- yet marked as unrouted.
 --
 -- locks   none.
 -- index   job_unrouted; job_due, at its end.

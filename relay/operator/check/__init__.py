@@ -1,1 +1,1 @@
-"""`relay check`: finds everything that would keep a replica from working, before it starts."""
+"""`relay check`: preflight checks for problems that would prevent a replica from working."""

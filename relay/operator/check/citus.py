@@ -1,4 +1,4 @@
-"""Checks the clusters of Citus that the configured databases are nodes of. It says nothing about other databases."""
+"""Checks the Citus clusters that the configured databases belong to. Databases without Citus are ignored."""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from relay.operator.check_result import CheckResult
 
 @dataclass(frozen=True, slots=True)
 class _Member:
-    """A configured database that is a node. `cluster` is the same for the nodes of one cluster."""
+    """A configured database that is a Citus node. All nodes of one cluster have the same `cluster` value."""
 
     section: DatabaseSection
     cluster: str
@@ -23,42 +23,42 @@ class _Member:
 
 
 class CitusChecker:
-    """Collects the databases that are nodes, and compares each of their clusters with the configuration."""
+    """Groups the configured databases by Citus cluster, and checks each cluster against the configuration."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._clusters: dict[str, list[_Member]] = defaultdict(list)
-        self._all_answered = True
+        self._all_reachable = True
 
     async def add(self, section: DatabaseSection) -> None:
-        """Reads one database. The other checks report it if it does not answer."""
+        """Records the database if it is a Citus node. Database errors are left for the other checks to report."""
         try:
-            if member := await _member(section):
+            if member := await _load_member(section):
                 self._clusters[member.cluster].append(member)
         except DATABASE_ERRORS:
             raise_if_cancelled()
-            self._all_answered = False
+            self._all_reachable = False
 
     async def results(self, *, is_complete: bool) -> list[CheckResult]:
-        """Returns what each cluster shows. `has_all` says that every database of the configuration was added."""
-        found = []
+        """Returns the check results of all clusters. Pass `is_complete=True` if every configured database was added."""
+        results = []
         for _, members in sorted(self._clusters.items()):
             served = ServedNodes(
-                {each.group for each in members},
-                is_complete=is_complete and self._all_answered,
+                {member.group for member in members},
+                is_complete=is_complete and self._all_reachable,
                 is_single=not self._settings.databases.is_present,
                 notify=self._settings.replica.notify,
             )
             try:
-                verdicts = check_cluster(await _cluster(members), served)
+                messages = check_cluster(await _load_cluster(members), served)
             except DATABASE_ERRORS as error:
                 raise_if_cancelled()
-                verdicts = [("warning", f"the nodes were not checked: {' '.join(str(error).split())}")]
-            found += [CheckResult("citus", level, sentence) for level, sentence in verdicts]
-        return found
+                messages = [("warning", f"the nodes were not checked: {' '.join(str(error).split())}")]
+            results += [CheckResult("citus", level, message) for level, message in messages]
+        return results
 
 
-async def _member(section: DatabaseSection) -> _Member | None:
+async def _load_member(section: DatabaseSection) -> _Member | None:
     async with _open(section) as database:
         [[(is_citus,)]] = await database.transact(("is_citus", {}))
         if not is_citus:
@@ -71,17 +71,17 @@ async def _member(section: DatabaseSection) -> _Member | None:
         return row.into(_Member, section=section, has_endpoints=has_endpoints)
 
 
-async def _cluster(members: list[_Member]) -> Cluster:
-    """Asks one node about the whole cluster: the coordinator, if it is among the members."""
-    asked = min(members, key=lambda each: each.group)
-    timeout = f"{round(asked.section.connect_timeout_s * 1000)}ms"
-    async with _open(asked.section) as database, database.transaction() as transaction:
+async def _load_cluster(members: list[_Member]) -> Cluster:
+    """Reads the cluster's layout from one node, preferring the coordinator if it is among `members`."""
+    node = min(members, key=lambda member: member.group)
+    timeout = f"{round(node.section.connect_timeout_s * 1000)}ms"
+    async with _open(node.section) as database, database.transaction() as transaction:
         await transaction.fetch("citus_timeout", {"timeout": timeout})
         return Cluster(
-            asked.version,
+            node.version,
             [row.into(Node) for row in await transaction.fetch("citus_nodes", {})],
             [row.into(JobWriter) for row in await transaction.fetch("citus_writers", {})],
-            {each.group for each in members if each.has_endpoints and each.group != COORDINATOR},
+            {member.group for member in members if member.has_endpoints and member.group != COORDINATOR},
         )
 
 

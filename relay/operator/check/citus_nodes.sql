@@ -1,4 +1,4 @@
--- The primary nodes of Citus, and whether each has an outbox: NULL if it is disabled or does not answer.
+-- Lists the primary nodes of the Citus cluster. `has_outbox` is NULL if a node is disabled or does not respond.
 --
 -- locks   none. Citus connects to each node as the current user, and reads its catalog.
 -- order   by group.

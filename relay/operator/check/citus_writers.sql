@@ -1,5 +1,5 @@
--- What inserts jobs on the workers of Citus: the triggers of distributed tables, and the functions that Citus delegates
--- to a worker. Only a function whose own text names the outbox is found.
+-- Lists the code that inserts jobs on Citus workers: triggers on distributed tables, and functions that Citus delegates
+-- to a worker. Only functions whose own source text refers to the outbox are detected.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   by name.
@@ -20,7 +20,7 @@ SELECT CASE WHEN t.tgenabled NOT IN ('O', 'A') THEN 'disabled'
         WHERE h.logicalrelid = d.logicalrelid
        HAVING count(*) > 0
        ) s
- -- A local table that Citus manages stays on the coordinator.
+ -- Exclude Citus-managed local tables, which stay on the coordinator (group 0).
  WHERE s.groups <> '{0}'
  UNION
 SELECT 'delegated', w.oid::regproc::text, '{}'

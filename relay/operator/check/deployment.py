@@ -20,120 +20,123 @@ from relay.operator.findings.facts import ExpectedConfig
 from relay.replay.backfills import Backfill, list_backfills
 from relay.text.copy_advice import with_copy_warning
 
-_SHARED_NAME = "if another service uses the same destination name, rename one of the destinations first"
+_SHARED_NAME_ADVICE = "if another service uses the same destination name, rename one of the destinations first"
 
 
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
 ) -> list[CheckResult]:
-    """Compares the configuration with the registry and the running replicas, and adds the findings."""
+    """Compares the configuration with the registry and the running replicas, and reports all current findings."""
     registry = Destinations(database)
     registered = await registry.registered()
-    ignored = await registry.unsupported_settings_error(destinations)
+    unsupported = await registry.unsupported_settings_error(destinations)
     status = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True)
     tenants = status.endpoints if settings.endpoints.is_present else None
-    verdicts = [
-        _registry(registered, destinations, settings, status.findings),
-        *_unserved(registered, await registry.served_names(), settings, status.findings),
-        *(_unfinished(each) for each in await list_backfills(database) if not each.ended),
-        *([CheckResult("replicas", "warning", ignored)] if ignored else []),
-        *await _endpoints(database, settings),
+    results = [
+        _check_registry(registered, destinations, settings, status.findings),
+        *_check_unserved(registered, await registry.served_names(), settings, status.findings),
+        *(_unfinished_backfill_result(each) for each in await list_backfills(database) if not each.ended),
+        *([CheckResult("replicas", "warning", unsupported)] if unsupported else []),
+        *await _check_endpoints(database, settings),
         *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
         *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations),
         *await check_leftover_triggers(database),
-        *await _two_phase(database, settings),
-        *_shared_retention(registered, settings),
+        *await _check_two_phase(database, settings),
+        *_check_shared_retention(registered, settings),
     ]
-    # The checks of the tables have reported these.
-    return list(add_unreported_findings(verdicts, [each for each in status.findings if each.code != "tables_unusable"]))
+    # Skip `tables_unusable` findings, because the table checks in database.py have already reported them.
+    return list(add_unreported_findings(results, [each for each in status.findings if each.code != "tables_unusable"]))
 
 
-def _among(findings: Sequence[Finding], code: FindingCode, subjects: Container[str]) -> tuple[Finding, ...]:
-    return tuple(each for each in findings if each.code == code and each.subject in subjects)
+def _select_findings(findings: Sequence[Finding], code: FindingCode, subjects: Container[str]) -> tuple[Finding, ...]:
+    return tuple(finding for finding in findings if finding.code == code and finding.subject in subjects)
 
 
-def _shared_retention(registered: Sequence[RegisteredDestination], settings: Settings) -> list[CheckResult]:
+def _check_shared_retention(registered: Sequence[RegisteredDestination], settings: Settings) -> list[CheckResult]:
     others = {each.name for each in registered if not each.retired} - settings.destination_names()
     warning = retention_warning(settings.retention, others)
     return [CheckResult("retention", "warning", warning)] if warning else []
 
 
-async def _two_phase(database: Database, settings: Settings) -> list[CheckResult]:
+async def _check_two_phase(database: Database, settings: Settings) -> list[CheckResult]:
     [[(allowed,)]] = await database.transact(("two_phase", {}))
-    sentence = (
+    message = (
         "the server allows prepared transactions, but inserting a job sends a NOTIFY while a replica is idle, which "
         "makes PREPARE TRANSACTION fail: if producers use two-phase commit, set replica.notify to false on all "
         "replicas"
     )
-    return [CheckResult("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
+    return [CheckResult("two-phase", "warning", message)] if allowed and settings.replica.notify else []
 
 
-async def _endpoints(database: Database, settings: Settings) -> list[CheckResult]:
+async def _check_endpoints(database: Database, settings: Settings) -> list[CheckResult]:
     try:
         policy = settings.resolved_endpoints()
-    except ConfigError:  # already reported as a fault of the configuration
+    except ConfigError:  # already reported by the configuration check
         return []
     if policy is None:
         results = await check.check_unconfigured(database)
     else:
         results = await check.check_configured(database, policy, generation=settings.registry.generation)
-    return [CheckResult("endpoints", level, sentence) for level, sentence in results]
+    return [CheckResult("endpoints", level, message) for level, message in results]
 
 
-def _registry(
+def _check_registry(
     registered: Sequence[RegisteredDestination],
     destinations: Sequence[Destination],
     settings: Settings,
     findings: Sequence[Finding],
 ) -> CheckResult:
-    known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
-    wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
-    outdated = {name for name in wanted.keys() & known.keys() if wanted[name] != known[name]}
+    actual = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
+    expected = {d.name: (set(d.topics), d.on_dead) for d in destinations}
+    outdated = {name for name in expected.keys() & actual.keys() if expected[name] != actual[name]}
     names, newest = settings.destination_names(), max((each.generation for each in registered), default=0)
     sync = "run `relay sync`"
     if newest > settings.registry.generation:
         sync = f"unless this configuration is outdated, {sync} with a registry.generation of at least {newest}"
     differences = [
-        f"{what}: {', '.join(sorted(found))}; {advice}"
-        for what, found, advice in (
-            ("configured, not registered", wanted.keys() - known.keys(), sync),
-            ("registered with different topics or on_dead", outdated, f"{sync}; {_SHARED_NAME}"),
+        f"{label}: {', '.join(sorted(affected))}; {advice}"
+        for label, affected, advice in (
+            ("configured, not registered", expected.keys() - actual.keys(), sync),
+            ("registered with different topics or on_dead", outdated, f"{sync}; {_SHARED_NAME_ADVICE}"),
             (
                 "registered, not configured",
-                known.keys() - names,
+                actual.keys() - names,
                 with_copy_warning("configure each one here, or run `relay sync --retire NAME`"),
             ),
         )
-        if found
+        if affected
     ]
     if not differences:
         return CheckResult("registry", "ok", "matches the configuration")
     return CheckResult(
-        "registry", "warning", "; ".join(differences), _among(findings, "destination_unregistered", wanted)
+        "registry", "warning", "; ".join(differences), _select_findings(findings, "destination_unregistered", expected)
     )
 
 
-def _unserved(
+def _check_unserved(
     registered: Sequence[RegisteredDestination],
     served: set[str] | None,
     settings: Settings,
     findings: Sequence[Finding],
 ) -> Iterator[CheckResult]:
-    """The registered destinations that no live or visiting replica has; `served` is None without such a replica.
+    """Reports registered destinations that no replica is configured for.
 
-    The check also runs before a deployment starts its replicas. So it is no fault that none runs, or that the running
-    ones lack a destination of this configuration. The jobs of a paused destination are meant to wait.
+    `served` is None if no replica is running or visiting the database. This check also runs before a deployment starts
+    its replicas, so it only warns if no replica is running, or if the running replicas lack a destination of this
+    configuration. A paused destination also gets only a warning, because its jobs are meant to wait.
     """
     active = [each for each in registered if not each.retired]
     if served is None:
-        none = _among(findings, "no_replica", {"replicas"})
+        no_replica = _select_findings(findings, "no_replica", {"replicas"})
         if settings.database.name:
             advice = "if replicas are running, look for database_unserved in their logs"
-            yield CheckResult("served", "warning", f"no replica serves this database, so its jobs wait; {advice}", none)
+            yield CheckResult(
+                "served", "warning", f"no replica serves this database, so its jobs wait; {advice}", no_replica
+            )
         elif active or settings.endpoints.is_present:
             yield CheckResult(
-                "served", "warning", "no replica is running, so jobs wait until `relay run` starts one", none
+                "served", "warning", "no replica is running, so jobs wait until `relay run` starts one", no_replica
             )
         return
     configured = settings.destination_names()
@@ -150,7 +153,7 @@ def _unserved(
             yield CheckResult("served", "warning" if each.paused else "fault", f"{waiting}: {advice}", found)
 
 
-def _unfinished(backfill: Backfill) -> CheckResult:
+def _unfinished_backfill_result(backfill: Backfill) -> CheckResult:
     name = backfill.destination
     if backfill.aborted:
         cause = f"the backfill of {name} was aborted, but its jobs have not been removed yet"

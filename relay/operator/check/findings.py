@@ -1,4 +1,4 @@
-"""Shows the findings as lines of `relay check`."""
+"""Converts findings to `relay check` results."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -24,19 +24,19 @@ _SUBJECTS: Mapping[FindingCode, str] = {
 }
 
 
-def finding_to_result(found: Finding) -> CheckResult:
-    """Returns a finding as a line of `relay check`.
+def finding_to_result(finding: Finding) -> CheckResult:
+    """Converts a finding to a check result.
 
-    Only a broken capture is a fault. Other findings are warnings, because a fault would stop the deployment that is
-    meant to end the outage.
+    Only a broken capture fails the check. Other findings are warnings, because a failed check would block the very
+    deployment that is meant to end the outage.
     """
-    sentence = Message(found.subject, ": ", found.message) if found.destination else found.message
-    subject = _SUBJECTS.get(found.code, found.code)
-    return CheckResult(subject, "fault" if found.code == "capture_broken" else "warning", sentence, (found,))
+    message = Message(finding.subject, ": ", finding.message) if finding.destination else finding.message
+    subject = _SUBJECTS.get(finding.code, finding.code)
+    return CheckResult(subject, "fault" if finding.code == "capture_broken" else "warning", message, (finding,))
 
 
-def add_unreported_findings(verdicts: Sequence[CheckResult], findings: Sequence[Finding]) -> Iterator[CheckResult]:
-    """Yields the verdicts, and one for each finding that none of them reports."""
-    yield from verdicts
-    reported = {found for each in verdicts for found in each.findings}
-    yield from (finding_to_result(each) for each in findings if each not in reported)
+def add_unreported_findings(results: Sequence[CheckResult], findings: Sequence[Finding]) -> Iterator[CheckResult]:
+    """Yields `results`, followed by one new result for each finding that `results` does not already report."""
+    yield from results
+    reported = {finding for result in results for finding in result.findings}
+    yield from (finding_to_result(finding) for finding in findings if finding not in reported)

@@ -1,4 +1,4 @@
-"""Checks that this process gets the credentials of each destination that has a cloud identity."""
+"""Checks that this process can obtain credentials for each destination that uses a cloud identity."""
 
 import asyncio
 from collections.abc import Sequence
@@ -10,26 +10,32 @@ from relay.text.counts import join_names
 
 
 async def check_identities(destinations: Sequence[Destination]) -> list[CheckResult]:
-    """Asks once for each identity, and sends nothing to a receiver. Equal results share a verdict."""
-    first: dict[Identity, Destination] = {}
-    for each in destinations:
-        if isinstance(each.auth, Identity):
-            first.setdefault(each.auth, each)
+    """Requests credentials once per identity, without contacting any receiver.
+
+    Destinations with the same cloud provider and outcome are combined into one check result.
+    """
+    first_by_identity: dict[Identity, Destination] = {}
+    for destination in destinations:
+        if isinstance(destination.auth, Identity):
+            first_by_identity.setdefault(destination.auth, destination)
     async with Sender() as sender:
-        found = await asyncio.gather(
-            *(sender.authenticators.check_identity(each, identity) for identity, each in first.items())
+        outcomes = await asyncio.gather(
+            *(
+                sender.authenticators.check_identity(destination, identity)
+                for identity, destination in first_by_identity.items()
+            )
         )
-    faults = dict(zip(first, found, strict=True))
+    errors = dict(zip(first_by_identity, outcomes, strict=True))
     names: dict[tuple[str, str | None], list[str]] = {}
-    for each in destinations:
-        if isinstance(each.auth, Identity):
-            fault = faults[each.auth]
-            names.setdefault((each.auth.cloud, fault.detail if fault else None), []).append(each.name)
-    return [_verdict(cloud, why, own) for (cloud, why), own in names.items()]
+    for destination in destinations:
+        if isinstance(destination.auth, Identity):
+            error = errors[destination.auth]
+            names.setdefault((destination.auth.cloud, error.detail if error else None), []).append(destination.name)
+    return [_identity_result(cloud, detail, group) for (cloud, detail), group in names.items()]
 
 
-def _verdict(cloud: str, why: str | None, names: list[str]) -> CheckResult:
-    if why is not None:
-        return CheckResult("identity", "fault", f"{join_names(names)}: {why}")
+def _identity_result(cloud: str, detail: str | None, names: list[str]) -> CheckResult:
+    if detail is not None:
+        return CheckResult("identity", "fault", f"{join_names(names)}: {detail}")
     advice = f"`relay ping {names[0]}` shows whether the receiver accepts them"
     return CheckResult("identity", "ok", f"{join_names(names)}: obtained credentials for auth.{cloud}; {advice}")

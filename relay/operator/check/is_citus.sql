@@ -1,4 +1,4 @@
--- Whether this database is a node of Citus. The statements that name its catalog fail elsewhere.
+-- Whether this database is a Citus node. Check this first: queries on the Citus catalog fail on other databases.
 --
 -- locks   none.
 SELECT EXISTS (SELECT FROM pg_extension e WHERE e.extname = 'citus') AS is_citus

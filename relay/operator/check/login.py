@@ -1,4 +1,4 @@
-"""Checks how a cloud's identity logs in, once the database has accepted a login."""
+"""Checks the database login that uses a cloud identity. Runs after a connection has succeeded."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ from relay.operator.check_result import CheckResult
 
 
 def check_login(section: DatabaseSection) -> Iterator[CheckResult]:
-    """Yields how the database's login works, and whether its token is safe; nothing without an identity."""
+    """Reports the login method, and warns if a token goes to an unverified server. Applies only with `identity`."""
     if section.identity is None:
         return
     dsn = section.current_dsn()
@@ -22,16 +22,20 @@ def check_login(section: DatabaseSection) -> Iterator[CheckResult]:
         yield CheckResult(
             "login", "warning", "database.dsn has a password, so database.identity is not used: remove one"
         )
-    if names := sorted({*_unverified(dsn), *_unverified(section.current_listen_dsn())}):
-        sentence = (
+    if names := sorted({*_unverified_servers(dsn), *_unverified_servers(section.current_listen_dsn())}):
+        message = (
             f"the certificate of {', '.join(names)} is not verified, so anyone who intercepts the connection can "
             "steal a token: set sslmode=verify-full and sslrootcert"
         )
-        yield CheckResult("login", "warning", sentence)
+        yield CheckResult("login", "warning", message)
 
 
-def _unverified(dsn: str) -> list[str]:
+def _unverified_servers(dsn: str) -> list[str]:
     try:
-        return [each.name for each in token_servers(dsn) if each.is_unverified] if isinstance(dsn, IdentityDsn) else []
+        return (
+            [server.name for server in token_servers(dsn) if server.is_unverified]
+            if isinstance(dsn, IdentityDsn)
+            else []
+        )
     except NoTokenError:
-        return []  # the check of LISTEN reports it
+        return []  # the LISTEN check reports this error

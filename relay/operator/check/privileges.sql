@@ -36,7 +36,8 @@ WITH needed AS (
                    ('traffic', 'SELECT INSERT UPDATE DELETE')) AS t (name, privileges)
      UNION ALL
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',
-           has_sequence_privilege('outbox.job_id_seq', 'SELECT') AND has_sequence_privilege('outbox.operation_id_seq', 'SELECT')
+           has_sequence_privilege('outbox.job_id_seq', 'SELECT')
+           AND has_sequence_privilege('outbox.operation_id_seq', 'SELECT')
      UNION ALL
     SELECT 'SELECT and UPDATE on sequence outbox.idle',
            has_sequence_privilege('outbox.idle', 'SELECT') AND has_sequence_privilege('outbox.idle', 'UPDATE')

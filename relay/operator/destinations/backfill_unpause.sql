@@ -1,6 +1,7 @@
--- Drops the pause that a backfill keeps for its end (pause_set.sql), and records the operation.
+-- Cancels the operator's pause that would take effect when a running backfill ends (see pause_set.sql), and writes an
+-- audit log entry.
 --
--- locks   the backfill's row, which waits for a step.
+-- locks   the backfill's row; waits for a backfill batch in progress.
 -- index   backfill_pkey.
 WITH dropped AS (
     UPDATE outbox.backfill b

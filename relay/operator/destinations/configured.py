@@ -1,4 +1,4 @@
-"""How this process is configured to send to a destination, without credentials."""
+"""A destination's configuration in this process, in a form that is safe to display: without credentials."""
 
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
@@ -11,11 +11,12 @@ from relay.operator.status.snapshot import DestinationStatus
 
 @dataclass(frozen=True, slots=True)
 class RequestBranch:
-    """A request for the jobs whose topic matches `topic`. Its `path` includes the query parameters.
+    """The request template for jobs whose topic matches `topic`.
 
-    `path` follows that of the destination's URL. The statuses `also_delivered` count like 2xx. `body` is JSON text with
-    its fields and without secrets; it is empty if none is sent, and None if the payload is. Without `content_type`, the
-    job's own is sent.
+    `path` is appended to the destination's URL, and includes the query parameters. The statuses in `also_delivered`
+    count as success, like 2xx. `body` is the JSON template with its placeholders and without secrets. It is empty if no
+    body is sent, and None if the payload is sent unchanged. If `content_type` is None, the job's own content type is
+    used.
     """
 
     topic: str
@@ -29,9 +30,9 @@ class RequestBranch:
 
 @dataclass(frozen=True, slots=True)
 class RequestForm(RequestBranch):
-    """An entry of the setting `requests`, with the same fields as a RequestBranch.
+    """An entry of the `requests` setting: a RequestBranch with an optional condition.
 
-    `when` is a filter as JSON text. If a payload does not match it, `otherwise` is sent instead.
+    `when` is a filter as JSON text. If a payload does not match the filter, `otherwise` is sent instead.
     """
 
     when: str | None = None
@@ -40,11 +41,12 @@ class RequestForm(RequestBranch):
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """The URL, the limits, the retry policy and the rules of a destination. A limit of None is no limit.
+    """A destination's URL, limits, retry policy and rules. A limit of None means unlimited.
 
-    The URL is shown without its query, and only its host if it is a secret. The limits whose name ends in `_total`
-    apply to all replicas together, the others to each. `filter` and `success_when` are JSON text. The first of
-    `requests` that matches a job's topic applies. `early_off_by` has the keys of `retry` that turn early tries off.
+    The URL is shown without its query string, or as only its host if the URL is a secret. Limits whose names end in
+    `_total` apply to all replicas together, and the other limits apply per replica. `filter` and `success_when` are
+    JSON text. The first entry of `requests` that matches a job's topic applies. `early_off_by` lists the `retry`
+    settings that disable early tries.
     """
 
     url: str
@@ -69,14 +71,14 @@ class Configured:
 
 @dataclass(frozen=True, slots=True)
 class DestinationView:
-    """A destination, and how this process is configured to send to it; None if it is not."""
+    """A destination's status and configuration. `configured` is None if this process does not configure it."""
 
     status: DestinationStatus
     configured: Configured | None
 
 
 def describe_config(destination: Destination) -> Configured:
-    """Returns what may be shown of a destination's configuration."""
+    """Returns the parts of a destination's configuration that are safe to display."""
     return Configured(
         display_url(destination),
         destination.deadline_s,
@@ -90,7 +92,7 @@ def describe_config(destination: Destination) -> Configured:
         destination.max_age_s,
         list(destination.latest_only),
         destination.filter.text if destination.filter else None,
-        list(map(_shown_form, destination.requests)),
+        list(map(_describe_template, destination.requests)),
         list(destination.early_off_by),
         sorted(destination.statuses.success),
         sorted(destination.statuses.rate_limit),
@@ -99,22 +101,30 @@ def describe_config(destination: Destination) -> Configured:
     )
 
 
-def _shown_form(form: model.RequestTemplate) -> RequestForm:
+def _describe_template(template: model.RequestTemplate) -> RequestForm:
     return RequestForm(
-        **asdict(_shown_branch(form)),
-        when=form.when.text if form.when else None,
-        otherwise=_shown_branch(form.otherwise) if form.otherwise else None,
+        **asdict(_describe_branch(template)),
+        when=template.when.text if template.when else None,
+        otherwise=_describe_branch(template.otherwise) if template.otherwise else None,
     )
 
 
-def _shown_branch(form: model.RequestTemplate) -> RequestBranch:
-    body = form.body.text if form.body else None
-    check = form.success_when.text if form.success_when else None
-    return RequestBranch(form.topic, form.method, form.path, form.also_delivered, body, form.content_type, check)
+def _describe_branch(template: model.RequestTemplate) -> RequestBranch:
+    body = template.body.text if template.body else None
+    success_when = template.success_when.text if template.success_when else None
+    return RequestBranch(
+        template.topic,
+        template.method,
+        template.path,
+        template.also_delivered,
+        body,
+        template.content_type,
+        success_when,
+    )
 
 
 def display_url(destination: Destination) -> str:
-    """Returns the URL without its query, which may have a credential; of a URL that is a secret, only the host."""
+    """Returns the URL without its query string, which may contain a credential. A secret URL is cut after the host."""
     scheme, _, rest = destination.url.partition("://")
     host, _, target = rest.partition("/")
     if f"/{target}" in destination.redactions:

@@ -1,4 +1,4 @@
--- Adds a destination without topics unless it is there, so that it can be paused before `relay sync` registers it.
+-- Inserts a destination without topics if it does not exist, so that it can be paused before `relay sync` registers it.
 --
 -- locks   the new row.
 -- index   destination_pkey.

@@ -1,14 +1,16 @@
--- An operator pauses a destination for every replica. This replaces the reason and the end of any earlier pause, and is
--- recorded unless both stay the same. The pause ends after `for_s` seconds (heartbeat.sql); if that is null, resume.sql ends
--- it.
+-- Pauses a destination on all replicas, replacing the reason and end time of any earlier pause. Writes an audit log
+-- entry unless both are unchanged. The pause ends after `for_s` seconds (heartbeat.sql) or, if `for_s` is null, when
+-- resume.sql runs.
 --
--- A backfill needs its own pause to last until it ends. So the backfill's row keeps the operator's pause until then.
+-- A running backfill has its own pause, which must last until the backfill ends. In that case the operator's pause is
+-- stored in the backfill's row, and takes effect afterward.
 --
--- Returns whether anything changed, the reason of the earlier pause, the end, and whether a backfill runs.
+-- Returns whether anything changed, the earlier pause's reason, the end time, and whether a backfill is running.
 --
--- locks   the destination's row, after destination_lock.sql; the row of its backfill, which waits for a step.
+-- locks   the destination's row, after destination_lock.sql; then the backfill's row, waiting for a backfill batch in
+--         progress.
 -- index   destination_pkey; backfill_pkey.
-WITH asked AS (
+WITH requested AS (
     SELECT u.until,
            %(why)s || coalesce(to_char(u.until AT TIME ZONE 'UTC', ' ("until" YYYY-MM-DD HH24:MI:SS"Z)"'), '') AS why
       FROM (SELECT now() + %(for_s)s::float8 * interval '1 s' AS until) u
@@ -16,7 +18,7 @@ WITH asked AS (
 pause AS MATERIALIZED (
     SELECT d.name, a.why, a.until, e.why AS earlier_why, b.destination IS NOT NULL AS backfilled,
            (a.why, a.until) IS DISTINCT FROM (e.why, e.until) AS changed
-      FROM asked a
+      FROM requested a
       JOIN outbox.destination d ON d.name = %(name)s
       LEFT JOIN outbox.backfill b ON b.destination = d.name AND b.ended_at IS NULL
      CROSS JOIN LATERAL (
@@ -32,7 +34,7 @@ paused AS (
       FROM pause p
      WHERE d.name = p.name AND p.changed AND (NOT p.backfilled OR d.paused_at IS NULL)
 ),
-kept AS (
+stored_in_backfill AS (
     UPDATE outbox.backfill b
        SET pause_why = p.why, pause_until = p.until
       FROM pause p

@@ -1,9 +1,9 @@
--- Registers destinations as configured, retired ones included. Records an operation if more than the generation
--- changes. Leaves a destination as it is while it is backfilled.
+-- Upserts the configured destinations, reactivating any that are retired. Writes an audit log entry if anything other
+-- than the generation changes. Skips destinations that are being backfilled.
 --
--- locks   the rows, after registry_lock.sql, so this statement's snapshot has their previous state.
+-- locks   the destination rows, after registry_lock.sql, so that this statement's snapshot shows their previous state.
 -- index   destination_pkey; backfill_pkey.
--- order   the operations by name; without ORDER BY, their order would depend on the plan of the join.
+-- order   audit log entries by name. Without ORDER BY, their order would depend on the join plan.
 WITH registered AS (
     INSERT INTO outbox.destination AS d (name, topics, on_dead, generation)
     SELECT r.name, ARRAY(SELECT jsonb_array_elements_text(r.topics)), r.on_dead, %(generation)s

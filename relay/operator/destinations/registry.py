@@ -1,4 +1,7 @@
-"""The registry of destinations: registers, retires, pauses and resumes them. The engine does not use it."""
+"""Operator actions on the destination registry (outbox.destination): register, retire, pause and resume.
+
+The delivery engine does not use this module.
+"""
 
 import re
 from collections.abc import Collection, Sequence
@@ -26,11 +29,11 @@ from relay.rules.matching.topics import find_uncovered
 from relay.text.escaping import printable
 from relay.text.typos import suggest_name
 
-# The first release that knows the setting `requests`.
+# The first release that supports the `requests` setting.
 _REQUESTS_SINCE = (1, 2)
-# The same for its keys `body`, `content_type` and `send_body`.
+# The first release that supports `body`, `content_type` and `send_body` in `requests`.
 _BODIES_SINCE = (1, 5)
-# The same for `when`, `otherwise` and `query`.
+# The first release that supports `when`, `otherwise` and `query` in `requests`.
 _CONDITIONS_SINCE = (1, 14)
 
 
@@ -48,10 +51,10 @@ class RegisteredDestination:
 
 @dataclass(frozen=True, slots=True)
 class PauseResult:
-    """The result of an operator's pause, which ends by itself at `until`.
+    """The result of pausing a destination. The pause ends automatically at `until`, if set.
 
-    It is not `changed` if the destination had this very pause. `earlier_why` is the reason of the pause that it had. If
-    it is being `backfilled`, it stays paused at least until that ends.
+    `changed` is false if an identical pause was already in place. `earlier_why` is the reason of the previous pause, if
+    any. `backfilled` is true during a backfill, which keeps the destination paused at least until the backfill ends.
     """
 
     changed: bool
@@ -64,11 +67,12 @@ class PauseResult:
 class SyncResult:
     """The result of `relay sync`.
 
-    `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
-    are registered, but missing from the configuration. `left` tells what remains of each destination to retire, even
-    if it was retired before. `inherited` has the jobs that were there for a name before it was registered now.
-    `catalogue` says whether the topics or settings of endpoints were changed. `dropped` has the topics that each
-    destination got until now, with `ep.*` for the catalogue, and `on_dead` the new value where that has changed.
+    `locked` lists destinations that were skipped because another session holds their row locks. `not_configured` lists
+    destinations that are registered but missing from the configuration. `left` counts the remaining jobs of each
+    destination to retire, even if it was already retired. `inherited` counts the jobs that already existed under a
+    newly registered name. `catalogue` is true if the endpoint topic catalog or the endpoint settings changed. `dropped`
+    lists the topics that each destination no longer receives, with `ep.*` standing for the catalog. `on_dead` gives the
+    new value for each destination whose `on_dead` setting changed.
     """
 
     registered: list[str]
@@ -77,22 +81,22 @@ class SyncResult:
     not_configured: list[str]
     left: list[RemainingJobs]
     inherited: list[InheritedJobs]
-    catalogue: bool = False
+    catalog_changed: bool = False
     dropped: dict[str, list[str]] = field(default_factory=dict)
     on_dead: dict[str, str] = field(default_factory=dict)
 
 
 class Destinations:
-    """The registered destinations. The audit log names `actor` for each change."""
+    """Reads and changes the destination registry. Changes are recorded in the audit log under `actor`."""
 
     def __init__(self, database: Database, *, actor: str = "unknown") -> None:
         self._database = database
         self._actor = actor
 
     async def registered(self) -> list[RegisteredDestination]:
-        """Returns every registered destination by name, including retired ones."""
+        """Returns all registered destinations sorted by name, including retired ones."""
         [rows] = await self._database.transact(("registry", {}))
-        return _registered(rows)
+        return _parse_registry(rows)
 
     async def sync(
         self,
@@ -105,41 +109,43 @@ class Destinations:
     ) -> SyncResult:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
-        Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
-        generation, if a destination to retire is still configured or was never registered, or if a live replica would
-        ignore the rules or the `requests` of a destination, or the `endpoints`. Without `skip_locked`, a locked
-        destination raises one of CONFLICTS, and nothing is changed either.
+        Other destinations are not changed. Raises RelayError and changes nothing if the registry has a higher
+        generation, if a destination to retire is still configured or was never registered, or if a live replica is too
+        old to support a destination's discard rules, its `requests`, or `endpoints`. If `skip_locked` is false, a
+        locked destination raises one of CONFLICT_ERRORS, and nothing is changed.
         """
         configured = {d.name: d for d in destinations}
-        deploy = {"generation": generation, "actor": self._actor}
+        common = {"generation": generation, "actor": self._actor}
         replaced: dict[str, RegisteredDestination] = {}
 
-        async def write(some: Sequence[str], *, wait_for_locks: bool) -> list[str]:
+        async def write(batch: Sequence[str], *, wait_for_locks: bool) -> list[str]:
             async with self._database.transaction(wait_for_locks=wait_for_locks) as transaction:
                 await transaction.fetch("registry_lock", {})
-                known = _registered(await transaction.fetch("registry", {}))
-                _refuse(set(configured), known, generation, retire)
-                wanted = [configured[name] for name in some if name in configured]
+                known = _parse_registry(await transaction.fetch("registry", {}))
+                _validate_sync(set(configured), known, generation, retire)
+                to_register = [configured[name] for name in batch if name in configured]
                 columns = {
-                    "names": [each.name for each in wanted],
-                    "topics": [as_jsonb(list(each.topics)) for each in wanted],
-                    "on_dead": [each.on_dead for each in wanted],
+                    "names": [each.name for each in to_register],
+                    "topics": [as_jsonb(list(each.topics)) for each in to_register],
+                    "on_dead": [each.on_dead for each in to_register],
                 }
-                registered = await transaction.fetch("register", {**columns, **deploy})
-                unwanted = [name for name in some if name not in configured]
-                retired = await transaction.fetch("retire", {"names": unwanted, **deploy})
+                registered = await transaction.fetch("register", {**columns, **common})
+                to_retire = [name for name in batch if name not in configured]
+                retired = await transaction.fetch("retire", {"names": to_retire, **common})
             written = {row.name for row in registered}
             replaced.update({each.name: each for each in known if each.name in written and not each.retired})
             return [row.name for row in (*registered, *retired)]
 
-        # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
+        # Validate even if there is nothing to write. `write` validates again under the lock, in case of concurrent
+        # deployments.
         before = await self.registered()
-        _refuse(set(configured), before, generation, retire)
+        _validate_sync(set(configured), before, generation, retire)
         await self.reject_unsupported_settings(destinations)
         if endpoints is not None:
             await require_syncable(self._database, endpoints, generation=generation)
-        # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
-        inherited = await self._inherited(_new_names(destinations, before))
+        # Count existing jobs first. Once a name is registered, replicas may start sending those jobs, and new jobs are
+        # routed to it.
+        inherited = await self._inherited_jobs(_new_names(destinations, before))
         locked: list[str] = []
         names = sorted({*configured, *retire})
         changed = sorted(
@@ -151,7 +157,7 @@ class Destinations:
         dropped = {
             name: find_uncovered(each.topics, configured[name].topics) for name, each in sorted(replaced.items())
         }
-        catalogue, dropped[ALL_ENDPOINTS] = await self._sync_catalogue(endpoints, generation)
+        catalog_changed, dropped[ALL_ENDPOINTS] = await self._sync_catalog(endpoints, generation)
         return SyncResult(
             registered=[name for name in changed if name in configured],
             retired=[name for name in changed if name not in configured],
@@ -159,9 +165,9 @@ class Destinations:
             not_configured=sorted(others),
             left=count_remaining(await self.status(), retire) if retire else [],
             inherited=[each for each in inherited if each.destination in changed],
-            catalogue=catalogue,
+            catalogue=catalog_changed,
             dropped={name: lost for name, lost in dropped.items() if lost},
-            # A row that only a pause has added has no topics, and an `on_dead` that nobody chose.
+            # Skip rows without topics: a pause created them, so their `on_dead` is only the column default.
             on_dead={
                 name: configured[name].on_dead
                 for name, each in sorted(replaced.items())
@@ -169,82 +175,85 @@ class Destinations:
             },
         )
 
-    async def _sync_catalogue(self, policy: EndpointPolicy | None, generation: int) -> tuple[bool, list[str]]:
-        """Returns whether the catalogue or the settings of endpoints were changed, and the topics that were removed."""
+    async def _sync_catalog(self, policy: EndpointPolicy | None, generation: int) -> tuple[bool, list[str]]:
+        """Syncs the endpoint topic catalog and settings. Returns whether they changed, and the removed topics."""
         if policy is None:
             return False, []
-        before = {each.name for each in await list_topics(self._database)}
+        before = {topic.name for topic in await list_topics(self._database)}
         changed = await sync_catalog(self._database, policy, generation=generation, actor=self._actor)
-        return changed, sorted(before - {each.name for each in policy.topics}) if changed else []
+        return changed, sorted(before - {topic.name for topic in policy.topics}) if changed else []
 
     async def unsupported_settings_error(self, destinations: Sequence[Destination]) -> str | None:
-        """Returns a sentence if these destinations have rules or `requests`, which a running replica would ignore."""
+        """Returns an error message if a replica is too old to support these destinations' settings, or None."""
         return (
-            await self._ignored_discards(destinations)
-            or await self._ignored_requests(destinations)
-            or await self._ignored_bodies(destinations)
-            or await self._ignored_conditions(destinations)
+            await self._unsupported_discards_error(destinations)
+            or await self._unsupported_requests_error(destinations)
+            or await self._unsupported_bodies_error(destinations)
+            or await self._unsupported_conditions_error(destinations)
         )
 
-    async def _replicas_before(self, release: tuple[int, int]) -> list[str]:
+    async def _replicas_older_than(self, release: tuple[int, int]) -> list[str]:
         replicas, last, earlier = await self._database.transact(("replicas", {}), ("last_visit", {}), ("visitors", {}))
-        # A visitor counts beside connected replicas too, since it connects when it finds work.
+        # Include replicas that only visit the database, even if others are connected: a visiting replica also starts
+        # delivering when it finds work.
         versions = {row.seen_by: row.version for row in (*earlier, *last)}
         versions |= {row.name: row.version for row in replicas}
-        return [printable(name) for name, version in versions.items() if _release(version) < release]
+        return [printable(name) for name, version in versions.items() if _major_minor(version) < release]
 
-    async def _ignored_conditions(self, destinations: Sequence[Destination]) -> str | None:
-        having = [each.name for each in destinations if any(form.has_when_or_query for form in each.requests)]
-        if not having or not (older := await self._replicas_before(_CONDITIONS_SINCE)):
+    async def _unsupported_conditions_error(self, destinations: Sequence[Destination]) -> str | None:
+        affected = [each.name for each in destinations if any(template.has_when_or_query for template in each.requests)]
+        if not affected or not (older := await self._replicas_older_than(_CONDITIONS_SINCE)):
             return None
         return (
-            f"the requests of {', '.join(having)} set when or query, but replicas of an earlier release are running "
+            f"the requests of {', '.join(affected)} set when or query, but replicas of an earlier release are running "
             f"or visiting ({', '.join(older)}) and would send jobs without these settings; upgrade all replicas "
             "first, then add the setting"
         )
 
-    async def _ignored_bodies(self, destinations: Sequence[Destination]) -> str | None:
-        having = [each.name for each in destinations if any(form.overrides_content for form in each.requests)]
-        if not having or not (older := await self._replicas_before(_BODIES_SINCE)):
+    async def _unsupported_bodies_error(self, destinations: Sequence[Destination]) -> str | None:
+        affected = [each.name for each in destinations if any(template.overrides_content for template in each.requests)]
+        if not affected or not (older := await self._replicas_older_than(_BODIES_SINCE)):
             return None
         return (
-            f"the requests of {', '.join(having)} set body, content_type or send_body, but replicas of an earlier "
+            f"the requests of {', '.join(affected)} set body, content_type or send_body, but replicas of an earlier "
             f"release are running or visiting ({', '.join(older)}) and would send the unmodified payload; upgrade all "
             "replicas first, then add the setting"
         )
 
-    async def _ignored_requests(self, destinations: Sequence[Destination]) -> str | None:
-        if not (having := [f"{each.name} sets requests" for each in destinations if each.requests]):
+    async def _unsupported_requests_error(self, destinations: Sequence[Destination]) -> str | None:
+        if not (affected := [f"{each.name} sets requests" for each in destinations if each.requests]):
             return None
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         versions = {row.name: row.version for row in replicas}
         if sleep := sleep_status(visits, replicas):
             versions[sleep.seen_by] = sleep.version
         if not (
-            older := [printable(name) for name, version in versions.items() if _release(version) < _REQUESTS_SINCE]
+            older := [printable(name) for name, version in versions.items() if _major_minor(version) < _REQUESTS_SINCE]
         ):
             return None
         return (
-            f"{', '.join(having)}, but replicas of an earlier release are running ({', '.join(older)}) and would POST "
-            "every job to the base url; upgrade all replicas first, then add the setting"
+            f"{', '.join(affected)}, but replicas of an earlier release are running ({', '.join(older)}) and would "
+            "POST every job to the base url; upgrade all replicas first, then add the setting"
         )
 
-    async def _ignored_discards(self, destinations: Sequence[Destination]) -> str | None:
-        ruled = [f"{each.name} sets {' and '.join(rules)}" for each in destinations if (rules := enabled_rules(each))]
-        [replicas] = await self._database.transact(("replicas", {})) if ruled else [[]]
+    async def _unsupported_discards_error(self, destinations: Sequence[Destination]) -> str | None:
+        affected = [
+            f"{each.name} sets {' and '.join(rules)}" for each in destinations if (rules := enabled_rules(each))
+        ]
+        [replicas] = await self._database.transact(("replicas", {})) if affected else [[]]
         if not (older := [printable(row.name) for row in replicas if not row.knows_rules]):
             return None
         return (
-            f"{', '.join(ruled)}, but replicas of an earlier release are running ({', '.join(older)}) and would send "
-            "the jobs that these settings discard; upgrade all replicas first, then add the settings"
+            f"{', '.join(affected)}, but replicas of an earlier release are running ({', '.join(older)}) and would "
+            "send the jobs that these settings discard; upgrade all replicas first, then add the settings"
         )
 
     async def reject_unsupported_settings(self, destinations: Sequence[Destination]) -> None:
-        """Raises RelayError with the sentence of `unsupported_settings_error`, if there is one."""
-        if sentence := await self.unsupported_settings_error(destinations):
-            raise RelayError(f"{sentence}; nothing was changed")
+        """Raises RelayError if `unsupported_settings_error` returns a message."""
+        if message := await self.unsupported_settings_error(destinations):
+            raise RelayError(f"{message}; nothing was changed")
 
-    async def _inherited(self, names: Collection[str]) -> list[InheritedJobs]:
+    async def _inherited_jobs(self, names: Collection[str]) -> list[InheritedJobs]:
         if not names:
             return []
         found = count_remaining(await self.status(), names)
@@ -252,22 +261,22 @@ class Destinations:
         return [InheritedJobs(each.destination, each.waiting, each.running, each.dead, each.cap, now) for each in found]
 
     async def reject_unknown(self, destination: str, configured: Collection[str]) -> None:
-        """Raises RelayError for a destination that is neither configured nor registered, such as a misspelt one."""
+        """Raises UnknownDestinationError if the destination is neither configured nor registered, as with a typo."""
         known = {*configured, *(r.name for r in await self.registered())}
         if destination not in known:
             raise UnknownDestinationError(unknown_destination_error(destination, known))
 
     async def reject_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
-        """Like `reject_unknown`, for a selection of jobs, which may also name an endpoint."""
+        """Like `reject_unknown`, but for a job filter, where `destination` may also name an endpoint."""
         if is_endpoint(destination):
             await find_tenant(self._database, destination)
         else:
             await self.reject_unknown(destination, configured)
 
     async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> PauseResult:
-        """Stops every replica from claiming jobs of a destination, for `for_s` seconds or until `resume`.
+        """Stops all replicas from claiming a destination's jobs, for `for_s` seconds or until `resume` is called.
 
-        Requests in flight are finished. This replaces the reason and the end of any earlier pause.
+        Requests in flight finish normally. Replaces the reason and end time of any earlier pause.
         """
         pause = {"name": destination, "why": why, "for_s": for_s, "actor": self._actor}
         _, _, [row] = await self._database.transact(
@@ -280,13 +289,15 @@ class Destinations:
     ) -> bool:
         """Ends a pause. Returns false if the destination was not paused.
 
-        With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s. If
-        it `sends_retry`, a waiting retry then becomes due unless a job is. Raises RelayError during a backfill, whose
-        end then resumes the destination in spite of an earlier pause.
+        If `now` is true, all replicas also stop waiting for the circuit breaker or a Retry-After within 5 s. If
+        `sends_retry` is true as well and no job is due, the next waiting retry is made due.
+
+        Raises RelayError during a backfill, but first cancels any operator pause, so that the destination resumes when
+        the backfill ends.
         """
         resume = {"name": destination, "actor": self._actor, "why": why}
         await self._database.transact(("backfill_unpause", resume))
-        await self._refuse_backfilled(destination)
+        await self._reject_if_backfilling(destination)
         retry = [("resume_early_try", resume)] if sends_retry else []
         end_waits = [("resume_now", resume), *retry] if now else []
         found, *_ = await self._database.transact(("resume", resume), *end_waits)
@@ -296,56 +307,56 @@ class Destinations:
     async def forecast(
         self, destination: str, verb: Literal["pause", "resume"], *, now: bool = False, may_count: bool = True
     ) -> Forecast:
-        """Returns what a pause or resumption would change. Raises RelayError if it would be refused."""
+        """Dry run of a pause or resume: returns what would change. Raises RelayError if it would be rejected."""
         if verb == "resume":
-            await self._refuse_backfilled(destination)
+            await self._reject_if_backfilling(destination)
         return forecast(await self.status(may_count=may_count), destination, verb, now=now)
 
-    async def _refuse_backfilled(self, destination: str) -> None:
+    async def _reject_if_backfilling(self, destination: str) -> None:
         if destination in await backfilling_destinations(self._database):
             raise RelayError(f"{destination} is being backfilled and will resume when the backfill finishes")
 
     async def status(self, *, may_count: bool = True) -> Status:
-        """Returns a snapshot of the outbox. It `may_count` a large backlog by itself, where the replicas have not."""
+        """Returns the outbox status. `may_count` allows counting a large backlog if the replicas have not done so."""
         return await load_status(self._database, len(await self.registered()), may_count=may_count)
 
     async def is_asleep(self) -> bool:
-        """Whether replicas only visit the database."""
+        """Whether the database is sleeping: no replica stays connected, and replicas only check it periodically."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         return sleep_status(visits, replicas) is not None
 
     async def served_names(self) -> set[str] | None:
-        """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
+        """Returns the destination names configured on live or visiting replicas, or None if there are no replicas."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         visited = {name for name in visit_intervals_s(visits) if is_visited(name, visits, replicas)}
         return visited.union(*(row.destinations for row in replicas)) if replicas or visits else None
 
 
 def unknown_destination_error(destination: str, known: Collection[str]) -> str:
-    """Returns the error message for an unknown destination, with the intended name or all known names."""
+    """Returns the error message for an unknown destination, which suggests a similar name or lists all names."""
     if is_endpoint(destination):
         return (
             f"{destination} is an endpoint, but this operation requires a configured destination; see "
             "`relay endpoint -h`"
         )
-    near = suggest_name(destination, known)
-    hint = f"did you mean {near}?" if near else f"known destinations: {', '.join(sorted(known)) or 'none'}"
+    suggestion = suggest_name(destination, known)
+    hint = f"did you mean {suggestion}?" if suggestion else f"known destinations: {', '.join(sorted(known)) or 'none'}"
     return f"there is no destination {destination}; {hint}"
 
 
-def _release(version: str) -> tuple[int, ...]:
-    """Returns the major and the minor number of a version."""
+def _major_minor(version: str) -> tuple[int, ...]:
+    """Returns the major and minor numbers of a version string."""
     return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
 
 
-def _registered(rows: Sequence[Row]) -> list[RegisteredDestination]:
+def _parse_registry(rows: Sequence[Row]) -> list[RegisteredDestination]:
     return [row.into(RegisteredDestination, topics=tuple(row.topics)) for row in rows]
 
 
 def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDestination]) -> set[str]:
-    """Returns the names of the configured destinations that are not registered, are retired, or get their first topics.
+    """Returns the configured destinations that are unregistered, are retired, or are getting their first topics.
 
-    A destination has no topics if only a pause has added it, or if it was about to be removed.
+    A registered destination has no topics if it was created by a pause, or if it was being prepared for removal.
     """
     topics = {each.name: each.topics for each in known if not each.retired}
     return {each.name for each in configured if each.name not in topics or (each.topics and not topics[each.name])}
@@ -361,12 +372,14 @@ def reject_older_generation(known: Sequence[RegisteredDestination], generation: 
         )
 
 
-def _refuse(
+def _validate_sync(
     configured: set[str], known: Sequence[RegisteredDestination], generation: int, retire: Sequence[str]
 ) -> None:
     reject_older_generation(known, generation)
-    if still := sorted(configured & set(retire)):
-        raise RelayError(f"{', '.join(still)}: still configured; remove it from the configuration before you retire it")
+    if still_configured := sorted(configured & set(retire)):
+        raise RelayError(
+            f"{', '.join(still_configured)}: still configured; remove it from the configuration before you retire it"
+        )
     names = {each.name for each in known}
     if unknown := sorted(set(retire) - names):
         raise RelayError(

@@ -1,5 +1,5 @@
--- Resumes a paused destination and records the operation. Returns the name if the destination was paused. Changes
--- nothing during its backfill.
+-- Resumes a paused destination and writes an audit log entry. Returns the name if the destination was paused. Does
+-- nothing while the destination is being backfilled.
 --
 -- locks   the destination's row.
 -- index   destination_pkey; backfill_pkey.

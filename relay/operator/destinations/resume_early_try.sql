@@ -1,6 +1,7 @@
--- Makes the next retry of a destination due unless a job is, so that `resume --now` always causes a request. The job
--- keeps its planned attempt, so that request is an early try. After a broken connection it waits for its `not_before`,
--- since the receiver may still be at work. Nothing changes while a replica is alive that would charge the try.
+-- Makes a destination's next retry due if none of its jobs is due, so that `resume --now` always causes a request. The
+-- job keeps its planned attempt, so the request is an early try, which does not count as an attempt. A job whose last
+-- request got no response still waits until `not_before`, because the receiver may still be processing that request.
+-- Does nothing while an older replica is running that would count the early try as an attempt.
 --
 -- locks   the job, SKIP LOCKED.
 -- index   job_due, the first row of each range; job_pkey.

@@ -1,5 +1,6 @@
--- Makes every replica send to a destination at once: it ends the waits of their circuit breakers and of a Retry-After
--- (heartbeat.sql). Records the operation. wake.sql follows, so that replicas read this before their next heartbeat.
+-- Signals all replicas to stop waiting for a destination's circuit breaker or Retry-After, and writes an audit log
+-- entry. Replicas read `resumed_at` in heartbeat.sql. The caller then runs wake.sql, so that they do not wait for their
+-- next scheduled heartbeat.
 --
 -- locks   the destination's row.
 -- index   destination_pkey.

@@ -1,9 +1,9 @@
--- Retires destinations by name and records the operations. No new jobs are routed to them. Their jobs stay and are
--- listed.
+-- Retires destinations by name and writes audit log entries. New jobs are no longer routed to them, but their existing
+-- jobs are kept and still appear in listings.
 --
 -- locks   the rows, after registry_lock.sql.
 -- index   destination_pkey.
--- order   the operations by name.
+-- order   audit log entries by name.
 WITH retired AS (
     UPDATE outbox.destination
        SET retired_at = now(), generation = %(generation)s

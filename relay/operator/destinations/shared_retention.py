@@ -1,4 +1,4 @@
-"""The warning of `relay sync` and `relay check` that retention also affects other services' destinations."""
+"""The warning in `relay sync` and `relay check` that retention also affects other services' destinations."""
 
 from collections.abc import Collection
 
@@ -8,7 +8,7 @@ from relay.text.times import exact_duration
 
 
 def retention_warning(retention: RetentionSection, not_configured: Collection[str]) -> str | None:
-    """Returns the warning if any destinations are registered but `not_configured`."""
+    """Returns the warning, or None if `not_configured` (registered destinations missing from the config) is empty."""
     if not not_configured:
         return None
     return (

@@ -1,4 +1,5 @@
--- The recent visitors whose row a replica of another version has replaced (visit.sql).
+-- Returns the name and version of replicas that recently visited this sleeping database, but whose outbox.visit row has
+-- since been overwritten by a replica of another version (see visit.sql).
 --
 -- locks   none.
 -- index   visit_pkey: at most one row.

@@ -1,1 +1,1 @@
-"""The findings: the problems that need attention, which `relay status`, `relay check`, dashboard and API show."""
+"""Findings: diagnosed problems that need attention, shown by `relay status`, `relay check`, the dashboard and API."""

@@ -1,4 +1,7 @@
-"""Reads a database, and applies the rule of the findings. Only `may_count` costs more with a larger backlog."""
+"""Loads the diagnostic facts from a database, and applies the finding rules to them.
+
+The cost does not grow with the backlog, unless `may_count` is true.
+"""
 
 import contextlib
 from collections.abc import Mapping
@@ -33,7 +36,7 @@ from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import parse_findings
 from relay.text.messages import Advice
 
-#: How many retries of one priority are read to count their entities, for all destinations together.
+#: The maximum number of retries per priority that are read to count their entities, shared among all destinations.
 RETRIES_CAP = 1_000
 #: How many audit log entries are searched for the sync that removed a topic from the catalog.
 OPERATIONS_CAP = 10_000
@@ -42,31 +45,31 @@ OPERATIONS_CAP = 10_000
 async def diagnose(
     database: Database, expected: ExpectedConfig, *, may_count: bool = False, progress: ProgressCallback = no_progress
 ) -> Status:
-    """Returns the status with its `findings`, and the `last_error` of each destination.
+    """Returns the status with its `findings` and each destination's `last_error` filled in.
 
-    A command `may_count` the whole backlog by itself, where the replicas have not, and then tells its `progress`.
+    If `may_count` is true and the replicas have not counted the whole backlog, counts it and reports to `progress`.
     """
     registered = len(await Destinations(database).registered())
     status, count = await load_status_and_count(database, registered, may_count=may_count, progress=progress)
-    facts = await _facts(database, status, count, expected)
+    facts = await _load_facts(database, status, count, expected)
     destinations = [replace(each, last_error=destination_rules.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
     found = [*outbox_rules.findings(status, facts), *destination_rules.findings(status, facts)]
-    if of_vacuum := outbox_rules.vacuum_finding(status.vacuum_holder, await _aged_table(database)):
-        found.append(of_vacuum)
+    if vacuum := outbox_rules.vacuum_finding(status.vacuum_holder, await _table_finding(database)):
+        found.append(vacuum)
     return replace(status, findings=sort_by_severity(found), next_timer_at=facts.next_timer_at)
 
 
 async def sample_job_hashes(database: Database) -> frozenset[int]:
-    """Returns the hashes by which `relay.multidb.findings.copies` recognises a copy."""
+    """Returns hashes of sampled jobs, which `copy_findings` compares to detect that one database is a copy."""
     [rows] = await database.transact(("sampled_jobs", {}))
-    return frozenset(each for (each,) in rows)
+    return frozenset(job_hash for (job_hash,) in rows)
 
 
 def precheck_statement(expected: ExpectedConfig) -> tuple[str, Parameters]:
-    """Returns the statement whose only value is false if `examine` would find nothing in a sleeping database."""
+    """Returns a cheap statement for a sleeping database. If it returns false, `diagnose` would find nothing."""
     return "may_have_findings", {
-        "topics": as_jsonb({name: list(each) for name, each in expected.topics.items()}),
+        "topics": as_jsonb({name: list(topics) for name, topics in expected.topics.items()}),
         "endpoint_topics": list(expected.endpoint_topics),
         "sends_deletes": bool(expected.delete_subscribers),
         "age": table_rules.XID_AGE_THRESHOLD,
@@ -76,12 +79,12 @@ def precheck_statement(expected: ExpectedConfig) -> tuple[str, Parameters]:
     }
 
 
-async def _facts(
+async def _load_facts(
     database: Database, status: Status, count: BacklogCount | None, expected: ExpectedConfig
 ) -> FindingFacts:
     with_jobs = [each.name for each in status.destinations if each.due or each.retrying or each.running or each.dead]
     counted = [count.for_destination(name) if count else JobCounts() for name in with_jobs]
-    named = {
+    example_parameters = {
         "destinations": with_jobs,
         "failing_ids": [each.failing_id for each in counted],
         "death_ids": [each.death_id for each in counted],
@@ -91,13 +94,17 @@ async def _facts(
     [outbox], registry, jobs, reported, visits, missing = await database.transact(
         ("finding_outbox", {}),
         ("finding_registry", {}),
-        ("finding_jobs", {**named, "running": status.vacuum_holder is None}),
+        ("finding_jobs", {**example_parameters, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
         ("last_visit", {}),
         ("finding_catalog", {"topics": list(unpublished), "limit": OPERATIONS_CAP}),
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
-    wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
+    expected_names = {
+        *expected.topics,
+        *(row.name for row in registry),
+        *(status.asleep.destinations if status.asleep else ()),
+    }
     every_s = visit_intervals_s(visits)
     backfills = await list_backfills(database) if any(each.paused_at for each in registered.values()) else []
     captures = await captures_with_errors(database)
@@ -105,15 +112,15 @@ async def _facts(
         FindingFacts,
         endpoints_due_since=await _endpoints_due_since(database, status, every_s),
         full_counts=count.counts if count and count.complete else {},
-        failing_topics=await _failing_topics(database, status),
-        retries=await _retries(database, [row.name for row in jobs if row.failing_id]),
+        failing_topics=await _load_failing_topics(database, status),
+        retries=await _count_retries(database, [row.name for row in jobs if row.failing_id]),
         backfills={each.destination: each for each in backfills if not each.ended},
         missing_topics=[row.into(MissingTopic) for row in missing],
         expected=expected,
         registry=registered,
-        unregistered=frozenset(wanted - registered.keys()),
+        unregistered=frozenset(expected_names - registered.keys()),
         jobs={
-            row.name: row.into(ExampleJobs, failure=_error(row, "failure_"), death=_error(row, "death_"))
+            row.name: row.into(ExampleJobs, failure=_parse_error(row, "failure_"), death=_parse_error(row, "death_"))
             for row in jobs
         },
         captures=captures,
@@ -124,7 +131,7 @@ async def _facts(
     )
 
 
-async def _failing_topics(database: Database, status: Status) -> dict[str, FailingTopics]:
+async def _load_failing_topics(database: Database, status: Status) -> dict[str, FailingTopics]:
     min_retries = destination_rules.MIN_FAILURES
     if not (names := [each.name for each in status.destinations if each.retrying + each.due >= min_retries]):
         return {}
@@ -132,7 +139,7 @@ async def _failing_topics(database: Database, status: Status) -> dict[str, Faili
     return {row.name: row.into(FailingTopics) for row in rows}
 
 
-async def _retries(database: Database, names: list[str]) -> dict[str, RetryCount]:
+async def _count_retries(database: Database, names: list[str]) -> dict[str, RetryCount]:
     cap = per_destination(RETRIES_CAP, len(names), minimum=MIN_CAP_PER_DESTINATION)
     rows = await database.fetch("timeline_retries", {"destinations": names, "cap": cap}) if names else []
     return {row.name: row.into(RetryCount) for row in rows}
@@ -146,13 +153,13 @@ async def _endpoints_due_since(database: Database, status: Status, every_s: Mapp
     return next((row.run_at for row in await database.fetch("late_endpoint", {"late_s": late_s})), None)
 
 
-async def _aged_table(database: Database) -> Finding | None:
+async def _table_finding(database: Database) -> Finding | None:
     [row] = await database.fetch("table_state", {})
     table = row.into(table_rules.TableState)
     if not table.is_suspect:
         return None
-    [use] = await database.fetch("table_activity", {"vacuumed_at": table.vacuumed_at})
-    return table_rules.aged_table_finding(table, use.into(table_rules.TableActivity))
+    [activity] = await database.fetch("table_activity", {"vacuumed_at": table.vacuumed_at})
+    return table_rules.aged_table_finding(table, activity.into(table_rules.TableActivity))
 
 
 async def _table_problems(database: Database) -> list[Advice]:
@@ -163,5 +170,5 @@ async def _table_problems(database: Database) -> list[Advice]:
     return found
 
 
-def _error(row: Row, prefix: str) -> LastError | None:
+def _parse_error(row: Row, prefix: str) -> LastError | None:
     return row.into(LastError, prefix=prefix) if getattr(row, f"{prefix}at") else None

@@ -1,4 +1,4 @@
-"""What the findings are made from, beside a `Status`. All times are the database's."""
+"""The input of the finding rules, in addition to `Status`. All timestamps come from the database clock."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -24,11 +24,11 @@ _SHARED_LIMITS = ("replica.connection_budget", "database.max_awake")
 
 @dataclass(frozen=True, slots=True)
 class ExpectedConfig:
-    """The configuration of the process that reads the findings: each destination's topics and limits."""
+    """The parts of this process's configuration that findings need, mainly each destination's topics and limits."""
 
     topics: Mapping[str, Sequence[str]]
     generation: int
-    #: By destination and setting, those that a remedy may name. A limit that is not set is left out.
+    #: Limits that a finding's remedy may quote, by destination and setting name. Unset limits are omitted.
     limits: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     endpoint_topics: Sequence[str] = ()
     #: Whether the database is configured to sleep.
@@ -42,10 +42,10 @@ class ExpectedConfig:
         destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings],
         settings: Settings | None = None,
     ) -> Self:
-        """Returns the values of these destinations, which may be resolved or as the file has them."""
+        """Builds the expected configuration from either resolved destinations or their unresolved settings."""
         topics = {name: each.topics for name, each in destinations.items()}
         shared = {key: value for key in _SHARED_LIMITS if settings and (value := attrgetter(key)(settings))}
-        # The default depends on each replica's memory limit, which the reader of the findings does not know.
+        # Include only an explicit value. The default depends on each replica's memory limit, which is unknown here.
         if settings and (payload_bytes := settings.replica.explicit_payload_budget):
             shared["replica.payload_budget_bytes"] = payload_bytes
         limits = {
@@ -56,7 +56,7 @@ class ExpectedConfig:
             Subscriber(name, each.topics, each.requests if isinstance(each, Destination) else resolve_requests(each))
             for name, each in destinations.items()
         ]
-        deleting = [each for each in subscribers if any(form.may_delete for form in each.requests)]
+        deleting = [each for each in subscribers if any(template.may_delete for template in each.requests)]
         if settings is None:
             return cls(topics, 0, limits, delete_subscribers=deleting)
         endpoint_topics = tuple(settings.endpoints.topics) if settings.endpoints.enabled else ()
@@ -64,15 +64,15 @@ class ExpectedConfig:
 
     @classmethod
     def from_settings(cls, settings: Settings) -> Self:
-        """Returns the values of these settings."""
+        """Builds the expected configuration from the loaded settings."""
         return cls.from_destinations(settings.destinations, settings)
 
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A destination's topics, pause and failure state, as outbox.destination has them.
+    """A destination's topics, pause and failure state, as stored in outbox.destination.
 
-    `wanted` are the topics that running replicas have, and did not find there when they last looked.
+    `wanted` lists the topics that running replicas are configured with, but last found missing from the registry.
     """
 
     topics: Sequence[str]
@@ -84,14 +84,17 @@ class Registration:
     failing_why: str | None
     wanted: Sequence[str] = ()
     delivered_at: datetime | None = None
-    #: When the last request began whose success was plain, and the last whose success was a web page.
+    #: Start times of the last successful request with a normal response, and of the last one that returned a web page.
     plain_at: datetime | None = None
     page_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class MissingTopic:
-    """A configured endpoint topic that the catalog of this `generation` does not route; see finding_catalog.sql."""
+    """A configured endpoint topic that the catalog does not route; see finding_catalog.sql.
+
+    `generation` is the catalog's registry generation.
+    """
 
     name: str
     since: datetime | None
@@ -100,7 +103,10 @@ class MissingTopic:
 
 @dataclass(frozen=True, slots=True)
 class ExampleJobs:
-    """The jobs of one destination that finding_jobs.sql has chosen, and the last errors of two of them."""
+    """The jobs that a destination's findings cite as examples; see finding_jobs.sql.
+
+    `failure` is the last error of the failing job, and `death` is the last error of the dead letter.
+    """
 
     failing_id: int | None = None
     failing_attempts: int | None = None
@@ -115,7 +121,10 @@ class ExampleJobs:
 
 @dataclass(frozen=True, slots=True)
 class FailingTopics:
-    """The topics of a destination's waiting retries, and when it last delivered another; see finding_topics.sql."""
+    """The topics of a destination's pending retries; see finding_topics.sql.
+
+    `other_at` is the time of the destination's last delivery with any other topic.
+    """
 
     topics: Sequence[str] = ()
     other_at: datetime | None = None
@@ -123,7 +132,7 @@ class FailingTopics:
 
 @dataclass(frozen=True, slots=True)
 class RetryCount:
-    """The pending retries of a destination, and their entities; see timeline_retries.sql."""
+    """Counts of a destination's pending retries and of their entities. If `more` is true, both are lower bounds."""
 
     jobs: int = 0
     entities: int = 0
@@ -132,7 +141,7 @@ class RetryCount:
 
 @dataclass(frozen=True, slots=True)
 class FindingFacts:
-    """What the rules of the findings read. The first four fields and the last two come from finding_outbox.sql."""
+    """The input of the finding rules. The timer, visit, sample and unrouted fields come from finding_outbox.sql."""
 
     now: datetime
     sampled_at: datetime | None
@@ -141,21 +150,21 @@ class FindingFacts:
     endpoints_due_since: datetime | None
     expected: ExpectedConfig
     registry: Mapping[str, Registration]
-    #: The names that a replica or `expected` has, and the registry lacks.
+    #: Destinations that are configured on a replica or in `expected`, but are not registered.
     unregistered: frozenset[str]
     jobs: Mapping[str, ExampleJobs]
     captures: Sequence[Capture]
-    #: A sentence for each problem of the relay's tables that stops a replica.
+    #: One message per problem with the relay's tables that prevents a replica from running.
     table_problems: Sequence[Advice]
-    #: What each replica reports about itself.
+    #: The findings that each replica reports about itself, by replica name.
     replica_findings: Mapping[str, Sequence[Finding]]
-    #: The jobs of each destination in a complete count; empty without one.
+    #: Job counts by destination from the last full backlog count. Empty if no complete count is available.
     full_counts: Mapping[str, JobCounts]
-    #: How long the jobs of each destination may wait for a visit or a run; `ep.*` stands for the endpoints.
+    #: Seconds between replica visits (or `--until-idle` runs), by destination. The key `ep.*` covers all endpoints.
     visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
     visit_s: float | None = None
-    #: The time of the first timer that can fire, and the first one that was set aside; from finding_outbox.sql.
+    #: When the next timer is due. The `timer_*` fields describe the first timer that failed to fire and was set aside.
     next_timer_at: datetime | None = None
     timer_failed_at: datetime | None = None
     timer_topic: str | None = None
@@ -165,15 +174,15 @@ class FindingFacts:
     #: The backfills that have not ended, by destination. They are read only while a destination is paused.
     backfills: Mapping[str, Backfill] = field(default_factory=dict)
     missing_topics: Sequence[MissingTopic] = ()
-    #: The captures with a TRUNCATE that has not been dismissed.
+    #: Captures whose table was truncated, unless the operator has dismissed the TRUNCATE.
     truncated: Sequence[Capture] = ()
 
     def age_s(self, at: datetime | None) -> float:
-        """The seconds since a time; 0 for None."""
+        """Returns the seconds elapsed since `at`, or 0 if `at` is None."""
         return (self.now - at).total_seconds() if at else 0.0
 
     def time_ago(self, age_s: float) -> datetime | None:
-        """The time so many seconds ago; None if a producer's `created_at` lies before the year 1."""
+        """Returns the time `age_s` seconds ago, or None on overflow (a producer's `created_at` before the year 1)."""
         try:
             return self.now - timedelta(seconds=age_s)
         except OverflowError:

@@ -1,14 +1,14 @@
--- The endpoint topics that replicas are configured with, but that the catalog does not route.
+-- Returns the endpoint topics that replicas are configured with, but that the catalog does not route.
 --
--- Connected replicas publish these topics in their heartbeats. Replicas of a sleeping database do not, so the caller
--- passes the `topics` of its own configuration. `since` is when a sync removed the topic, which survives a restart of
--- the replicas. If the newest `limit` operations without a destination show no removal, `since` is when a replica first
--- missed the topic, or null.
+-- Connected replicas publish these topics in their heartbeats. A sleeping database has no heartbeats, so the caller
+-- passes its own configured `topics`. `since` is the time at which a sync removed the topic, taken from the audit log
+-- so that it survives replica restarts. If the newest `limit` audit log entries without a destination contain no such
+-- removal, `since` is the time at which a replica first found the topic missing, or null.
 --
 -- locks   none.
 -- index   topic_pkey; operation_destination, only if a topic is missing. outbox.replica is scanned.
 -- order   name.
-WITH wanted AS (
+WITH configured AS (
     SELECT m.key AS name, r.seen_at - m.value::float8 * interval '1 s' AS since
       FROM outbox.replica r
      CROSS JOIN LATERAL jsonb_each_text(r.state #> '{(replica),missing_topics}') m
@@ -28,10 +28,11 @@ syncs AS MATERIALIZED (
 SELECT w.name,
        coalesce((SELECT max(s.at)
                    FROM syncs s
-                  WHERE s.detail -> 'removed' ? w.name OR (s.detail -> 'enabled' = 'false' AND s.detail -> 'written' ? w.name)),
+                  WHERE s.detail -> 'removed' ? w.name
+                     OR (s.detail -> 'enabled' = 'false' AND s.detail -> 'written' ? w.name)),
                 min(w.since)) AS since,
        coalesce((SELECT e.generation FROM outbox.endpoint_setting e), 0) AS generation
-  FROM wanted w
+  FROM configured w
  WHERE NOT EXISTS (SELECT FROM outbox.topic t WHERE t.name = w.name AND t.routed)
  GROUP BY w.name
  ORDER BY w.name

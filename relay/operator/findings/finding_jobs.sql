@@ -1,22 +1,24 @@
--- For each of the `destinations`, the jobs that its findings name: the one that has failed most often, its newest dead
--- letter, and the earliest end of a lease. Each of the first two comes with its last error. `dead_since` is when the first
--- dead letter died.
+-- For each of the `destinations`, returns the examples that its findings cite: the job with the most failed attempts,
+-- the newest dead letter, and the earliest lease expiry. Both jobs come with their last error. `dead_since` is the time
+-- at which the oldest dead letter died.
 --
--- `failing_ids`, `death_ids` and `lease_ids` have, for each destination, the job that the last full count
--- (backlog_count.sql) chose, or null. They compete with the jobs that this statement finds, since the count may be a
--- minute old. This statement reads the dead letters at both ends of job_dead.
+-- `failing_ids`, `death_ids` and `lease_ids` contain, per destination, the job that the last full count
+-- (backlog_count.sql) selected, or null. That count may be a minute old, so these jobs are only candidates alongside
+-- the jobs sampled here. Dead letters are sampled from both ends of the destination's range in job_dead.
 --
--- The job that has failed most often is chosen among the five retries at each end of each range, and all running jobs.
--- Its backoff is the longest, so it is at the far end for most of the time. Running jobs are read only with `running`,
--- since job_running has a dead entry for every delivered job while vacuum is held back.
+-- The job with the most failures is chosen from all running jobs and from the 5 retries at either end of each job_due
+-- range. That job has the longest backoff, so it is usually at the far end. Running jobs are read only if `running` is
+-- true, because job_running keeps a dead tuple for every delivered job while vacuum is held back.
 --
--- `kind` makes the condition on `attempts` an equality, which the planner can match with its column in job_due.
+-- Joining `kind` turns the condition on `attempts` into an equality, which the planner can match to the expression
+-- column of job_due.
 --
 -- locks   none.
--- index   job_due, job_running, job_dead, job_pkey; attempt_pkey, which has at most 50 rows of a job.
+-- index   job_due, job_running, job_dead, job_pkey; attempt_pkey, which has at most 50 rows per job.
 -- order   none.
 SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts, worst.run_at AS retry_at,
-       -- A redrive counts the attempts from 1 again, and retention may have deleted the first one.
+       -- Use the latest attempt number 1, because a redrive restarts the numbering. Retention may have deleted that
+       -- row, hence the fallback.
        coalesce((SELECT a.failed_at
                    FROM outbox.attempt a
                   WHERE a.job_id = worst.id AND a.attempt = 1
@@ -26,7 +28,8 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts, worst
        least(running.lease_end, (SELECT k.locked_until FROM outbox.job k WHERE k.id = n.lease_id)) AS lease_end,
        f.failed_at AS failure_at, f.error_class AS failure_error_class, f.detail AS failure_detail,
        f.trace_id AS failure_trace_id, f.job_id AS failure_job_id, d.job_id AS death_job_id,
-       d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail, d.trace_id AS death_trace_id
+       d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail,
+       d.trace_id AS death_trace_id
   FROM unnest(%(destinations)s::text[], %(failing_ids)s::bigint[], %(death_ids)s::bigint[], %(lease_ids)s::bigint[])
        AS n (name, failing_id, death_id, lease_id)
  CROSS JOIN LATERAL (

@@ -1,10 +1,11 @@
--- One row with what the findings need of the outbox as a whole.
+-- Returns one row of outbox-wide facts for the finding rules.
 --
--- `sampled_at` tells roughly when the last replica was there. `visited_at` and
--- `visit_s` are those of the last visit or run, unless a replica has been connected since.
+-- `sampled_at` is the time of the last metrics sample, which approximates when a replica was last connected.
+-- `visited_at` and `visit_s` are the time and interval of the last visit or `--until-idle` run. Both are null if a
+-- replica has been connected since then.
 --
 -- locks   none.
--- index   job_unrouted; timer_due and timer_failed, each for its first entry.
+-- index   job_unrouted; the first entry of timer_due and of timer_failed.
 SELECT now(), (SELECT s.taken_at FROM outbox.sample s) AS sampled_at,
        u.topic AS unrouted_topic, u.created_at AS unrouted_since,
        v.seen_at AS visited_at, v.every_s AS visit_s,

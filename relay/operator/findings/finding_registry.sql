@@ -1,9 +1,11 @@
--- What the findings need of each registered destination, and the names that live replicas have although they are not
--- registered. Those have nulls. `wanted` has the topics that live replicas have lately missed in the registry.
--- `plain_at` and `page_at` are the times of successes_write.sql.
+-- Returns the facts that the finding rules need for each registered destination. Also returns a row, with only `name`
+-- set, for each destination that live replicas are configured with but that is not registered.
+--
+-- `wanted` lists the topics that live replicas recently found missing from the registry. `plain_at` and `page_at` are
+-- the times of the last success with a normal response and with a web page; see successes_write.sql.
 --
 -- locks   none.
--- index   last_delivery_pkey; last_success_pkey. The other tables have one row for each destination and each replica.
+-- index   last_delivery_pkey; last_success_pkey. The other tables are small: one row per destination or replica.
 -- order   none.
 WITH wanted AS MATERIALIZED (
     SELECT u.key AS name, array_agg(DISTINCT t.topic) AS topics

@@ -1,6 +1,6 @@
--- For each of the `destinations` that has at `min_retries` so many retries, due or not: their topics, the most frequent first,
--- and when it last delivered a job of another topic. Both come from samples: 25 retries at each end of each range, and
--- the newest 1,000 jobs of all destinations.
+-- For each of the `destinations` with at least `min_retries` pending retries, due or not, returns the topics of those
+-- retries (most frequent first) and the time of the last delivery with any other topic. Both values are based on
+-- samples: 25 retries from either end of each job_due range, and the newest 1,000 jobs across all destinations.
 --
 -- locks   none.
 -- index   job_due; job_pkey, backwards from its end.

@@ -1,4 +1,4 @@
-"""How many jobs a finding is about, for its headline. A number that is not exact says "at least". No I/O."""
+"""Formats the job counts in finding headlines. Lower bounds are prefixed with "at least". Performs no I/O."""
 
 from relay.operator.findings.facts import FindingFacts, RetryCount
 from relay.operator.status.snapshot import DestinationStatus, Status
@@ -6,50 +6,57 @@ from relay.text.counts import pluralize
 
 
 def format_count(number: int, noun: str, plural: str = "", *, more: bool) -> str:
-    """Returns `3 jobs`, or `at least 3 jobs` if there may be `more`."""
+    """Returns text such as `3 jobs`, or `at least 3 jobs` if `more` is true."""
     return f"{'at least ' * more}{pluralize(number, noun, plural)}"
 
 
-def describe_waiting(it: DestinationStatus, *, scheduled: bool = False) -> str | None:
-    """Returns `183 jobs waiting` for a destination, perhaps with its `scheduled` jobs; None if none does."""
-    jobs = it.unfinished if scheduled else it.waiting
-    more = it.is_waiting_capped or (scheduled and it.display_cap("later") is not None)
+def describe_waiting(destination: DestinationStatus, *, scheduled: bool = False) -> str | None:
+    """Returns text such as `183 jobs waiting`, or None if no jobs wait. `scheduled` counts all unfinished jobs."""
+    jobs = destination.unfinished if scheduled else destination.waiting
+    more = destination.is_waiting_capped or (scheduled and destination.display_cap("later") is not None)
     return f"{format_count(jobs, 'job', more=more)} waiting" if jobs else None
 
 
 def describe_total_waiting(status: Status) -> str | None:
-    """Returns the same for all destinations and endpoints together."""
+    """Returns text such as `183 jobs waiting` for all destinations and endpoints together, or None if no jobs wait."""
     jobs, more = (
-        sum(each.waiting for each in status.destinations),
-        any(each.is_waiting_capped for each in status.destinations),
+        sum(destination.waiting for destination in status.destinations),
+        any(destination.is_waiting_capped for destination in status.destinations),
     )
     if endpoints := status.endpoints:
-        # Without a full count, their number has the scheduled jobs too.
+        # Add endpoint jobs only from a full count (`outlook`), because the other count includes scheduled jobs.
         jobs += endpoints.outlook.waiting if endpoints.outlook else 0
         more = more or bool(endpoints.counts.waiting and not endpoints.outlook)
     return f"{format_count(jobs, 'job', more=more)} waiting" if jobs else None
 
 
-def describe_failing(it: DestinationStatus, status: Status, facts: FindingFacts) -> str | None:
-    """Returns `183 jobs waiting across 98 entities` for the jobs that have failed and those behind them."""
-    seen = facts.retries.get(it.name, RetryCount())
-    if (count := facts.full_counts.get(it.name)) and count.retrying + count.due_retries:
+def describe_failing(destination: DestinationStatus, status: Status, facts: FindingFacts) -> str | None:
+    """Returns text such as `183 jobs waiting across 98 entities` for failed jobs and the jobs blocked behind them."""
+    sampled = facts.retries.get(destination.name, RetryCount())
+    if (count := facts.full_counts.get(destination.name)) and count.retrying + count.due_retries:
         lanes, behind, _ = map(int, count.held.get("backoff", (0, 0, 0)))
         if count.due == count.due_retries and not count.running:
-            behind = count.behind - count.stuck  # no healthy job is first in line
+            behind = count.behind - count.stuck  # every lane starts with a retry, not a healthy job
         jobs = count.retrying + count.due_retries + behind
-        # Otherwise the count does not tell the jobs behind a retry that is due from those behind a healthy job.
+        # The total may be a lower bound: the full count does not distinguish jobs behind a due retry from jobs behind a
+        # healthy job.
         more = count.behind - count.stuck > behind
     else:
-        own = [each for each in status.lanes if each.destination == it.name and each.why == "backoff"]
-        lanes, jobs, more = len(own), max(it.retrying, seen.jobs) + sum(each.behind for each in own), True
+        backoff_lanes = [
+            lane for lane in status.lanes if lane.destination == destination.name and lane.why == "backoff"
+        ]
+        lanes, jobs, more = (
+            len(backoff_lanes),
+            max(destination.retrying, sampled.jobs) + sum(lane.behind for lane in backoff_lanes),
+            True,
+        )
     if not jobs:
         return None
-    entities = min(jobs, max(lanes, seen.entities) if seen.more else seen.entities)
-    # Jobs without an entity key belong to none.
-    of = (
-        f" across {format_count(entities, 'entity', 'entities', more=seen.more)}"
-        if 0 < seen.jobs == seen.entities
+    entities = min(jobs, max(lanes, sampled.entities) if sampled.more else sampled.entities)
+    # Mention entities only if every sampled retry has an entity key.
+    entities_suffix = (
+        f" across {format_count(entities, 'entity', 'entities', more=sampled.more)}"
+        if 0 < sampled.jobs == sampled.entities
         else ""
     )
-    return f"{format_count(jobs, 'job', more=more)} waiting{of}"
+    return f"{format_count(jobs, 'job', more=more)} waiting{entities_suffix}"

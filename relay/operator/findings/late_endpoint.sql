@@ -1,16 +1,16 @@
--- The `run_at` of a job that has been due for `late_s` seconds at an endpoint that has no reason to get nothing. No row
--- if there is none.
+-- Returns the `run_at` of one job that has been due for at least `late_s` seconds although its endpoint is active and
+-- healthy. Returns no row if there is no such job.
 --
--- It steps from range to range until it finds one, so the jobs of paused and failing endpoints hide nothing. Callers
--- run it only while no endpoint gets a request.
+-- A skip scan reads the first job of each job_due range until one qualifies, so a backlog at paused or failing
+-- endpoints cannot hide that job. Callers run this statement only while no endpoint is receiving requests.
 --
 -- locks   none.
--- index   job_due, one step for each range; endpoint_pkey.
-WITH RECURSIVE front AS (
+-- index   job_due, one lookup per range; endpoint_pkey.
+WITH RECURSIVE range_start AS (
     SELECT 'ep.' AS destination, -1::smallint AS priority, false AS retries, NULL::timestamptz AS run_at
      UNION ALL
     SELECT n.*
-      FROM front f
+      FROM range_start f
      CROSS JOIN LATERAL (
            SELECT j.destination, j.priority, j.attempts > 0, j.run_at
              FROM outbox.job j
@@ -20,7 +20,7 @@ WITH RECURSIVE front AS (
             LIMIT 1) n
 )
 SELECT f.run_at
-  FROM front f
+  FROM range_start f
  CROSS JOIN LATERAL (
        SELECT
          FROM outbox.endpoint e

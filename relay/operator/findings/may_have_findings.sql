@@ -1,6 +1,9 @@
--- Whether a sleeping database can have a finding. If it cannot, a visit skips the statements of `relay status`.
--- `topics` has the configured topics of each destination, and `endpoint_topics` those of endpoints. `sends_deletes`
--- is true if a destination sends DELETE requests. The other parameters are the lowest limits of an aged table.
+-- Cheap precheck of whether a sleeping database may have any finding. If not, the visiting replica skips the more
+-- expensive statements of `relay status`.
+--
+-- `topics` maps each configured destination to its topics, and `endpoint_topics` lists the configured endpoint topics.
+-- `sends_deletes` is true if any destination sends DELETE requests. The other parameters are the minimum thresholds of
+-- the `table_aged` finding; see table_rules.py.
 --
 -- locks   none.
 -- index   job_due, job_running, job_dead, job_unrouted, timer_due and timer_failed from one end; traffic_pkey. The
@@ -34,7 +37,8 @@ SELECT row_security_active('outbox.job')
                 WHERE c.oid = 'outbox.job'::regclass
                   AND (age(c.relfrozenxid) >= %(age)s::integer
                        OR (SELECT age(t.relfrozenxid) FROM pg_class t WHERE t.oid = c.reltoastrelid) >= %(age)s::integer
-                       -- PostgreSQL 14 waits for its statistics collector, so a table that is too small is not asked.
+                       -- Read the statistics only for a large table, because PostgreSQL 14 blocks until its statistics
+                       -- collector responds.
                        OR CASE WHEN pg_relation_size(c.oid) >= %(dead_rows)s::bigint
                                THEN pg_stat_get_dead_tuples(c.oid) >= %(dead_rows)s::bigint END
                        OR pg_indexes_size(c.oid)

@@ -1,4 +1,4 @@
-"""The findings about one database that concern no single destination. No I/O."""
+"""Rules that derive findings about a database as a whole, rather than about one destination. Performs no I/O."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     yield from map(tables_unusable_finding, facts.table_problems)
     if not status.is_served:
         yield _no_replica(facts).with_size(headline_counts.describe_total_waiting(status))
-    yield from _reported(facts)
+    yield from _replica_findings(facts)
     if status.unrouted:
         yield _unrouted(status, facts)
     yield from _timers(status, facts)
@@ -35,19 +35,22 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
 
 
 def vacuum_finding(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
-    """Returns the finding about vacuum. A backup or another holder of vacuum does no harm to a healthy table."""
-    # Neither VACUUM nor REINDEX helps before the holder is gone.
+    """Returns the vacuum finding, if any: either that `holder` is blocking vacuum, or the table finding `aged`.
+
+    A session that holds back vacuum, such as a backup, is not reported while the table is still healthy.
+    """
+    # Report the holder first, because neither VACUUM nor REINDEX helps while it holds back the xmin horizon.
     if holder is not None and (aged or holder.dead_rows >= table_rules.MIN_DEAD_ROWS):
         return make_finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
     return aged
 
 
 def tables_unusable_finding(advice: Advice) -> Finding:
-    """Returns the finding for a problem of the relay's tables that stops a replica."""
-    return _advised("tables_unusable", "outbox", advice)
+    """Returns the finding for a problem with the relay's tables that prevents a replica from running."""
+    return _finding_from_advice("tables_unusable", "outbox", advice)
 
 
-def _advised(code: FindingCode, subject: str, advice: Advice, since: datetime | None = None) -> Finding:
+def _finding_from_advice(code: FindingCode, subject: str, advice: Advice, since: datetime | None = None) -> Finding:
     return make_finding(code, subject, advice.cause, advice.remedy, since)
 
 
@@ -63,14 +66,14 @@ def _no_replica(facts: FindingFacts) -> Finding:
     return make_finding("no_replica", "replicas", cause, remedy, facts.visited_at)
 
 
-def _reported(facts: FindingFacts) -> Iterator[Finding]:
-    """Yields what replicas report about themselves: one finding for each code, however many report it."""
+def _replica_findings(facts: FindingFacts) -> Iterator[Finding]:
+    """Yields the findings that replicas report about themselves, merged into one finding per code."""
     by_code = defaultdict[FindingCode, dict[str, Finding]](dict)
     for replica, reported in facts.replica_findings.items():
-        for each in reported:
-            by_code[each.code][replica] = each
+        for finding in reported:
+            by_code[finding.code][replica] = finding
     for by_replica in by_code.values():
-        first = min(by_replica.values(), key=lambda each: each.since or facts.now)
+        first = min(by_replica.values(), key=lambda finding: finding.since or facts.now)
         yield replace(first, cause=f"on {join_names(list(by_replica), 3)}, {first.cause}")
 
 
@@ -83,9 +86,9 @@ def _unrouted(status: Status, facts: FindingFacts) -> Finding:
     )
     options = "route the job, or cancel it" if status.unrouted == 1 else "route the jobs, or cancel them"
     advice = f"add the topic to a destination, run `relay sync` and {options}"
-    found = make_finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since, advice=advice)
+    finding = make_finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since, advice=advice)
     size = headline_counts.format_count(status.unrouted, "job", more=status.unrouted_more)
-    return replace(found, headline=f"{size} {'has' if status.unrouted == 1 else 'have'} no destination")
+    return replace(finding, headline=f"{size} {'has' if status.unrouted == 1 else 'have'} no destination")
 
 
 def _timers(status: Status, facts: FindingFacts) -> Iterator[Finding]:
@@ -111,25 +114,27 @@ def _captures(status: Status, facts: FindingFacts) -> Iterator[Finding]:
         yield from (make_finding("capture_broken", capture.table, each.cause, each.remedy) for each in capture.problems)
     for capture in facts.truncated:
         if stale := find_mirrors(capture, facts.expected.delete_subscribers):
-            yield _advised("capture_truncated", capture.table, stale_copy_advice(capture, stale), capture.truncated_at)
+            yield _finding_from_advice(
+                "capture_truncated", capture.table, stale_copy_advice(capture, stale), capture.truncated_at
+            )
     for each in status.destinations:
         if each.name == ERROR_DESTINATION and not each.registered and (jobs := each.due + each.later):
             since = facts.time_ago(each.oldest_due_age_s or 0.0)
             advice = faulty_jobs_advice(jobs, cap=each.display_cap("due", "later"))
-            yield _advised("capture_rows_unusable", "captures", advice, since)
+            yield _finding_from_advice("capture_rows_unusable", "captures", advice, since)
 
 
 def _endpoints(status: Status, facts: FindingFacts) -> Iterator[Finding]:
-    """Yields the problems of endpoints that the operator has to repair. A customer's outage is not one."""
+    """Yields the endpoint problems that the operator must fix. An outage of a customer's own server is not reported."""
     if (endpoints := status.endpoints) is None:
         return
     if endpoints.proxy_down:
         remedy = with_copy_warning("fix the proxy and test it with `relay check`; endpoint jobs wait until then")
         yield make_finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
     if isinstance(endpoints.outage, Advice):
-        yield _advised("endpoints_failing", "endpoints", endpoints.outage)
+        yield _finding_from_advice("endpoints_failing", "endpoints", endpoints.outage)
     is_unusable = any(
-        each.code == "endpoints_unusable" for reported in facts.replica_findings.values() for each in reported
+        finding.code == "endpoints_unusable" for reported in facts.replica_findings.values() for finding in reported
     )
     if facts.endpoints_due_since and status.is_served and not (endpoints.proxy_down or is_unusable):
         cause = "healthy endpoints have due jobs, but no endpoint has received a request for 5 minutes"
@@ -142,11 +147,11 @@ def _endpoints(status: Status, facts: FindingFacts) -> Iterator[Finding]:
 
 def _missing_topics(facts: FindingFacts) -> Iterator[Finding]:
     # During a rollout, the old replicas still list the topics that the new configuration removed.
-    if not (missing := [each for each in facts.missing_topics if facts.age_s(each.since) >= ROLLOUT_S]):
+    if not (missing := [topic for topic in facts.missing_topics if facts.age_s(topic.since) >= ROLLOUT_S]):
         return
     cause = (
         "replicas are configured with endpoint topics that are missing or disabled in the catalog "
-        f"({join_names([each.name for each in missing])}), so customers do not receive those events"
+        f"({join_names([topic.name for topic in missing])}), so customers do not receive those events"
     )
     remedy = (
         "unless the replicas are outdated, give all services that use this database the same endpoints.topics and "
@@ -154,5 +159,5 @@ def _missing_topics(facts: FindingFacts) -> Iterator[Finding]:
     )
     if generation := missing[0].generation:
         remedy += f" with a registry.generation of at least {generation}"
-    since = min(each.since for each in missing if each.since)
+    since = min(topic.since for topic in missing if topic.since)
     yield make_finding("endpoint_topics_missing", "endpoints", cause, remedy, since)

@@ -1,7 +1,8 @@
--- The findings that replicas report about themselves: a connected one in its heartbeat, any other in its last visit.
+-- Returns the findings that replicas report about themselves. They come from the heartbeat of a connected replica, and
+-- from the last visit of any other replica.
 --
 -- locks   none.
--- index   none: one row for each replica, and one of outbox.visit.
+-- index   none: outbox.replica has one row per replica, and outbox.visit has at most one row.
 -- order   replica.
 WITH live AS MATERIALIZED (
     SELECT r.name, r.state -> '(replica)' -> 'findings' AS findings

@@ -1,10 +1,12 @@
--- A hash of up to 42 jobs, of which a copy of this database very probably returns some too, whatever their keys are.
+-- Returns hashes of up to 42 sampled jobs. A copy of this database very likely returns some of the same hashes,
+-- whatever idempotency keys the jobs use.
 --
--- Each side of a copy gains new jobs and loses old ones, so their first and last jobs soon differ. But the first id
--- that is a multiple of 4, of 16, of 64 and so on changes ever more rarely, and so does the last such id.
+-- The original and the copy both gain new jobs and delete old ones, so their first and last jobs soon differ. The
+-- sample therefore also takes the first and last ids that are multiples of 4, 16, 64 and so on. The larger the
+-- multiple, the less often that id changes.
 --
 -- locks   none.
--- index   job_pkey: one step for each id.
+-- index   job_pkey, one lookup per sampled id.
 -- order   none.
 SELECT DISTINCT hashtextextended(concat_ws(' ', j.id, extract(epoch FROM j.created_at), j.idempotency_key), 0)
   FROM (SELECT min(k.id) AS first, max(k.id) AS last FROM outbox.job k) e

@@ -1,12 +1,13 @@
--- One row with what may explain the dead rows or the large indexes that table_state.sql has found.
+-- Returns one row about recent activity that may explain the dead rows or large indexes found by table_state.sql.
 --
--- A change is an attempt or a discarded job, and leaves a dead row at least. `old_changes` were made after
--- `vacuumed_at` and over an hour ago; there are none if that time is NULL. pg_stat_progress_vacuum hides the table of
--- another user's vacuum, so a running vacuum is recognised by its lock. REINDEX CONCURRENTLY takes the same lock, but
--- is no vacuum.
+-- A "change" is an attempt or a discarded job, each of which leaves at least one dead row. `old_changes` counts the
+-- changes made after `vacuumed_at` and more than an hour ago, and is 0 if `vacuumed_at` is NULL.
+--
+-- pg_stat_progress_vacuum hides which table another user's vacuum is processing, so the table is identified by the
+-- vacuum's lock. The lock alone is not enough, because REINDEX CONCURRENTLY takes the same lock.
 --
 -- locks   none.
--- index   traffic_pkey, for the hours of the last 8 days.
+-- index   traffic_pkey, for the hourly rows of the last 8 days.
 SELECT coalesce(max(h.changes), 0) AS busiest_hour,
        coalesce(sum(h.changes) FILTER (WHERE h.at >= %(vacuumed_at)s::timestamptz AND h.at <= now() - interval '2 h'),
                 0)::bigint AS old_changes,

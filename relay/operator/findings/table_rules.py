@@ -1,4 +1,4 @@
-"""The finding about a job table that needs a VACUUM or a REINDEX. No I/O."""
+"""The rule that reports a job table in need of VACUUM or REINDEX. Performs no I/O."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -7,29 +7,31 @@ from relay.model.finding import Finding, make_finding
 from relay.text.counts import pluralize
 from relay.text.times import format_time
 
-#: Below these sizes, a table is small whatever its state.
+#: Bloat below these thresholds is too small to report.
 MIN_DEAD_ROWS = 50_000
 MIN_INDEX_BYTES = 10_000_000
-#: A job with the longest keys takes less in half-empty index pages. A usual one takes 50 to 150 bytes.
+#: More index space per row indicates bloat. A typical job needs 50 to 150 bytes, and even a job with the longest keys
+#: needs less than this limit in half-empty index pages.
 MAX_INDEX_BYTES_PER_ROW = 2_500
-#: PostgreSQL refuses every write at about twice this age.
+#: The transaction ID age at which the table is reported. PostgreSQL rejects all writes at about twice this age.
 XID_AGE_THRESHOLD = 1_000_000_000
 
-# A server that freezes late gets time to do so, up to the age at which PostgreSQL's own failsafe begins.
-_FREEZING, _FAILSAFE_AGE = 200_000_000, 1_600_000_000
-# Even with PostgreSQL's defaults, autovacuum comes when the dead rows are a fifth of the live ones.
+# With a high autovacuum_freeze_max_age, the threshold rises to that setting plus a margin for freezing, but never above
+# the age at which PostgreSQL's failsafe vacuum starts.
+_FREEZE_MARGIN, _FAILSAFE_AGE = 200_000_000, 1_600_000_000
+# Even with PostgreSQL's default settings, autovacuum starts once there is one dead row per 5 live rows.
 _LIVE_PER_DEAD = 5
 _ROWS_PER_PAGE = 30
-# So many vacuums by hand are taken for a schedule, which replaces autovacuum.
-_SCHEDULED = 10
+# After this many manual vacuums, assume that a scheduled VACUUM has deliberately replaced autovacuum.
+_MIN_SCHEDULED_VACUUMS = 10
 
-# To truncate the table, vacuum would take a lock that producers wait for.
-_VACUUM = "`VACUUM (TRUNCATE false) outbox.job`"
+# Truncation is disabled because it takes an exclusive lock that would block producers.
+_VACUUM_COMMAND = "`VACUUM (TRUNCATE false) outbox.job`"
 
 
 @dataclass(frozen=True, slots=True)
 class TableState:
-    """The job table in the catalog and the statistics; see table_state.sql."""
+    """The job table's catalog data and statistics; see table_state.sql."""
 
     age: int
     freeze_age: int
@@ -44,36 +46,36 @@ class TableState:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the table can have the finding, so that table_activity.sql is worth running."""
+        """Whether any minimum threshold is reached, so that table_activity.sql is worth running."""
         return self.age >= XID_AGE_THRESHOLD or self.dead_rows >= MIN_DEAD_ROWS or self.has_spare_indexes(0)
 
-    def has_spare_indexes(self, passing_rows: int) -> bool:
-        """Whether the indexes are far larger than the table's rows need, together with `passing_rows` more."""
-        rows = self.live_rows + self.unsettled_pages * _ROWS_PER_PAGE + passing_rows
+    def has_spare_indexes(self, transient_rows: int) -> bool:
+        """Whether the indexes are bloated: far larger than needed for the table's rows plus `transient_rows`."""
+        rows = self.live_rows + self.unsettled_pages * _ROWS_PER_PAGE + transient_rows
         return self.index_bytes >= max(MIN_INDEX_BYTES, rows * MAX_INDEX_BYTES_PER_ROW)
 
 
 @dataclass(frozen=True, slots=True)
 class TableActivity:
-    """How many jobs the replicas have changed, and whether a vacuum is under way; see table_activity.sql."""
+    """Recent write activity on the job table, and whether a vacuum is running; see table_activity.sql."""
 
     busiest_hour: int
     old_changes: int
     vacuum_runs: bool
 
 
-def aged_table_finding(table: TableState, use: TableActivity) -> Finding | None:
-    """Returns the finding with the most urgent of its causes; None for a healthy table."""
-    if table.age >= min(max(XID_AGE_THRESHOLD, table.freeze_age + _FREEZING), _FAILSAFE_AGE):
+def aged_table_finding(table: TableState, activity: TableActivity) -> Finding | None:
+    """Returns a finding for the table's most urgent problem (wraparound, dead rows, index bloat), or None."""
+    if table.age >= min(max(XID_AGE_THRESHOLD, table.freeze_age + _FREEZE_MARGIN), _FAILSAFE_AGE):
         cause = (
             f"the job table is {pluralize(table.age, 'transaction')} old; at about 2,100,000,000, PostgreSQL rejects "
             "all writes to prevent transaction ID wraparound"
         )
         return _finding(cause, "run `VACUUM (FREEZE, TRUNCATE false) outbox.job` as the table's owner")
-    if not use.vacuum_runs and (found := _unvacuumed(table, use)):
-        return found
-    # Space that a recent hour has needed will be used again, whether or not its jobs were kept.
-    if table.has_spare_indexes(use.busiest_hour):
+    if not activity.vacuum_runs and (finding := _dead_rows_finding(table, activity)):
+        return finding
+    # Allow for the busiest recent hour: the index space that its jobs needed will be reused, so it is not bloat.
+    if table.has_spare_indexes(activity.busiest_hour):
         cause = (
             f"the job table's indexes are bloated ({table.index_bytes / 1000000.0:,.0f} MB for "
             f"{pluralize(table.live_rows, 'row')}), and vacuum does not shrink them"
@@ -82,18 +84,18 @@ def aged_table_finding(table: TableState, use: TableActivity) -> Finding | None:
     return None
 
 
-def _unvacuumed(table: TableState, use: TableActivity) -> Finding | None:
+def _dead_rows_finding(table: TableState, activity: TableActivity) -> Finding | None:
     dead = f"the job table has {pluralize(table.dead_rows, 'dead row')}"
-    switches = [
+    enable_steps = [
         *([] if table.table_allows_it else ["run `ALTER TABLE outbox.job RESET (autovacuum_enabled)`"]),
         *([] if table.server_vacuums else ["set `autovacuum = on` for the server"]),
     ]
-    lasting = " and ".join(switches) or "check whether other tables are using all `autovacuum_max_workers`"
-    remedy = f"run {_VACUUM} as the table's owner, then {lasting}"
-    if switches and table.manual_vacuums < _SCHEDULED and table.dead_rows >= MIN_DEAD_ROWS:
+    permanent_fix = " and ".join(enable_steps) or "check whether other tables are using all `autovacuum_max_workers`"
+    remedy = f"run {_VACUUM_COMMAND} as the table's owner, then {permanent_fix}"
+    if enable_steps and table.manual_vacuums < _MIN_SCHEDULED_VACUUMS and table.dead_rows >= MIN_DEAD_ROWS:
         return _finding(f"{dead}, and autovacuum is off", remedy)
-    # The dead rows alone may be seconds old, with autovacuum about to come.
-    overdue_rows = min(table.dead_rows, use.old_changes)
+    # Count only dead rows that are known to be old. Newer ones may be about to be removed by autovacuum.
+    overdue_rows = min(table.dead_rows, activity.old_changes)
     if table.vacuumed_at and overdue_rows >= MIN_DEAD_ROWS + table.live_rows // _LIVE_PER_DEAD:
         return _finding(f"{dead} and has not been vacuumed since {format_time(table.vacuumed_at)}", remedy)
     return None

@@ -1,12 +1,13 @@
--- One row with what the catalog and the statistics say about the job table. It reads no job, and any role may run it.
+-- Returns one row of catalog data and statistics about the job table. Reads no jobs, so any role may run it.
 --
--- VACUUM and ANALYZE write the numbers in pg_class for the table and its indexes at the same time, so an INSERT after
--- them makes no index look too large. Restored statistics may describe larger indexes, which the files' sizes correct.
--- `unsettled_pages` had rows that `live_rows` may lack: dead ones, or those of an open transaction. Only B-trees count,
--- since a user's index of another kind can have many entries for a row.
+-- Row counts and index sizes come from pg_class, where VACUUM and ANALYZE update both together. Later inserts therefore
+-- cannot make an index look bloated. Index sizes are capped at the actual file size, because restored statistics may
+-- describe larger indexes. `unsettled_pages` counts pages that are not all-visible, whose dead or uncommitted rows may
+-- be missing from `live_rows`. Only B-tree indexes are counted, because a user's index of another type can have many
+-- entries per row.
 --
--- locks   ACCESS SHARE on each index of the job table, for a moment.
--- index   those of the catalog.
+-- locks   ACCESS SHARE on each index of the job table, briefly.
+-- index   system catalog indexes only.
 SELECT greatest(age(c.relfrozenxid), (SELECT age(t.relfrozenxid) FROM pg_class t WHERE t.oid = c.reltoastrelid)) AS age,
        current_setting('autovacuum_freeze_max_age')::integer AS freeze_age,
        current_setting('autovacuum')::boolean AS server_vacuums,

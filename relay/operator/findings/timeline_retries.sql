@@ -1,7 +1,9 @@
--- For each of the `destinations`, the number of its pending retries and of those with an entity key, among the first
--- `cap` of each priority. `more` says that there may be others. A lane has one retry, so the second is a number of entities.
+-- For each of the `destinations`, counts its pending retries (`jobs`) and how many of them have an entity key
+-- (`entities`). An entity has at most one pending retry per destination, so the latter equals the number of entities.
+-- Reads up to `cap` retries per priority, and `more` is true if that cap was reached.
 --
--- `kind` makes the condition on `attempts` an equality, which the planner can match with its column in job_due.
+-- Joining `kind` turns the condition on `attempts` into an equality, which the planner can match to the expression
+-- column of job_due.
 --
 -- locks   none.
 -- index   job_due.

@@ -1,4 +1,4 @@
-"""`relay advance-ids`: moves the ids past all that were used before a restore or a failover."""
+"""`relay advance-ids`: advances the id sequences past any id that was used before a restore or failover."""
 
 from dataclasses import dataclass
 
@@ -8,16 +8,16 @@ from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 from relay.operator.restore.overtaking_jobs import OvertakingJobs, find_overtaking_jobs
 
-#: The highest id that an operator can name. It leaves half of the ids that JavaScript represents exactly.
+#: The highest id that an operator may pass. It leaves room for as many ids again within JavaScript's safe integers.
 MAX_PAST_ID = 2**52
 
 
 @dataclass(frozen=True, slots=True)
 class AdvanceResult:
-    """The sequence of job ids was at `from_id`, and new jobs get ids above `to_id`.
+    """The result of advancing the job id sequence from `from_id`. New jobs get ids above `to_id`.
 
-    `complete` is false if lost transactions may have used higher ids, since ids were ahead of the clock. `overtaking`
-    has the jobs that were inserted too soon, if there are any.
+    `complete` is false if the ids were already ahead of the clock, so that lost transactions may have used even higher
+    ids. `overtaking` describes any jobs that were inserted before the sequence was advanced.
     """
 
     from_id: int
@@ -27,8 +27,11 @@ class AdvanceResult:
 
 
 async def advance_ids(database: Database, *, past: int | None, actor: str, why: str | None) -> AdvanceResult:
-    """Moves job ids to the database's clock, and above `past`. Raises RelayError if that clock may be wrong."""
-    # A clock that is behind would miss ids, and the ids of one that is ahead could never be taken back.
+    """Advances the job id sequence to a value derived from the database clock, and above `past` if given.
+
+    Raises RelayError if the database clock differs too much from this machine's clock.
+    """
+    # A slow clock would not skip all used ids, and the jump caused by a fast clock could never be undone.
     if abs(offset_s := await clock.measure_offset_s(database)) > clock.MAX_CLOCK_SKEW_S:
         raise RelayError(
             "nothing was changed: new ids are derived from the database's clock, which differs from this machine's by "

@@ -1,9 +1,10 @@
--- What `relay disarm-copy` has to know of this database: whether it may empty it, and what it would delete. Each count
--- ends at `cap`.
+-- Returns what `relay disarm-copy` needs to decide whether it may empty this database, and counts of what it would
+-- delete. Each count stops at `cap`.
 --
--- `sessions` are the users and applications of all sessions except the relay's commands, since this one has several.
--- Every role can see these columns of pg_stat_activity, and autovacuum has no user. `referring` are the tables of the
--- application with a foreign key into the schema, which TRUNCATE refuses. `captures` are the captured tables.
+-- `sessions` lists the user and application name of other sessions. The relay's commands are excluded, because this
+-- command itself uses several connections. These pg_stat_activity columns are visible to every role, and autovacuum is
+-- excluded because it has no user. `referring` lists application tables with a foreign key into the outbox schema,
+-- which would make TRUNCATE fail. `captures` lists the captured tables.
 --
 -- locks   none.
 -- index   job_pkey. The other tables are read without an order.

@@ -1,7 +1,7 @@
-"""`relay disarm-copy`: deletes everything by which a copy of production could reach production's receivers.
+"""`relay disarm-copy`: empties the outbox in a copy of production, so that it cannot send to production receivers.
 
-Nothing is merely paused or disabled, because the users of the copy could undo that. Delivered jobs go too, since a
-replay, a backfill or a resend would send them again.
+Data is deleted rather than paused or disabled, because users of the copy could undo that. Delivered jobs are deleted
+too, because a replay, backfill or resend would send them again.
 """
 
 import asyncio
@@ -14,15 +14,18 @@ from relay.database.row import Row
 from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 
-#: Where each count ends.
+#: Rows of each table are counted up to this number, so that counting stays fast on a large database.
 COUNT_CAP = 100_000
 _POLL_S = 0.25
-_NAMED = 5
+_MAX_NAMES_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True)
 class DisarmResult:
-    """What was deleted, or with `dry_run` would be. `portal_sessions` includes the links. Counts end at COUNTED."""
+    """Counts of the rows that were deleted, or would be in a dry run.
+
+    Each count stops at COUNT_CAP. `portal_sessions` includes portal links.
+    """
 
     database: str
     dry_run: bool
@@ -45,14 +48,14 @@ async def disarm_copy(
     why: str | None,
     on_message: Callable[[str], object],
 ) -> DisarmResult:
-    """Empties the outbox of the database `name` in one transaction. `tell` gets sentences for the operator.
+    """Empties the outbox of the database `name` in one transaction. Passes progress messages to `on_message`.
 
-    Raises RelayError, also in a dry run, if the database has another name or is in use.
+    Raises RelayError, even in a dry run, if the connected database has a different name or is in use.
     """
     [[facts]] = await database.transact(("copy_facts", {"cap": COUNT_CAP}))
-    _refuse_wrong_database(facts, name, despite_sessions=despite_sessions)
-    _refuse_obstacles(facts)
-    await _refuse_live_replicas(database, on_message)
+    _reject_wrong_database(facts, name, despite_sessions=despite_sessions)
+    _check_can_truncate(facts)
+    await _reject_live_replicas(database, on_message)
     if not dry_run:
         detail = as_jsonb({"database": name, **({"why": why} if why else {})})
         operation = {"actor": actor, "verb": "disarm-copy", "job_id": None, "destination": None, "detail": detail}
@@ -60,39 +63,40 @@ async def disarm_copy(
     return facts.into(DisarmResult, dry_run=dry_run)
 
 
-def _refuse_wrong_database(facts: Row, name: str, *, despite_sessions: bool) -> None:
+def _reject_wrong_database(facts: Row, name: str, *, despite_sessions: bool) -> None:
     if facts.database != name:
-        raise _refused(
+        raise _rejection(
             f"the connection string points to the database {facts.database}, not to {name}; point it at the copy"
         )
     if facts.sessions and not despite_sessions:
-        raise _refused(
+        raise _rejection(
             f"{name} may be production, because other sessions are connected to it: "
-            f"{', '.join(facts.sessions[:_NAMED])}. If it is the copy, close them, or pass --despite-sessions if they "
-            "belong to a pooler or a monitoring tool"
+            f"{', '.join(facts.sessions[:_MAX_NAMES_SHOWN])}. If it is the copy, close them, or pass "
+            "--despite-sessions if they belong to a pooler or a monitoring tool"
         )
 
 
-def _refuse_obstacles(facts: Row) -> None:
+def _check_can_truncate(facts: Row) -> None:
     if not facts.permitted:
-        raise _refused(
+        raise _rejection(
             "this user does not have permission to empty the tables; connect as their owner, as for `relay migrate`"
         )
     if facts.referring:
-        raise _refused(
+        raise _rejection(
             f"foreign keys of {', '.join(facts.referring)} refer to tables that would be emptied; drop them in the copy"
         )
 
 
-async def _refuse_live_replicas(database: Database, tell: Callable[[str], object]) -> None:
+async def _reject_live_replicas(database: Database, on_message: Callable[[str], object]) -> None:
     """Raises RelayError if a replica is running on this database.
 
-    A fresh copy has the recent heartbeats or visit of production's replicas. So this watches whether they change.
+    A fresh copy still contains recent heartbeats and visits of production's replicas, so their presence proves nothing.
+    This function polls them until they would expire, and raises only if they change.
     """
     [first] = await database.transact(("last_heartbeats", {}))
     alive_s = max((row.alive_s for row in first), default=0.0)
     if alive_s > 0:
-        tell(
+        on_message(
             f"replicas were active recently; waiting up to {alive_s:.0f} s to see whether they are running on this "
             "database"
         )
@@ -101,11 +105,11 @@ async def _refuse_live_replicas(database: Database, tell: Callable[[str], object
         await asyncio.sleep(_POLL_S)
         [rows] = await database.transact(("last_heartbeats", {}))
         if changed := sorted({name for name, _ in before ^ {(row.name, row.seen_at) for row in rows}}):
-            raise _refused(
-                f"this may be production, because replicas are running on it: {', '.join(changed[:_NAMED])}. If it is "
-                "the copy, stop them immediately: they can send to production's receivers"
+            raise _rejection(
+                f"this may be production, because replicas are running on it: {', '.join(changed[:_MAX_NAMES_SHOWN])}. "
+                "If it is the copy, stop them immediately: they can send to production's receivers"
             )
 
 
-def _refused(reason: str) -> RelayError:
+def _rejection(reason: str) -> RelayError:
     return RelayError(f"nothing was changed: {reason}")

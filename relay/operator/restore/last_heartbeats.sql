@@ -1,5 +1,5 @@
--- The last heartbeat of each replica that has a row, the last visit, and for how many more seconds each shows that its
--- replica is alive. last_visit.sql has the same limit for a visit.
+-- Returns each replica's last heartbeat, plus the last visit to a sleeping database. `alive_s` is the number of seconds
+-- until that replica would no longer count as alive. The timeout for a visit matches last_visit.sql.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica; visit_pkey: at most one row.

@@ -1,4 +1,7 @@
-"""Finds the jobs that producers inserted while the ids were behind. `relay advance-ids` cannot put them in order."""
+"""Finds jobs that were inserted while the id sequence was behind, and would therefore overtake older jobs.
+
+`relay advance-ids` cannot fix the order of these jobs.
+"""
 
 from dataclasses import dataclass
 
@@ -9,14 +12,14 @@ from relay.text.messages import Advice
 
 @dataclass(frozen=True, slots=True)
 class OvertakingJobs:
-    """How many undelivered `jobs` have lower ids than older jobs, and the first of their `ids`."""
+    """Undelivered jobs that have lower ids than older jobs. `jobs` is their count, and `ids` lists the first 20."""
 
     jobs: int
     ids: list[int]
 
     @property
     def message(self) -> Advice:
-        """What would happen to them, and the remedy."""
+        """A message that describes the ordering problem and its remedy."""
         rest = "; then run `relay check` to list the remaining jobs" if self.jobs > len(self.ids) else ""
         return Advice(
             f"producers inserted {pluralize(self.jobs, 'job')} while the id sequence was behind; such jobs overtake "
@@ -28,6 +31,6 @@ class OvertakingJobs:
 
 
 async def find_overtaking_jobs(database: Database) -> OvertakingJobs | None:
-    """Returns these jobs, before and after `relay advance-ids`; None if there is none."""
+    """Returns the overtaking jobs, or None if there are none. Works both before and after `relay advance-ids`."""
     [row] = await database.fetch("overtaking_jobs", {})
     return row.into(OvertakingJobs) if row.jobs else None

@@ -1,12 +1,14 @@
--- The undelivered jobs with an entity key that were inserted while the sequence was behind, as after a switch by logical
--- replication. Their ids are below those of older jobs. Returns their number, and the ids of the first 20.
+-- Finds undelivered jobs with an entity key that were inserted while the id sequence was behind, for example after a
+-- switchover by logical replication. These jobs have lower ids than older jobs. Returns their count and the first 20
+-- ids.
 --
--- The sequence is behind if a job has an id above the last that it gave. `relay advance-ids` records that last id, so
--- the jobs are also found afterwards. They are newer than the 1,000 highest jobs of the ids that were skipped. If no
--- job has such an id, `created_at` is null, and no further job is read.
+-- The sequence is behind if a job's id is above the sequence's last value. `relay advance-ids` records that value in
+-- the audit log, so the jobs can still be found afterward. An overtaking job has an id up to that value, but was
+-- created after the 1,000 highest-numbered jobs in the skipped id range. If that range has no jobs, `older.created_at`
+-- is null and no more jobs are read.
 --
 -- locks   none.
--- index   operation_pkey and job_pkey, backwards; job_pkey up to the last id that the sequence gave.
+-- index   operation_pkey and job_pkey, backward; job_pkey up to the sequence's last value.
 -- order   id.
 WITH skipped AS (
     SELECT s.last_value - (NOT s.is_called)::integer AS from_id, 9223372036854775807 AS to_id

@@ -1,1 +1,1 @@
-"""Tries a destination, a filter or the form of a request, and inserts no job."""
+"""Test deliveries to a destination, and dry runs of filters and request templates. None of them inserts a job."""

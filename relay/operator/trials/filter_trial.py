@@ -1,4 +1,4 @@
-"""Tries a filter on a destination's recent jobs, and changes nothing."""
+"""Dry run of a payload filter against a destination's recent jobs."""
 
 from dataclasses import dataclass
 
@@ -11,9 +11,9 @@ from relay.operator.jobs.selection import Selection
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """The ids of the jobs that a filter would let pass or discard, newest first.
+    """The result of a filter dry run: the ids of the jobs that would pass or be discarded, newest first.
 
-    The payloads of `unreadable` jobs cannot be evaluated, so they would be sent too.
+    `unreadable` lists jobs whose payload cannot be evaluated. These jobs would also be sent.
     """
 
     destination: str
@@ -24,8 +24,10 @@ class Trial:
 
 
 async def try_filter(database: Database, payload_filter: Filter, selection: Selection, *, limit: int) -> Trial:
-    """Evaluates the filter on the newest `most` selected jobs in any status, among the newest million of all."""
+    """Evaluates the filter on the newest `limit` selected jobs in any status. Searches the newest million jobs."""
     ids = await newest_ids(database, selection, limit=limit)
-    found = await evaluate_filter(database, payload_filter, ids)
-    passed, filtered, unreadable = ([id_ for id_ in ids if found[id_] is each] for each in (True, False, None))
+    results = await evaluate_filter(database, payload_filter, ids)
+    passed, filtered, unreadable = (
+        [id_ for id_ in ids if results[id_] is expected] for expected in (True, False, None)
+    )
     return Trial(str(selection.destination), payload_filter.text, passed, filtered, unreadable)

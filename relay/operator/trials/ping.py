@@ -34,8 +34,8 @@ TOPIC = PING_TOPIC
 class Pinged:
     """The result of a test delivery.
 
-    `status` is None without an answer; `error_class` and `detail` are None if the receiver accepted the delivery.
-    `advice` says what the result means, and `response` is the start of the answer's body.
+    `status` is None if there was no response. `error_class` and `detail` are None if the receiver accepted the
+    delivery. `advice` explains the result, and `response` is the start of the response body.
     """
 
     destination: str
@@ -61,24 +61,26 @@ class PingRequest:
 
     @property
     def text(self) -> str:
-        """The request as HTTP writes it."""
+        """The request formatted as HTTP text: request line, headers and body."""
         head = [f"{self.method} {self.url}", *(f"{name}: {value}" for name, value in self.headers.items())]
         return "\n".join([*head, "", self.body])
 
 
 def preview_ping(destinations: Iterable[Destination], name: str, database: str = "") -> PingRequest:
     """Returns what `ping` would send."""
-    destination = _find(destinations, name)
-    job, form = _delivery(destination, database, with_secrets=False)
-    sent = build_headers(job, destination, int(time.time()))
-    shown = {header: redact(value.encode(), attempt_redactions(destination)).decode() for header, value in sent}
+    destination = _find_destination(destinations, name)
+    job, template = _build_ping(destination, database, with_secrets=False)
+    headers = build_headers(job, destination, int(time.time()))
+    redacted = {header: redact(value.encode(), attempt_redactions(destination)).decode() for header, value in headers}
     if isinstance(destination.auth, HttpxAuth):
-        # Only running the user's code would tell what it adds.
-        if shown.get("Authorization") == "":
-            del shown["Authorization"]
+        # Omit the empty placeholder: the user's auth code sets this header, and a preview does not run that code.
+        if redacted.get("Authorization") == "":
+            del redacted["Authorization"]
     elif destination.auth is not None:
-        shown["Authorization"] = f"{_scheme(destination.auth)} [withheld]"
-    return PingRequest(name, append_path(display_url(destination), form.path), shown, job.body.decode(), form.method)
+        redacted["Authorization"] = f"{_auth_scheme(destination.auth)} [withheld]"
+    return PingRequest(
+        name, append_path(display_url(destination), template.path), redacted, job.body.decode(), template.method
+    )
 
 
 async def ping(destinations: Iterable[Destination], name: str, database: str = "") -> Pinged:
@@ -87,69 +89,69 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
     `database` is the name of the database from which it appears to come, if there are several. Raises ConfigError if
     the destination is not among `destinations`.
     """
-    destination = _find(destinations, name)
-    job, form = _delivery(destination, database)
-    sent = await direct_delivery.send(destination, job, form=form)
+    destination = _find_destination(destinations, name)
+    job, template = _build_ping(destination, database)
+    sent = await direct_delivery.send(destination, job, form=template)
     result, outcome, auth = sent.result, sent.outcome, destination.auth
-    meaning = (
+    advice = (
         explain_options_result(result, outcome, auth)
-        if form == PING_TEMPLATE
-        else explain_result(result, outcome, form.method, auth)
+        if template == PING_TEMPLATE
+        else explain_result(result, outcome, template.method, auth)
     )
     for certificate in check_destination_certificates([destination], time.time()):
-        meaning = add_certificate_advice(meaning, certificate, result, outcome)
+        advice = add_certificate_advice(advice, certificate, result, outcome)
     return Pinged(
         name,
         delivered=sent.delivered,
         status=sent.status,
         duration_s=sent.duration_s,
-        advice=f"{describe_auth_challenge(result, attempt_redactions(destination, result))} {meaning}".strip(),
+        advice=f"{describe_auth_challenge(result, attempt_redactions(destination, result))} {advice}".strip(),
         response=sent.response,
         error_class=sent.error_class,
         detail=sent.detail,
-        method=form.method,
+        method=template.method,
     )
 
 
 async def check_signature(
     destinations: Iterable[Destination], pinged: Pinged, database: str = ""
 ) -> wrong_signature.SignatureCheck | None:
-    """After a signed POST that was delivered, sends a wrongly signed one. Otherwise sends nothing, and returns None."""
-    destination = _find(destinations, pinged.destination)
+    """Repeats a successful signed ping with a wrong signature. Returns None if that check does not apply."""
+    destination = _find_destination(destinations, pinged.destination)
     if not (pinged.delivered and wrong_signature.applies(destination)):
         return None
-    job, _ = _delivery(destination, database)
+    job, _ = _build_ping(destination, database)
     return await wrong_signature.check(destination, job)
 
 
-async def record_ping(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:
+async def record_ping(database: Database, pinged: Pinged, *, actor: str, error: str | None) -> None:
     """Writes the test delivery to the audit log."""
-    detail = {"delivered": pinged.delivered, **({"why": why} if why else {})}
+    detail = {"delivered": pinged.delivered, **({"why": error} if error else {})}
     operation = {"verb": "ping", "job_id": None, "destination": pinged.destination, "detail": as_jsonb(detail)}
     await database.transact(("operation", {"actor": actor, **operation}))
 
 
-def _find(destinations: Iterable[Destination], name: str) -> Destination:
-    by_name = {each.name: each for each in destinations}
+def _find_destination(destinations: Iterable[Destination], name: str) -> Destination:
+    by_name = {destination.name: destination for destination in destinations}
     if name not in by_name:
         raise ConfigError(unknown_destination_error(name, by_name.keys()))
     return by_name[name]
 
 
-def _scheme(auth: Auth) -> str:
+def _auth_scheme(auth: Auth) -> str:
     if isinstance(auth, StaticAuth):
         return auth.scheme
     return "AWS4-HMAC-SHA256" if isinstance(auth, AwsIdentity) else "Bearer"
 
 
-def _delivery(destination: Destination, database: str, *, with_secrets: bool = True) -> tuple[Job, RequestTemplate]:
-    form = find_template(destination.requests, TOPIC)
-    body = "" if form is PING_TEMPLATE else json.dumps({"type": TOPIC, "destination": destination.name})
+def _build_ping(destination: Destination, database: str, *, with_secrets: bool = True) -> tuple[Job, RequestTemplate]:
+    template = find_template(destination.requests, TOPIC)
+    body = "" if template is PING_TEMPLATE else json.dumps({"type": TOPIC, "destination": destination.name})
     job = direct_delivery.synthetic_job(destination.name, TOPIC, body, database)
-    found = render_path(form, job, database)
-    if isinstance(found, RequestError):
-        raise ConfigError(found.detail)
+    rendered = render_path(template, job, database)
+    if isinstance(rendered, RequestError):
+        raise ConfigError(rendered.detail)
     try:
-        return run_blocking(render_body(job, found, destination.key_suffix, with_secrets=with_secrets)), found
-    except UnusableBodyError as why:
-        raise ConfigError(f"destinations.{destination.name}.requests.{TOPIC}: {why}") from None
+        return run_blocking(render_body(job, rendered, destination.key_suffix, with_secrets=with_secrets)), rendered
+    except UnusableBodyError as error:
+        raise ConfigError(f"destinations.{destination.name}.requests.{TOPIC}: {error}") from None

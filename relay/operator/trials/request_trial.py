@@ -1,4 +1,4 @@
-"""Shows the requests that a configuration makes of a destination's recent jobs, and sends nothing."""
+"""Dry run of request templates: shows the requests that a destination's recent jobs would produce."""
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -10,13 +10,13 @@ from relay.operator.jobs.search.listing import newest_ids
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
 
-# Each payload can have 1 MiB.
-_AT_ONCE = 5
+# Jobs loaded per query. Kept small because each payload can be up to 1 MiB.
+_BATCH_SIZE = 5
 
 
 @dataclass(frozen=True, slots=True)
 class JobRequestPreview:
-    """A job and its request."""
+    """The request that would be sent for a job."""
 
     id: int
     topic: str
@@ -26,10 +26,12 @@ class JobRequestPreview:
 async def try_requests(
     database: Database, destination: Destination, selection: Selection, *, limit: int, database_name: str
 ) -> AsyncIterator[JobRequestPreview]:
-    """Yields the requests of the newest `most` selected jobs in any status, newest first, without the erased ones."""
+    """Yields the requests for the newest `limit` selected jobs in any status, newest first. Skips erased jobs."""
     ids = sorted(await newest_ids(database, selection, limit=limit), reverse=True)
-    for start in range(0, len(ids), _AT_ONCE):
-        for job, content in reversed(await Jobs(database, actor="").load_with_content(ids[start : start + _AT_ONCE])):
+    for start in range(0, len(ids), _BATCH_SIZE):
+        for job, content in reversed(
+            await Jobs(database, actor="").load_with_content(ids[start : start + _BATCH_SIZE])
+        ):
             if not job.is_erased:
                 yield JobRequestPreview(
                     job.id, job.topic, await preview_request(job, content, destination, database_name)
