@@ -1,1 +1,1 @@
-"""An HTTP client for deliveries: it sends requests over reused connections, and supports nothing else of HTTP."""
+"""A minimal HTTP/1.1 client for deliveries, with keep-alive connections and only the features that the relay needs."""

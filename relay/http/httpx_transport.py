@@ -1,4 +1,4 @@
-"""Lets httpx send over the relay's own connections, for all requests that are not deliveries."""
+"""An httpx transport over the relay's connections, for requests other than deliveries, such as token requests."""
 
 import asyncio
 import ssl
@@ -15,18 +15,19 @@ from relay.http.transport import Transport, request_preamble
 from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response
 from relay.model.destination import Destination
 
-_ERRORS = {
+_HTTPX_ERRORS = {
     ErrorClass.WRITE: httpx.WriteError,
     ErrorClass.READ: httpx.ReadError,
     ErrorClass.PROTOCOL: httpx.ProtocolError,
 }
-# The relay writes the first group itself, and decodes only gzip and deflate.
-_NOT_SENT = {b"host", b"content-length", b"transfer-encoding", b"accept-encoding"}
-_NOT_RETURNED = {b"content-length", b"transfer-encoding", b"content-encoding"}
+# Headers dropped from requests and responses. The relay handles message framing and decompression itself, and can
+# decompress only gzip and deflate.
+_DROPPED_REQUEST_HEADERS = {b"host", b"content-length", b"transfer-encoding", b"accept-encoding"}
+_DROPPED_RESPONSE_HEADERS = {b"content-length", b"transfer-encoding", b"content-encoding"}
 
 
 class ClientTransport(httpx.AsyncBaseTransport):
-    """Sends to any URL as deliveries to `destination` are sent: under its egress policy, TLS, proxy and deadline.
+    """Sends requests to any URL with the egress policy, TLS settings, proxy and deadline of `destination`.
 
     At most 64 KiB of a response are read. HEAD is not supported.
     """
@@ -52,11 +53,14 @@ class ClientTransport(httpx.AsyncBaseTransport):
 
     @property
     def waited_s(self) -> float:
-        """The total seconds that this transport's requests have waited for the replica's CPU."""
-        return self._waited_s + sum(each.spent_s for each in self._waits)
+        """The total time that this transport's requests have spent in this process's TLS handshake queues."""
+        return self._waited_s + sum(wait.spent_s for wait in self._waits)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send one request. Raises ShortageError, or httpx.TransportError with no part of the URL but its host."""
+        """Sends one request.
+
+        Raises ShortageError or httpx.TransportError. Error messages omit the URL's path and query, which may be secret.
+        """
         destination = self._destination
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         wait = CpuWait(destination)
@@ -70,13 +74,15 @@ class ClientTransport(httpx.AsyncBaseTransport):
             self._waits.remove(wait)
             self._waited_s += wait.spent_s
         if isinstance(result, RequestError):
-            raise _ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
+            raise _HTTPX_ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
         return to_httpx_response(result)
 
     async def send(self, request: httpx.Request, until_s: float, wait: CpuWait) -> RequestResult:
-        """Send one request as `Transport.post` does. Also raises httpx.LocalProtocolError if it cannot be written."""
+        """Sends one request with `Transport.post`. Raises httpx.LocalProtocolError for HEAD or an invalid header."""
         body = await request.aread()
-        lines = [b"%b: %b\r\n" % pair for pair in request.headers.raw if pair[0].lower() not in _NOT_SENT]
+        lines = [
+            b"%b: %b\r\n" % pair for pair in request.headers.raw if pair[0].lower() not in _DROPPED_REQUEST_HEADERS
+        ]
         if any(line.count(b"\n") > 1 for line in lines) or request.method == "HEAD":
             raise httpx.LocalProtocolError("a header has a line break, or the method is HEAD", request=request)
         head = request_preamble(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
@@ -89,18 +95,18 @@ class ClientTransport(httpx.AsyncBaseTransport):
         )
 
     def close(self) -> None:
-        """Close idle connections now, and the others when their requests have ended."""
+        """Closes idle connections now, and busy connections when their requests end."""
         for transport in self._transports.values():
             transport.close()
 
     async def aclose(self) -> None:
-        """Close, as httpx asks for it."""
+        """Implements httpx's asynchronous close by calling `close`."""
         self.close()
 
     def _transport(self, url: httpx.URL) -> Transport:
         origin = url.scheme, authority(url)
         if origin not in self._transports:
-            dialler = Dialer(
+            dialer = Dialer(
                 url,
                 self._proxy,
                 context=self._context,
@@ -111,22 +117,26 @@ class ClientTransport(httpx.AsyncBaseTransport):
                 body_bytes=MAX_READ_BYTES,
             )
             max_age_s = self._destination.connection_max_age_s
-            self._transports[origin] = Transport(dialler, self._pool, self._handshakes, max_age_s)
+            self._transports[origin] = Transport(dialer, self._pool, self._handshakes, max_age_s)
         return self._transports[origin]
 
 
 class _Response(httpx.Response):
     @property
     def has_redirect_location(self) -> bool:
-        """httpx prepares even a redirect that it does not follow, and raises if Location is not a URL."""
+        """Always False. Otherwise httpx parses Location even with redirects disabled, and raises if it is invalid."""
         return False
 
 
-def to_httpx_response(answer: Response) -> httpx.Response:
-    """Return an answer as httpx's response, whose body is already decoded."""
-    # Cookies and challenges have commas of their own, so httpx needs the values of a repeated header apart.
-    repeated = answer.repeated_headers or {}
-    pairs = [(name, value) for name, joined in answer.headers.items() for value in repeated.get(name, (joined,))]
-    # The reader decoded them as Latin-1; httpx would encode text as ASCII.
+def to_httpx_response(response: Response) -> httpx.Response:
+    """Converts a `Response`, whose body is already decompressed, to an `httpx.Response`."""
+    # Pass repeated headers separately, because cookies and authentication challenges contain commas themselves.
+    repeated = response.repeated_headers or {}
+    pairs = [(name, value) for name, joined in response.headers.items() for value in repeated.get(name, (joined,))]
+    # Restore the original bytes: the parser decoded the headers as Latin-1, and httpx would encode strings as ASCII.
     raw = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in pairs]
-    return _Response(answer.status, headers=[pair for pair in raw if pair[0] not in _NOT_RETURNED], content=answer.body)
+    return _Response(
+        response.status,
+        headers=[pair for pair in raw if pair[0] not in _DROPPED_RESPONSE_HEADERS],
+        content=response.body,
+    )

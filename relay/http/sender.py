@@ -1,4 +1,4 @@
-"""Sends one request for each delivery attempt, and returns the response or what went wrong."""
+"""Sends the HTTP request of a delivery attempt, and returns the response or the error."""
 
 import asyncio
 import contextlib
@@ -31,13 +31,16 @@ from relay.model.error_codes import format_timeout
 from relay.rules.connection_budget import MAX_CONNECTIONS
 from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, append_path
 
-_Login = tuple[str, str, HttpxAuth]
-Route = tuple[str, Tls, str | None, str | tuple[str, ...], float, _Login | None, bool]
+_AuthKey = tuple[str, str, HttpxAuth]
+Route = tuple[str, Tls, str | None, str | tuple[str, ...], float, _AuthKey | None, bool]
 
 
 @dataclass(frozen=True, slots=True)
 class PreparedDestination:
-    """What all attempts of a destination have in common. `head` has the request line, Host and proxy credentials."""
+    """Per-destination state that is computed once and reused for every request.
+
+    `head` contains the request line, the Host header and any proxy credentials.
+    """
 
     destination: Destination
     transport: Transport
@@ -46,16 +49,16 @@ class PreparedDestination:
     origin: str = ""
 
     def head_for(self, form: RequestTemplate) -> str:
-        """Returns `head` with another method and path. No URL is parsed, since a parser may change the path."""
+        """Returns `head` with the method and path of `form`. Avoids URL parsing, which could normalize the path."""
         _, target, rest = self.head.split(" ", 2)
         return f"{form.method} {append_path(target, form.path)} {rest}"
 
     def post(
-        self, opened: str, headers: Headers, body: bytes, until_s: float, wait: CpuWait, expires_s: float
+        self, preamble: str, headers: Headers, body: bytes, until_s: float, wait: CpuWait, expires_s: float
     ) -> Awaitable[RequestResult]:
-        """Serialises the request whose first lines are `opened`, and sends it."""
+        """Serializes and sends a request. `preamble` is `head` or the result of `head_for`."""
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
-        head = f"{opened}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
+        head = f"{preamble}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
         timeout_s = self.destination.connect_timeout_s
         return self.transport.post(
             head, body, connect_timeout_s=timeout_s, until_s=until_s, wait=wait, expires_s=expires_s
@@ -64,36 +67,36 @@ class PreparedDestination:
     def post_with_auth(
         self,
         authenticator: Authenticator,
-        opened: str,
+        preamble: str,
         headers: Headers,
         body: bytes,
         until_s: float,
         wait: CpuWait,
         expires_s: float,
     ) -> Awaitable[RequestResult]:
-        """Like `post`, but the authenticator sees and completes the request first."""
-        method, written, rest = opened.split(" ", 2)
-        # A request to a proxy has the origin in its first line.
-        before = "" if written.startswith("/") else self.origin
+        """Like `post`, but passes the request through `authenticator`, which adds the credentials."""
+        method, request_target, rest = preamble.split(" ", 2)
+        # A plain HTTP request through a proxy has an absolute URL in its request line.
+        prefix = "" if request_target.startswith("/") else self.origin
 
-        def post(target: str, complete: Headers) -> Awaitable[RequestResult]:
-            return self.post(f"{method} {before}{target} {rest}", complete, body, until_s, wait, expires_s)
+        def post(target: str, all_headers: Headers) -> Awaitable[RequestResult]:
+            return self.post(f"{method} {prefix}{target} {rest}", all_headers, body, until_s, wait, expires_s)
 
-        request = Request(method, self.origin, written.removeprefix(before), headers, body)
+        request = Request(method, self.origin, request_target.removeprefix(prefix), headers, body)
         return authenticator.send(request, post, until_s, wait)
 
 
 class Sender:
-    """Sends requests for all destinations of a replica; an async context manager for one event loop.
+    """The HTTP client for all destinations of a replica. Use it as an async context manager, in a single event loop.
 
-    It has at most `budget` connections, if the caller runs at most as many `send` calls at a time. Destinations share
-    connections if their scheme, host, port, TLS files, proxy, egress policy and maximum connection age are equal, they
-    have no `httpx.auth`, and all or none use `success_when`. TLS files are read at first use. When a file changes, its
-    destination has a different `Tls` and gets new connections.
+    It keeps at most `budget` connections, provided that the caller runs at most `budget` concurrent `send` calls.
+    Destinations share connections if they have the same scheme, host, port, TLS files, proxy, egress policy and maximum
+    connection age, have no `httpx.auth`, and either all or none use `success_when`. TLS files are read at first use.
+    When a file changes, its destination has a different `Tls` value and gets new connections.
     """
 
     def __init__(self, budget: int = MAX_CONNECTIONS) -> None:
-        #: The counts of its connections. Other threads may read them.
+        #: Tracks the busy and idle connections. Other threads may read its counts.
         self.pool = Pool(budget)
         self.handshakes = HandshakeScheduler(sessions=budget)
         self.authenticators = Authenticators(self.client_transport)
@@ -115,35 +118,38 @@ class Sender:
 
         Raises ConfigError with one line for each destination whose files cannot be used.
         """
-        faults = []
+        errors = []
         for destination in destinations:
             tls = destination.tls
             try:
                 if tls.contents and tls not in self._contexts:
                     self._contexts[tls] = tls_context(tls)
             except OSError as error:
-                faults.append(f"destinations.{destination.name}.tls: {_unusable(tls, error).detail}")
-        if faults:
-            raise ConfigError("\n".join(faults))
+                errors.append(f"destinations.{destination.name}.tls: {_tls_file_error(tls, error).detail}")
+        if errors:
+            raise ConfigError("\n".join(errors))
 
     def configure(self, destinations: Iterable[Destination]) -> None:
-        """Keeps the connections of these destinations; closes all others, once their requests have ended."""
+        """Releases the connections, TLS contexts and credentials that none of `destinations` uses.
+
+        Busy connections are closed when their requests end.
+        """
         destinations = list(destinations)
-        routes, known = set(), set()
+        routes, used_tls = set(), set()
         for destination in destinations:
-            known.add(destination.tls)
+            used_tls.add(destination.tls)
             with contextlib.suppress(httpx.InvalidURL):
                 routes.add(_route(destination, httpx.URL(destination.url)))
         self._prepared.clear()
-        if unused := {context for tls, context in self._contexts.items() if tls not in known}:
+        if unused := {context for tls, context in self._contexts.items() if tls not in used_tls}:
             self.handshakes.sessions.forget(unused)
-        self._contexts = {tls: context for tls, context in self._contexts.items() if tls in known}
+        self._contexts = {tls: context for tls, context in self._contexts.items() if tls in used_tls}
         for route in self._transports.keys() - routes:
             self._transports.pop(route).close()
         self.authenticators.configure(destinations)
 
     def client_transport(self, destination: Destination) -> ClientTransport:
-        """Returns a transport for httpx whose requests are subject to the same rules as deliveries. Raises OSError."""
+        """Returns an httpx transport with the destination's egress, TLS and proxy settings. Raises OSError."""
         context = self._context(destination.tls)
         return ClientTransport(
             destination, context=context, resolver=self._resolver, pool=self.pool, handshakes=self.handshakes
@@ -158,18 +164,18 @@ class Sender:
         wait: CpuWait | None = None,
         form: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
-        """Sends `body`, byte for byte, with `headers` (ASCII), `Host` and `Content-Length`; follows no redirects.
+        """Sends `body` unmodified, with `headers` (ASCII), `Host` and `Content-Length`. Does not follow redirects.
 
-        `form` has the method, and the path with the job's values in it.
+        `form` supplies the HTTP method and the path, whose placeholders must already be filled in.
 
-        Returns an `Answer` when the response headers are complete and the body has ended, was cut off, or has reached
-        its limit or the deadline. Returns a `RequestError` if the network, the receiver or a policy prevented that. The
-        deadline is `destination.deadline_s` seconds and covers everything from DNS to the last byte read, except for
-        the time that the request waits for this process's CPU. `wait` counts and limits that time.
+        Returns a `Response` once the headers are complete and the body has ended, was truncated, or has reached the
+        size limit or the deadline. Returns a `RequestError` if the network, the receiver or a policy prevented a
+        response. The deadline is `destination.deadline_s` seconds and covers everything from DNS to the last byte read.
+        It excludes time spent waiting for local CPU time, which `wait` measures and limits.
 
-        Raises ShortageError if this process lacks a resource, ExpiredError if the request could not be written before
-        `expires_s` (monotonic), and UnsentError if the replica stops first. Any other exception is a bug in the
-        relay, except for CancelledError, after which the connection is closed.
+        Raises ShortageError if this process runs out of a resource, ExpiredError if the request could not be written
+        before `expires_s` (monotonic), and UnsentError if the replica shuts down first. Cancellation closes the
+        connection. Any other exception is a bug in the relay.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         try:
@@ -180,19 +186,19 @@ class Sender:
             return RequestError(ErrorClass.TOKEN, f"httpx.auth: {error}")
         except OSError as error:
             raise_if_exhausted(error)
-            return _unusable(destination.tls, error)
-        opened = prepared.head if form is DEFAULT_TEMPLATE else prepared.head_for(form)
+            return _tls_file_error(destination.tls, error)
+        preamble = prepared.head if form is DEFAULT_TEMPLATE else prepared.head_for(form)
         wait = wait or CpuWait(destination)
         try:
             if prepared.authenticator is None:
-                return await prepared.post(opened, headers, body, until_s, wait, expires_s)
+                return await prepared.post(preamble, headers, body, until_s, wait, expires_s)
             return await prepared.post_with_auth(
-                prepared.authenticator, opened, headers, body, until_s, wait, expires_s
+                prepared.authenticator, preamble, headers, body, until_s, wait, expires_s
             )
         except TimeoutError as phase:
             return RequestError(ErrorClass.DEADLINE, format_timeout(destination.deadline_s, str(phase)))
-        except ShortageError as lack:
-            if lack.resource in {"file descriptors", "memory"}:
+        except ShortageError as exhaustion:
+            if exhaustion.resource in {"file descriptors", "memory"}:
                 self.pool.close_idle()
             raise
 
@@ -205,16 +211,16 @@ class Sender:
     def _prepare(self, destination: Destination) -> PreparedDestination:
         url = httpx.URL(destination.url)
         proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
-        transport, opened = self._transport(destination, url, proxy), request_preamble("POST", url, proxy)
+        transport, preamble = self._transport(destination, url, proxy), request_preamble("POST", url, proxy)
         return PreparedDestination(
-            destination, transport, opened, self.authenticators.for_destination(destination), _origin(url)
+            destination, transport, preamble, self.authenticators.for_destination(destination), _origin(url)
         )
 
     def _transport(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Transport:
         route = _route(destination, url)
         if route not in self._transports:
-            dialler = self._create_dialer(destination, url, proxy)
-            self._transports[route] = Transport(dialler, self.pool, self.handshakes, destination.connection_max_age_s)
+            dialer = self._create_dialer(destination, url, proxy)
+            self._transports[route] = Transport(dialer, self.pool, self.handshakes, destination.connection_max_age_s)
         return self._transports[route]
 
     def _create_dialer(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Dialer:
@@ -226,21 +232,23 @@ class Sender:
             resolver=self._resolver,
             pool=self.pool,
             handshakes=self.handshakes,
-            body_bytes=MAX_READ_BYTES if _login(destination) else MAX_BODY_BYTES,  # a flow may parse the response
+            # A custom `httpx.Auth` may parse the response, so more of the body is kept.
+            body_bytes=MAX_READ_BYTES if _auth_key(destination) else MAX_BODY_BYTES,
             reader=FullBodyReader if destination.checks_responses else ResponseReader,
         )
 
     async def preload_tls_context(self, tls: Tls) -> None:
-        """Read the certificate authorities in a thread, so that the first request does not stall the event loop.
+        """Loads the CA certificates in a thread, so that the first request does not block the event loop.
 
-        A fault is left to that request, which reports it.
+        Errors are ignored here, because the first request will run into them again and report them.
         """
         with contextlib.suppress(OSError, ShortageError):
             await asyncio.to_thread(self._context, tls)
 
     def _context(self, tls: Tls) -> ssl.SSLContext:
         if tls not in self._contexts:
-            # Without a descriptor, OpenSSL silently loads none of the system's authorities, and the context is kept.
+            # If no file descriptor is free, OpenSSL silently loads no system CA certificates, and the broken context
+            # would be cached.
             require_descriptor()
             self._contexts[tls] = tls_context(tls)
         return self._contexts[tls]
@@ -255,16 +263,27 @@ def _route(destination: Destination, url: httpx.URL) -> Route:
 
 
 def route_key(destination: Destination, origin: str) -> Route:
-    """Return what destinations that share connections have in common."""
-    max_age_s, checks = destination.connection_max_age_s, destination.checks_responses
-    return origin, destination.tls, destination.proxy, destination.egress, max_age_s, _login(destination), checks
+    """Returns the key for connection reuse. Destinations with equal keys share connections."""
+    max_age_s, checks_responses = destination.connection_max_age_s, destination.checks_responses
+    return (
+        origin,
+        destination.tls,
+        destination.proxy,
+        destination.egress,
+        max_age_s,
+        _auth_key(destination),
+        checks_responses,
+    )
 
 
-def _login(destination: Destination) -> _Login | None:
-    """Return what identifies the destination's `httpx.Auth`. A receiver may bind its login to the connection."""
+def _auth_key(destination: Destination) -> _AuthKey | None:
+    """Returns the part of the route key that gives a destination with a custom `httpx.Auth` its own connections.
+
+    Such connections are not shared, because a receiver may tie a login to the connection.
+    """
     auth = destination.auth
     return (destination.name, destination.url, auth) if isinstance(auth, HttpxAuth) and auth.factory else None
 
 
-def _unusable(tls: Tls, error: OSError) -> RequestError:
+def _tls_file_error(tls: Tls, error: OSError) -> RequestError:
     return RequestError(ErrorClass.TLS, describe_tls_error(tls, error))

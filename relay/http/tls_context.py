@@ -1,4 +1,4 @@
-"""Makes the TLS context of a destination from its files, and says why a file cannot be used or TLS is slow."""
+"""Builds a destination's `SSLContext`, and diagnoses unusable TLS files and slow OpenSSL or Python versions."""
 
 import contextlib
 import ssl
@@ -13,16 +13,17 @@ from relay.text.pem import MAX_FILE_BYTES, pem_error
 
 
 def tls_context(tls: Tls) -> ssl.SSLContext:
-    """Return the context for connections with these settings. Raises OSError."""
+    """Returns the context for connections with these settings. Raises OSError."""
     context = ssl.create_default_context(cafile=tls.ca_file)
-    if tls.ca_file is None and (known := fallback_ca_file()):
-        context.load_verify_locations(known)
-    # Python's defaults differ: before 3.13 it refuses an intermediate authority without its root, and since then an
-    # authority without the extension keyUsage, as `openssl req -x509` makes it.
+    if tls.ca_file is None and (ca_file := fallback_ca_file()):
+        context.load_verify_locations(ca_file)
+    # Set the flags explicitly, because the defaults vary. Python before 3.13 rejects a trusted intermediate CA without
+    # its root. Python 3.13 and later rejects a CA certificate without keyUsage, such as `openssl req -x509` creates.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     if tls.client_certificate_file is not None:
         context.load_cert_chain(tls.client_certificate_file, tls.client_key_file, _no_passphrase)
-        # With TLS 1.3, a server that wants the certificate only for some paths asks after it has read the request.
+        # With TLS 1.3, a server that requires a client certificate only for some paths requests it after reading the
+        # HTTP request.
         context.post_handshake_auth = True
     context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls.minimum_version == "1.3" else ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
@@ -30,15 +31,15 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
 
 
 def describe_tls_error(tls: Tls, error: OSError) -> str:
-    """Return a sentence about the error of `tls_context`, with the file and the remedy if they can be found."""
+    """Returns a message for an error raised by `tls_context`, naming the invalid file and the fix if possible."""
     files = ", ".join(filter(None, (tls.ca_file, tls.client_certificate_file, tls.client_key_file)))
-    return f"cannot use the TLS files {files}: {_file_fault(tls) or describe_error(error)}"
+    return f"cannot use the TLS files {files}: {_file_error(tls) or describe_error(error)}"
 
 
 def slow_tls_warning(
     openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes: bool = RESUMPTION_SUPPORTED
 ) -> str | None:
-    """Return what makes new connections costly with this version of OpenSSL and this Python, if anything does."""
+    """Returns a warning if this OpenSSL or Python version makes TLS handshakes slow, or else None."""
     causes = []
     if (3, 0) <= openssl < (3, 2):
         causes.append(f"OpenSSL {openssl[0]}.{openssl[1]} is slow at reading certificates (3.2 and newer are not)")
@@ -47,14 +48,14 @@ def slow_tls_warning(
     return ", and ".join(causes) or None
 
 
-def _file_fault(tls: Tls) -> str | None:
+def _file_error(tls: Tls) -> str | None:
     for file, kind in tls.files():
         with contextlib.suppress(OSError), Path(file).open("rb") as stream:
-            if fault := pem_error(stream.read(MAX_FILE_BYTES), kind):
-                return f"{file} {fault}"
+            if error := pem_error(stream.read(MAX_FILE_BYTES), kind):
+                return f"{file} {error}"
     return None
 
 
 def _no_passphrase() -> NoReturn:
-    """Keeps OpenSSL from asking for the passphrase on the terminal, which would stop the event loop."""
+    """Passphrase callback that keeps OpenSSL from prompting on the terminal, which would block the event loop."""
     raise OSError("the private key is encrypted; remove its passphrase with `openssl pkey`")

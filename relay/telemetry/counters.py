@@ -1,6 +1,6 @@
-"""The replica's counters, as plain numbers that `relay.telemetry.series` reads.
+"""In-process counters and histograms, stored as plain numbers that `relay.telemetry.series` reads.
 
-OpenTelemetry's own instruments are not used, since each call of one takes about 6 µs, ten times as long as here.
+OpenTelemetry's synchronous instruments are not used, because each update takes about 6 µs, ten times as long.
 """
 
 import math
@@ -17,15 +17,32 @@ from relay.model.discard import RULE_REASONS, DiscardedJob
 from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent
 
-# outbox.traffic has the same buckets, and its statements depend on their number.
+# The outbox.traffic table uses the same histogram buckets, and its SQL statements depend on the number of buckets.
 ATTEMPT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 30.0)
-_LATENCY_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0, 86_400.0)
-_STATEMENT_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0)
-_BATCH = (0.0, 1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0)
+_LATENCY_BUCKETS_S = (
+    0.005,
+    0.01,
+    0.025,
+    0.05,
+    0.1,
+    0.25,
+    0.5,
+    1.0,
+    2.5,
+    5.0,
+    10.0,
+    30.0,
+    60.0,
+    300.0,
+    1_800.0,
+    86_400.0,
+)
+_STATEMENT_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0)
+_BATCH_SIZE_BUCKETS = (0.0, 1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0)
 
 
 class Gauge(NamedTuple):
-    """One value of a gauge that needs a query; `destination` and `reason` are empty if the gauge has no such label."""
+    """One value of a gauge that is sampled from the database. Unused labels (`destination`, `reason`) are empty."""
 
     name: str
     destination: str
@@ -34,22 +51,22 @@ class Gauge(NamedTuple):
 
     @property
     def holder(self) -> str:
-        """The label of `relay.vacuum.holder`. It is stored as `reason`, since older replicas read only four fields."""
+        """The `holder` label of `relay.vacuum.holder`. Stored in `reason`, as older replicas read only four fields."""
         return self.reason
 
     @property
     def topic(self) -> str:
-        """The label of `relay.topic.failing`, which is stored likewise."""
+        """The `topic` label of `relay.topic.failing`, which is stored in the `reason` field."""
         return self.reason
 
     @property
     def state(self) -> str:
-        """The label of `relay.endpoints` and `relay.count.capped`, which is stored likewise."""
+        """The `state` label of `relay.endpoints` and `relay.count.capped`, which is stored in the `reason` field."""
         return self.reason
 
 
 class Buckets:
-    """A histogram since the start: the number of values between two bounds, and the sum of all values."""
+    """A histogram of all values since startup: a count per bucket, and the sum of the values."""
 
     __slots__ = ("bounds", "counts", "sum")
 
@@ -64,19 +81,19 @@ class Buckets:
         self.sum += value
 
     @staticmethod
-    def merge(several: Sequence["Buckets"]) -> "Buckets":
+    def merge(histograms: Sequence["Buckets"]) -> "Buckets":
         """Returns the sum of histograms that have the same bounds."""
-        if len(several) == 1:
-            return several[0]
-        total = Buckets(several[0].bounds)
-        total.counts = [sum(counts) for counts in zip(*(each.counts for each in several), strict=True)]
-        total.sum = math.fsum(each.sum for each in several)
+        if len(histograms) == 1:
+            return histograms[0]
+        total = Buckets(histograms[0].bounds)
+        total.counts = [sum(counts) for counts in zip(*(histogram.counts for histogram in histograms), strict=True)]
+        total.sum = math.fsum(histogram.sum for histogram in histograms)
         return total
 
 
 @dataclass(slots=True)
 class JobCounters:
-    """What this replica did with the jobs of one destination since it started."""
+    """This replica's job counters for one destination, since startup."""
 
     claimed: int = 0
     delivered: int = 0
@@ -86,45 +103,47 @@ class JobCounters:
     fenced: int = 0
     malformed: int = 0
     web_pages: int = 0
-    #: When the last request began whose success was plain, and the last whose success was a web page (monotonic).
+    #: Monotonic start times of the last successful request whose response was not a web page, and of the last one whose
+    #: response was a web page (which suggests a wrong URL).
     last_plain_success_s: float = -math.inf
     last_web_page_s: float = -math.inf
     web_page_logged_s: float = -math.inf
     failed: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ErrorClass, 0))
     discarded: dict[str, int] = field(default_factory=lambda: dict.fromkeys(RULE_REASONS, 0))
     attempt_s: Buckets = field(default_factory=lambda: Buckets(ATTEMPT_BUCKETS_S))
-    latency_s: Buckets = field(default_factory=lambda: Buckets(_LATENCY_S))
+    latency_s: Buckets = field(default_factory=lambda: Buckets(_LATENCY_BUCKETS_S))
 
 
 class Counters:
-    """The counts of one replica. Only its event loop writes them; any thread may read them."""
+    """The counters of one replica for one database. Only the event loop writes them; any thread may read them."""
 
     def __init__(self, destinations: Iterable[str]) -> None:
         self.by_destination: dict[str, JobCounters] = {}
         self.add_destinations(destinations)
-        #: The counts of all endpoints together.
+        #: The combined counters of all customer endpoints.
         self.endpoints = JobCounters(discarded=Counter())
-        self.claim_s = Buckets(_STATEMENT_S)
-        self.claim_jobs = Buckets(_BATCH)
-        self.settle_s = Buckets(_STATEMENT_S)
-        self.settle_jobs = Buckets(_BATCH)
-        #: When jobs were last settled, on the monotonic clock.
+        self.claim_s = Buckets(_STATEMENT_BUCKETS_S)
+        self.claim_jobs = Buckets(_BATCH_SIZE_BUCKETS)
+        self.settle_s = Buckets(_STATEMENT_BUCKETS_S)
+        self.settle_jobs = Buckets(_BATCH_SIZE_BUCKETS)
+        #: When delivery outcomes were last saved (settled), on the monotonic clock.
         self.last_settle_s = -math.inf
-        #: The counts that are in outbox.traffic already, by destination.
+        #: The counts that have already been written to the outbox.traffic table, by destination.
         self.written_traffic: dict[str, list[int]] = {}
-        #: The values of `plain_s` and `page_s` that are in the database already, by destination and kind.
+        #: The values of `last_plain_success_s` and `last_web_page_s` that have already been written to the database,
+        #: keyed by destination and "plain" or "page".
         self.written_successes: dict[tuple[str, str], float] = {}
 
     def add_destinations(self, destinations: Iterable[str]) -> None:
-        """Adds counts for new destinations. Those of removed ones stay, since their jobs may still be in flight."""
-        # Replaced and not changed, since another thread may be reading it.
+        """Adds counters for new destinations. Counters are never removed, because jobs may still be in flight."""
+        # Replace the dict instead of mutating it, because another thread may be iterating over it.
         self.by_destination = {
             name: self.by_destination.get(name) or JobCounters()
             for name in dict.fromkeys([*self.by_destination, *destinations])
         }
 
     def record_claim(self, jobs: Sequence[Job], sent_s: float) -> None:
-        """Counts a claim that was sent at `sent_s` (monotonic) and returned these jobs."""
+        """Records the duration and size of a claim query that was sent at `sent_s` (monotonic) and returned `jobs`."""
         self.claim_s.add(time.monotonic() - sent_s)
         self.claim_jobs.add(len(jobs))
         self.record_started(jobs)
@@ -138,7 +157,7 @@ class Counters:
                 counts.malformed += 1
 
     def record_attempt(self, settlement: Settlement) -> None:
-        """Counts an attempt that has ended. A job that is released unsent had none."""
+        """Records an attempt's duration, and the delivery latency on success. Ignores jobs that were never sent."""
         if settlement.duration_s is None:
             return
         counts = self.by_destination.get(settlement.job.destination, self.endpoints)
@@ -147,7 +166,10 @@ class Counters:
             counts.latency_s.add(time.monotonic() - settlement.job.due_s)
 
     def record_settle(self, batch: Sequence[Settlement], settled: SettleResult, sent_s: float) -> None:
-        """Counts a settle that was sent at `sent_s` (monotonic), and the outcomes that it wrote or refused."""
+        """Records a batch of outcomes that was sent to the database at `sent_s` (monotonic).
+
+        An outcome that was not saved because the job's lease had been lost is counted as `fenced`.
+        """
         self.last_settle_s = time.monotonic()
         self.settle_s.add(self.last_settle_s - sent_s)
         self.settle_jobs.add(len(batch))
@@ -168,7 +190,7 @@ class Counters:
         self.record_started(settled.started)
 
     def record_discarded(self, jobs: Iterable[DiscardedJob]) -> None:
-        """Counts jobs that a rule has discarded. An expired one may belong to a destination of other replicas."""
+        """Counts jobs discarded by a delivery rule. An expired job's destination may be unknown to this replica."""
         for job in jobs:
             if job.destination not in self.by_destination and not is_endpoint(job.destination):
                 self.add_destinations([job.destination])

@@ -1,9 +1,10 @@
-"""All metrics of the relay: name, unit, labels, meaning and the source of the values.
+"""Defines all metrics of the relay: name, unit, labels, description and the function that reads the values.
 
 docs/reference/metrics.md lists them.
 
-Labels are the names of databases, destinations, error classes, loops, outcomes, reasons, states, failing topics and the
-version, and never an id, a key, a URL, a connection string, an endpoint or a tenant.
+To bound cardinality and protect secrets, label values are limited to databases, destinations, error classes, loops,
+outcomes, reasons, states, failing topics and the version. They never contain an id, a key, a URL, a connection string,
+an endpoint or a tenant.
 """
 
 import operator
@@ -23,12 +24,14 @@ HistogramValues = Iterable[tuple[tuple[str, ...], Buckets]]
 
 @dataclass(frozen=True, slots=True)
 class Instrument:
-    """A counter or a gauge. `unit` is a UCUM unit; `values` returns each value with the values of its `labels`.
+    """The definition of a counter or a gauge. `unit` is a UCUM unit.
 
-    `outbox_values` returns those of one database, without the first label, which is its name. `others_values` replaces it for a
-    database that shares its label. `combine` makes one value out of those of two destinations or databases.
-    `sleep_value` returns the value from the sleep state of a database. A gauge that is `awake_only` has none while it
-    sleeps.
+    `values` returns the process-wide (label values, value) pairs. `outbox_values` returns the pairs for one database,
+    without the leading `database` label. If set, `others_values` is used instead for databases that are aggregated
+    under the label `(others)`. `combine` merges two values that end up with the same labels.
+
+    `sleep_value` computes the value from a database's sleep state. If `awake_only` is true, the gauge is omitted for a
+    sleeping database.
     """
 
     kind: Literal["counter", "gauge"]
@@ -46,7 +49,7 @@ class Instrument:
 
 @dataclass(frozen=True, slots=True)
 class HistogramInstrument:
-    """A histogram. Since each has so many series, it adds up all databases."""
+    """The definition of a histogram. Histograms are summed over all databases, because each has many time series."""
 
     name: str
     unit: str
@@ -59,26 +62,26 @@ class HistogramInstrument:
 _DATABASE = ("database",)
 _DESTINATION = ("destination",)
 _REASON = ("destination", "reason")
-#: Why a lane is blocked.
+#: The reasons why a lane (one entity's ordered jobs for a destination) can be blocked, as `reason` label values.
 LANE_BLOCK_REASONS = ("backoff", "dead", "paused", "scheduled")
 
 
-def _jobs(name: str, meaning: str, of: Callable[[JobCounters], int]) -> Instrument:
+def _job_counter(name: str, description: str, read: Callable[[JobCounters], int]) -> Instrument:
     def values(outbox: OutboxSources) -> Values:
-        return [((destination,), of(counts)) for destination, counts in outbox.counters.by_destination.items()]
+        return [((destination,), read(counts)) for destination, counts in outbox.counters.by_destination.items()]
 
-    return Instrument("counter", name, "{job}", (*_DATABASE, *_DESTINATION), meaning, outbox_values=values)
+    return Instrument("counter", name, "{job}", (*_DATABASE, *_DESTINATION), description, outbox_values=values)
 
 
-def _slots(name: str, meaning: str, of: Callable[[SlotStats], int]) -> Instrument:
+def _slot_gauge(name: str, description: str, read: Callable[[SlotStats], int]) -> Instrument:
     def values(sources: MetricSources) -> Values:
-        return [((slots.destination,), of(slots)) for slots in sources.slots()]
+        return [((slots.destination,), read(slots)) for slots in sources.slots()]
 
-    return Instrument("gauge", name, "{slot}", _DESTINATION, meaning, values)
+    return Instrument("gauge", name, "{slot}", _DESTINATION, description, values)
 
 
-def _connections(name: str, unit: str, meaning: str, of: Callable[[ConnectionStats], int]) -> Instrument:
-    return Instrument("gauge", name, unit, (), meaning, lambda sources: [((), of(sources.connections()))])
+def _connection_gauge(name: str, unit: str, description: str, read: Callable[[ConnectionStats], int]) -> Instrument:
+    return Instrument("gauge", name, unit, (), description, lambda sources: [((), read(sources.connections()))])
 
 
 def _handshakes(sources: MetricSources) -> Values:
@@ -86,88 +89,92 @@ def _handshakes(sources: MetricSources) -> Values:
     return [(("full",), connections.full_handshakes), (("resumed",), connections.resumed_handshakes)]
 
 
-def _pool(name: str, unit: str, meaning: str, key: str) -> Instrument:
+def _pool_gauge(name: str, unit: str, description: str, key: str) -> Instrument:
     def values(outbox: OutboxSources) -> Values:
         pool = outbox.pool()
         return [((), pool[key])] if pool else []
 
-    return Instrument("gauge", name, unit, _DATABASE, meaning, outbox_values=values)
+    return Instrument("gauge", name, unit, _DATABASE, description, outbox_values=values)
 
 
-def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
+def _sampled_gauge(name: str, unit: str, labels: tuple[str, ...], description: str) -> Instrument:
     def values(outbox: OutboxSources) -> Values:
-        return _in_sample(outbox, name, labels).items()
+        return _sampled_values(outbox, name, labels).items()
 
-    # What holds back vacuum does so in each database of its server, and its alert has thresholds for one of them.
+    # Ages and flags cannot be summed. Neither can vacuum gauges: whatever blocks vacuum affects every database on the
+    # server, and the alert thresholds are per database.
     combine = max if unit in ("s", "") or name.startswith("relay.vacuum.") else operator.add
-    return Instrument("gauge", name, unit, (*_DATABASE, *labels), meaning, combine=combine, outbox_values=values)
+    return Instrument("gauge", name, unit, (*_DATABASE, *labels), description, combine=combine, outbox_values=values)
 
 
-def _while_awake(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
-    """Returns a sampled gauge that has no value while its database sleeps.
+def _awake_gauge(name: str, unit: str, labels: tuple[str, ...], description: str) -> Instrument:
+    """Returns a sampled gauge that is omitted while its database is asleep (idle and disconnected).
 
-    Its cause can end without a change of jobs, which wakes no database. The last sample would then keep an alert
-    firing.
+    Use it for conditions that can clear without any job changing. That does not wake the database, so the stale sample
+    would keep an alert firing.
     """
-    return replace(_sampled(name, unit, labels, meaning), awake_only=True)
+    return replace(_sampled_gauge(name, unit, labels, description), awake_only=True)
 
 
-def _in_sample(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -> dict[tuple[str, ...], float]:
+def _sampled_values(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -> dict[tuple[str, ...], float]:
     sample = list(outbox.sample())
     if not sample:
         return {}
-    # A sample omits values that are 0.
+    # The stored sample omits zeros, so start with 0 for every known label combination.
     by_labels: dict[tuple[str, ...], float] = dict.fromkeys(_all_labels(labels, outbox.counters), 0.0)
-    for each in sample:
+    for gauge in sample:
         # A replica of another version may have taken the sample, so unknown names are ignored.
-        if each.name == name:
-            by_labels[tuple(getattr(each, label) for label in labels)] = each.value
+        if gauge.name == name:
+            by_labels[tuple(getattr(gauge, label) for label in labels)] = gauge.value
     return by_labels
 
 
 def _age_unless_paused(outbox: OutboxSources) -> Values:
-    """Returns the age of each backlog, with 0 for a paused destination.
+    """Returns each destination's backlog age, or 0 if the destination is paused.
 
-    The alert ignores the backlog of a paused destination. For databases that share a label, it cannot tell which of
-    them has paused it.
+    The backlog alert ignores paused destinations, but it cannot do so itself for databases that are aggregated under
+    the label `(others)`, because the label does not show in which database the destination is paused.
     """
-    paused = _in_sample(outbox, "relay.destination.paused", _DESTINATION)
-    ages_s = _in_sample(outbox, "relay.backlog.age", _DESTINATION)
+    paused = _sampled_values(outbox, "relay.destination.paused", _DESTINATION)
+    ages_s = _sampled_values(outbox, "relay.backlog.age", _DESTINATION)
     return [(labels, 0.0 if paused.get(labels) else age_s) for labels, age_s in ages_s.items()]
 
 
 def _urgent_age(outbox: OutboxSources) -> Values:
-    """Returns the age of each backlog, or the lower one that the sample has beside an import or bad jobs.
+    """Returns each destination's backlog age, excluding bulk imports (priority 3) and poison messages.
 
-    It is an age and not a flag, so that an import hides no other backlog under the label `(others)`.
+    The sample contains an urgent age only where it may be lower than the plain age, which is the fallback. The metric
+    is an age rather than a flag, so that an import cannot mask another backlog aggregated under the label `(others)`.
     """
-    lower_s = {each.destination: each.value for each in outbox.sample() if each.name == "relay.backlog.urgent_age"}
-    return [((name,), min(age_s, lower_s.get(name, age_s))) for (name,), age_s in _age_unless_paused(outbox)]
+    urgent_ages_s = {
+        gauge.destination: gauge.value for gauge in outbox.sample() if gauge.name == "relay.backlog.urgent_age"
+    }
+    return [((name,), min(age_s, urgent_ages_s.get(name, age_s))) for (name,), age_s in _age_unless_paused(outbox)]
 
 
-def _all_labels(labels: tuple[str, ...], tally: Counters) -> Iterable[tuple[str, ...]]:
+def _all_labels(labels: tuple[str, ...], counters: Counters) -> Iterable[tuple[str, ...]]:
     if labels == _REASON:
-        return ((destination, reason) for destination in tally.by_destination for reason in LANE_BLOCK_REASONS)
-    return ((destination,) for destination in tally.by_destination) if labels == _DESTINATION else ()
+        return ((destination, reason) for destination in counters.by_destination for reason in LANE_BLOCK_REASONS)
+    return ((destination,) for destination in counters.by_destination) if labels == _DESTINATION else ()
 
 
-def _failed(outbox: OutboxSources) -> Values:
+def _failed_attempts(outbox: OutboxSources) -> Values:
     return [
-        ((destination, error_class), number)
+        ((destination, error_class), count)
         for destination, counts in outbox.counters.by_destination.items()
-        for error_class, number in counts.failed.items()
+        for error_class, count in counts.failed.items()
     ]
 
 
-def _discarded(outbox: OutboxSources) -> Values:
+def _discarded_jobs(outbox: OutboxSources) -> Values:
     return [
-        ((destination, reason), number)
+        ((destination, reason), count)
         for destination, counts in outbox.counters.by_destination.items()
-        for reason, number in counts.discarded.items()
+        for reason, count in counts.discarded.items()
     ]
 
 
-def _breaker(sources: MetricSources) -> Values:
+def _breaker_states(sources: MetricSources) -> Values:
     return [
         ((slots.destination, reason), float(slots.breaker_state == reason))
         for slots in sources.slots()
@@ -177,12 +184,12 @@ def _breaker(sources: MetricSources) -> Values:
 
 def _endpoint_jobs(outbox: OutboxSources) -> Values:
     counts = outbox.counters.endpoints
-    ended = {"delivered": counts.delivered, "dead": counts.dead, "discarded": sum(list(counts.discarded.values()))}
-    return [((outcome,), jobs) for outcome, jobs in ended.items()]
+    finished = {"delivered": counts.delivered, "dead": counts.dead, "discarded": sum(list(counts.discarded.values()))}
+    return [((outcome,), jobs) for outcome, jobs in finished.items()]
 
 
-def _loops(sources: MetricSources | OutboxSources) -> Values:
-    return [((name,), behind_s) for name, behind_s in sources.loop_lag_s()]
+def _loop_lags(sources: MetricSources | OutboxSources) -> Values:
+    return [((name,), lag_s) for name, lag_s in sources.loop_lag_s()]
 
 
 def _one_or_zero(value: bool | None) -> Values:  # noqa: FBT001 - the only argument
@@ -194,46 +201,50 @@ def _clock_offset(outbox: OutboxSources) -> Values:
     return [] if offset_s is None else [((), offset_s)]
 
 
-def _several(
+def _multidb_instrument(
     kind: Literal["counter", "gauge"],
     name: str,
     unit: str,
     labels: tuple[str, ...],
-    meaning: str,
-    of: Callable[[DatabaseListSources], Values],
+    description: str,
+    read: Callable[[DatabaseListSources], Values],
 ) -> Instrument:
     return Instrument(
-        kind, name, unit, labels, meaning, lambda s: () if s.database_list is None else of(s.database_list)
+        kind, name, unit, labels, description, lambda s: () if s.database_list is None else read(s.database_list)
     )
 
 
-def _seconds(name: str, meaning: str, of: Callable[[JobCounters], Buckets]) -> HistogramInstrument:
-    def values(tally: Counters) -> HistogramValues:
-        return [((destination,), of(counts)) for destination, counts in tally.by_destination.items()]
+def _destination_histogram(name: str, description: str, read: Callable[[JobCounters], Buckets]) -> HistogramInstrument:
+    def values(counters: Counters) -> HistogramValues:
+        return [((destination,), read(counts)) for destination, counts in counters.by_destination.items()]
 
-    return HistogramInstrument(name, "s", _DESTINATION, meaning, values)
+    return HistogramInstrument(name, "s", _DESTINATION, description, values)
 
 
-def _statements(name: str, unit: str, meaning: str, of: Callable[[Counters], Buckets]) -> HistogramInstrument:
-    return HistogramInstrument(name, unit, (), meaning, lambda tally: [((), of(tally))])
+def _unlabeled_histogram(
+    name: str, unit: str, description: str, read: Callable[[Counters], Buckets]
+) -> HistogramInstrument:
+    return HistogramInstrument(name, unit, (), description, lambda counters: [((), read(counters))])
 
 
 INSTRUMENTS = (
-    _jobs("relay.jobs.claimed", "Jobs that this replica claimed.", lambda c: c.claimed),
-    _jobs("relay.jobs.delivered", "Jobs delivered successfully.", lambda c: c.delivered),
-    _jobs("relay.jobs.web_pages", "Delivered jobs whose 2xx response was a web page.", lambda c: c.web_pages),
-    _jobs("relay.jobs.retried", "Failed attempts that will be retried.", lambda c: c.retried),
-    _jobs("relay.jobs.dead", "Jobs that became dead letters.", lambda c: c.dead),
-    _jobs("relay.jobs.reclaimed", "Jobs reclaimed from any replica after their lease expired.", lambda c: c.reclaimed),
-    _jobs("relay.jobs.malformed", "Jobs with an invalid traceparent, which is ignored.", lambda c: c.malformed),
-    _jobs("relay.jobs.fenced", "Outcomes not saved because the replica had lost the lease.", lambda c: c.fenced),
+    _job_counter("relay.jobs.claimed", "Jobs that this replica claimed.", lambda c: c.claimed),
+    _job_counter("relay.jobs.delivered", "Jobs delivered successfully.", lambda c: c.delivered),
+    _job_counter("relay.jobs.web_pages", "Delivered jobs whose 2xx response was a web page.", lambda c: c.web_pages),
+    _job_counter("relay.jobs.retried", "Failed attempts that will be retried.", lambda c: c.retried),
+    _job_counter("relay.jobs.dead", "Jobs that became dead letters.", lambda c: c.dead),
+    _job_counter(
+        "relay.jobs.reclaimed", "Jobs reclaimed from any replica after their lease expired.", lambda c: c.reclaimed
+    ),
+    _job_counter("relay.jobs.malformed", "Jobs with an invalid traceparent, which is ignored.", lambda c: c.malformed),
+    _job_counter("relay.jobs.fenced", "Outcomes not saved because the replica had lost the lease.", lambda c: c.fenced),
     Instrument(
         kind="counter",
         name="relay.jobs.discarded",
         unit="{job}",
         labels=(*_DATABASE, *_REASON),
         description="Jobs discarded by a delivery rule, by reason: expired, superseded or filtered.",
-        outbox_values=_discarded,
+        outbox_values=_discarded_jobs,
     ),
     Instrument(
         kind="counter",
@@ -241,7 +252,7 @@ INSTRUMENTS = (
         unit="{attempt}",
         labels=("database", "destination", "error_class"),
         description="Failed attempts by error class, as in outbox.attempt.",
-        outbox_values=_failed,
+        outbox_values=_failed_attempts,
     ),
     Instrument(
         kind="counter",
@@ -289,9 +300,7 @@ INSTRUMENTS = (
         unit="{attempt}",
         labels=("database", "error_class"),
         description="Failed attempts for customer endpoints, including probes, by error class.",
-        outbox_values=lambda s: [
-            ((error_class,), number) for error_class, number in s.counters.endpoints.failed.items()
-        ],
+        outbox_values=lambda s: [((error_class,), count) for error_class, count in s.counters.endpoints.failed.items()],
     ),
     Instrument(
         kind="counter",
@@ -325,9 +334,9 @@ INSTRUMENTS = (
         description="1 if the endpoint proxy is failing this replica's health check.",
         values=lambda s: [((), float(s.proxy_down()))],
     ),
-    _slots("relay.slots.used", "Requests in flight.", lambda s: s.used),
-    _slots("relay.slots.limit", "Configured concurrency limit (max_in_flight).", lambda s: s.limit),
-    _slots(
+    _slot_gauge("relay.slots.used", "Requests in flight.", lambda s: s.used),
+    _slot_gauge("relay.slots.limit", "Configured concurrency limit (max_in_flight).", lambda s: s.limit),
+    _slot_gauge(
         "relay.slots.learned",
         "Adaptive concurrency limit for an overloaded receiver, or max_in_flight if none applies.",
         lambda s: s.learned.at_once if s.learned else s.limit,
@@ -338,21 +347,24 @@ INSTRUMENTS = (
         unit="{request}",
         labels=_DESTINATION,
         description="Adaptive rate limit for an overloaded receiver in requests per second, or 0 if none applies.",
-        values=lambda s: [((each.destination,), each.learned.per_s if each.learned else 0) for each in s.slots()],
+        values=lambda s: [((slots.destination,), slots.learned.per_s if slots.learned else 0) for slots in s.slots()],
     ),
     Instrument(
         kind="gauge",
         name="relay.breaker.state",
         unit="",
         labels=_REASON,
-        description="1 if sending is restricted, by reason: open or half_open (circuit breaker), or held (Retry-After).",
-        values=_breaker,
+        description="1 if sending is restricted, by reason: open or half_open (circuit breaker), "
+        "or held (Retry-After).",
+        values=_breaker_states,
         combine=max,
     ),
-    _connections("relay.connections.budget", "{connection}", "Limit on connections to receivers.", lambda c: c.budget),
-    _connections("relay.connections.busy", "{connection}", "Receiver connections in use.", lambda c: c.busy),
-    _connections("relay.connections.idle", "{connection}", "Idle keep-alive connections.", lambda c: c.idle),
-    _connections(
+    _connection_gauge(
+        "relay.connections.budget", "{connection}", "Limit on connections to receivers.", lambda c: c.budget
+    ),
+    _connection_gauge("relay.connections.busy", "{connection}", "Receiver connections in use.", lambda c: c.busy),
+    _connection_gauge("relay.connections.idle", "{connection}", "Idle keep-alive connections.", lambda c: c.idle),
+    _connection_gauge(
         "relay.connections.waiting",
         "{destination}",
         "Configured destinations waiting for a connection.",
@@ -366,24 +378,24 @@ INSTRUMENTS = (
         "Completed TLS handshakes with receivers and proxies: `full`, or `resumed` from a session.",
         _handshakes,
     ),
-    _connections(
+    _connection_gauge(
         "relay.handshakes.waiting",
         "{request}",
         "Requests queued for a TLS handshake.",
         lambda c: c.waiting_handshakes,
     ),
-    _pool("relay.pool.connections", "{connection}", "Open connections in the database pool.", "pool_size"),
-    _pool("relay.pool.limit", "{connection}", "Maximum database pool size (database.pool_size).", "pool_max"),
-    _pool("relay.pool.idle", "{connection}", "Idle connections in the database pool.", "pool_available"),
-    _pool("relay.pool.waiting", "{request}", "Operations waiting for a database connection.", "requests_waiting"),
+    _pool_gauge("relay.pool.connections", "{connection}", "Open connections in the database pool.", "pool_size"),
+    _pool_gauge("relay.pool.limit", "{connection}", "Maximum database pool size (database.pool_size).", "pool_max"),
+    _pool_gauge("relay.pool.idle", "{connection}", "Idle connections in the database pool.", "pool_available"),
+    _pool_gauge("relay.pool.waiting", "{request}", "Operations waiting for a database connection.", "requests_waiting"),
     Instrument(
         kind="gauge",
         name="relay.loop.behind",
         unit="s",
         labels=("database", "loop"),
         description="Seconds since the background task last made progress, excluding scheduled waits.",
-        outbox_values=_loops,
-        values=lambda s: [(("", *labels), behind_s) for labels, behind_s in _loops(s)],
+        outbox_values=_loop_lags,
+        values=lambda s: [(("", *labels), lag_s) for labels, lag_s in _loop_lags(s)],
         combine=max,
     ),
     Instrument(
@@ -438,9 +450,11 @@ INSTRUMENTS = (
         description="Always 1. The version label contains the relay version.",
         values=lambda _: [((__version__,), 1.0)],
     ),
-    _sampled("relay.backlog.due", "{job}", _DESTINATION, "Jobs ready to be sent (queue depth)."),
+    _sampled_gauge("relay.backlog.due", "{job}", _DESTINATION, "Jobs ready to be sent (queue depth)."),
     replace(
-        _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, from its insertion or run_at."),
+        _sampled_gauge(
+            "relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, from its insertion or run_at."
+        ),
         others_values=_age_unless_paused,
     ),
     Instrument(
@@ -453,58 +467,68 @@ INSTRUMENTS = (
         combine=max,
         outbox_values=_urgent_age,
     ),
-    _sampled(
+    _sampled_gauge(
         "relay.backlog.lateness",
         "s",
         _DESTINATION,
         "How overdue the oldest unfinished job is, excluding paused destinations and jobs blocked by dead letters.",
     ),
-    _sampled("relay.backlog.later", "{job}", _DESTINATION, "Jobs waiting for a retry or scheduled for later."),
-    _sampled("relay.backlog.retrying", "{job}", _DESTINATION, "Jobs waiting for a retry."),
-    _sampled("relay.backlog.scheduled", "{job}", _DESTINATION, "Jobs scheduled for a future run_at."),
-    _sampled("relay.backlog.blocked", "{job}", _DESTINATION, "Jobs blocked by an earlier job for the same entity."),
-    _sampled("relay.dead.letters", "{job}", _DESTINATION, "Jobs in the dead-letter queue."),
-    _sampled("relay.lanes.blocked", "{lane}", _REASON, "Blocked entities with waiting jobs, by reason."),
-    _sampled("relay.lanes.waiting", "{job}", _REASON, "Jobs waiting in blocked entities, by reason."),
-    _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks its entity, by reason."),
-    _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
-    _sampled(
+    _sampled_gauge("relay.backlog.later", "{job}", _DESTINATION, "Jobs waiting for a retry or scheduled for later."),
+    _sampled_gauge("relay.backlog.retrying", "{job}", _DESTINATION, "Jobs waiting for a retry."),
+    _sampled_gauge("relay.backlog.scheduled", "{job}", _DESTINATION, "Jobs scheduled for a future run_at."),
+    _sampled_gauge(
+        "relay.backlog.blocked", "{job}", _DESTINATION, "Jobs blocked by an earlier job for the same entity."
+    ),
+    _sampled_gauge("relay.dead.letters", "{job}", _DESTINATION, "Jobs in the dead-letter queue."),
+    _sampled_gauge("relay.lanes.blocked", "{lane}", _REASON, "Blocked entities with waiting jobs, by reason."),
+    _sampled_gauge("relay.lanes.waiting", "{job}", _REASON, "Jobs waiting in blocked entities, by reason."),
+    _sampled_gauge("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks its entity, by reason."),
+    _sampled_gauge("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
+    _sampled_gauge(
         "relay.destination.failing",
         "",
         _DESTINATION,
         "1 if the destination is failing and has waiting jobs. Poison messages normally do not count.",
     ),
-    _while_awake(
+    _awake_gauge(
         "relay.destination.disagreement",
         "",
         _DESTINATION,
         "1 if replicas use different URLs or secrets for the destination.",
     ),
-    _sampled("relay.jobs.unrouted", "{job}", (), "Jobs that have no subscriber or have not been routed yet."),
-    _sampled(
+    _sampled_gauge("relay.jobs.unrouted", "{job}", (), "Jobs that have no subscriber or have not been routed yet."),
+    _sampled_gauge(
         "relay.topic.failing",
         "",
         (*_DESTINATION, "topic"),
         "1 for each topic reported as failing, up to five per destination.",
     ),
-    _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs for unregistered or retired destinations."),
-    _while_awake("relay.timers.lateness", "s", (), "How overdue the next timer is."),
-    _sampled("relay.timers.set_aside", "{timer}", (), "Timers whose jobs the database rejected, counted up to 5,000."),
-    _sampled("relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."),
-    _sampled("relay.endpoint.backlog", "{job}", (), "Pending and blocked jobs for customer endpoints."),
-    _sampled("relay.endpoint.dead_letters", "{job}", (), "Dead letters for customer endpoints."),
-    _sampled("relay.tenants.failing", "{tenant}", (), "Tenants with a failing endpoint."),
-    _sampled("relay.tenants.newly_failing", "{tenant}", (), "Tenants with an endpoint failing for under an hour."),
-    _while_awake("relay.vacuum.held", "s", (), "Age of the oldest transaction blocking vacuum cleanup."),
-    _while_awake("relay.vacuum.horizon", "{transaction}", (), "Age of the vacuum (xmin) horizon, in transactions."),
-    _while_awake(
+    _sampled_gauge(
+        "relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs for unregistered or retired destinations."
+    ),
+    _awake_gauge("relay.timers.lateness", "s", (), "How overdue the next timer is."),
+    _sampled_gauge(
+        "relay.timers.set_aside", "{timer}", (), "Timers whose jobs the database rejected, counted up to 5,000."
+    ),
+    _sampled_gauge(
+        "relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."
+    ),
+    _sampled_gauge("relay.endpoint.backlog", "{job}", (), "Pending and blocked jobs for customer endpoints."),
+    _sampled_gauge("relay.endpoint.dead_letters", "{job}", (), "Dead letters for customer endpoints."),
+    _sampled_gauge("relay.tenants.failing", "{tenant}", (), "Tenants with a failing endpoint."),
+    _sampled_gauge(
+        "relay.tenants.newly_failing", "{tenant}", (), "Tenants with an endpoint failing for under an hour."
+    ),
+    _awake_gauge("relay.vacuum.held", "s", (), "Age of the oldest transaction blocking vacuum cleanup."),
+    _awake_gauge("relay.vacuum.horizon", "{transaction}", (), "Age of the vacuum (xmin) horizon, in transactions."),
+    _awake_gauge(
         "relay.vacuum.holder", "{row}", ("holder",), "Dead rows in the job table, labeled by what is blocking vacuum."
     ),
-    _sampled("relay.count.age", "s", (), "Age of the last full job count when the gauges were sampled."),
-    _sampled(
+    _sampled_gauge("relay.count.age", "s", (), "Age of the last full job count when the gauges were sampled."),
+    _sampled_gauge(
         "relay.count.capped", "", ("destination", "state"), "1 if the job count for this state is only a lower bound."
     ),
-    _sampled("relay.table.dead_rows", "{row}", (), "Dead rows (dead tuples) in the job table."),
+    _sampled_gauge("relay.table.dead_rows", "{row}", (), "Dead rows (dead tuples) in the job table."),
     Instrument(
         kind="gauge",
         name="relay.sample.age",
@@ -514,16 +538,16 @@ INSTRUMENTS = (
         outbox_values=lambda s: [((), s.sample_age_s())],
         combine=max,
     ),
-    _several(
+    _multidb_instrument(
         "gauge",
         "relay.databases",
         "{database}",
         ("state",),
         "Databases known to this replica, by state.",
-        lambda s: [((state,), number) for state, number in s.states().items()],
+        lambda s: [((state,), count) for state, count in s.states().items()],
     ),
-    # Every database has this one series, however many there are: the alert compares the replicas for each of them.
-    _several(
+    # This gauge is never aggregated under `(others)`, because its alert compares the replicas for each database.
+    _multidb_instrument(
         "gauge",
         "relay.database.looked.age",
         "s",
@@ -531,7 +555,7 @@ INSTRUMENTS = (
         "Seconds since this replica last polled the database for jobs; infinite if it never has.",
         lambda s: [((name,), age_s) for name, age_s in s.poll_age_s().items()],
     ),
-    _several(
+    _multidb_instrument(
         "gauge",
         "relay.database.list.faults",
         "{fault}",
@@ -539,7 +563,7 @@ INSTRUMENTS = (
         "Database list errors. Reason `list` is 1 if the list is unusable, and reason `row` counts invalid rows.",
         lambda s: [(("list",), float(s.unusable())), (("row",), s.invalid_rows())],
     ),
-    _several(
+    _multidb_instrument(
         "counter",
         "relay.databases.abandoned",
         "{database}",
@@ -553,7 +577,7 @@ INSTRUMENTS = (
         unit="",
         labels=_DATABASE,
         description="1 if the database is asleep on this replica. Absent unless database.sleep_after_s is set.",
-        sleep_value=lambda rest: float(rest.asleep),
+        sleep_value=lambda state: float(state.asleep),
     ),
     Instrument(
         kind="gauge",
@@ -561,19 +585,21 @@ INSTRUMENTS = (
         unit="s",
         labels=_DATABASE,
         description="Seconds since this replica last reached a database with sleep enabled; infinite if it never has.",
-        sleep_value=lambda rest: rest.seen_age_s,
+        sleep_value=lambda state: state.seen_age_s,
         combine=max,
     ),
 )
 
 HISTOGRAMS = (
-    _seconds("relay.attempt.duration", "Duration of attempts.", lambda c: c.attempt_s),
-    _seconds("relay.delivery.latency", "Time from a job's insertion or run_at to its delivery.", lambda c: c.latency_s),
-    _statements(
-        "relay.endpoint.latency", "s", "Delivery latency for customer endpoints.", lambda t: t.endpoints.latency_s
+    _destination_histogram("relay.attempt.duration", "Duration of attempts.", lambda c: c.attempt_s),
+    _destination_histogram(
+        "relay.delivery.latency", "Time from a job's insertion or run_at to its delivery.", lambda c: c.latency_s
     ),
-    _statements("relay.claim.duration", "s", "Time taken to claim a batch of jobs.", lambda t: t.claim_s),
-    _statements("relay.claim.size", "{job}", "Jobs claimed per batch.", lambda t: t.claim_jobs),
-    _statements("relay.settle.duration", "s", "Time taken to save a batch of outcomes.", lambda t: t.settle_s),
-    _statements("relay.settle.size", "{job}", "Outcomes saved per batch.", lambda t: t.settle_jobs),
+    _unlabeled_histogram(
+        "relay.endpoint.latency", "s", "Delivery latency for customer endpoints.", lambda c: c.endpoints.latency_s
+    ),
+    _unlabeled_histogram("relay.claim.duration", "s", "Time taken to claim a batch of jobs.", lambda c: c.claim_s),
+    _unlabeled_histogram("relay.claim.size", "{job}", "Jobs claimed per batch.", lambda c: c.claim_jobs),
+    _unlabeled_histogram("relay.settle.duration", "s", "Time taken to save a batch of outcomes.", lambda c: c.settle_s),
+    _unlabeled_histogram("relay.settle.size", "{job}", "Outcomes saved per batch.", lambda c: c.settle_jobs),
 )

@@ -1,4 +1,4 @@
-"""Sends the replica's metrics to a collector by OTLP. Imported only if needed, since the SDK takes memory."""
+"""Exports metrics to an OTLP collector. Imported only when needed, to save the memory that the SDK uses."""
 
 import inspect
 import sys
@@ -30,26 +30,28 @@ _SCOPE = "relay"
 
 
 class Metrics:
-    """The metrics of one replica, which `exporter` sends every OTEL_METRIC_EXPORT_INTERVAL from its own thread."""
+    """Exports the replica's metrics through `exporter` every OTEL_METRIC_EXPORT_INTERVAL, in a background thread."""
 
     def __init__(self, series: SeriesCollector, exporter: MetricExporter, *, replica: str) -> None:
         began_ns = time.time_ns()
-        _add_to_exports(exporter, lambda: [_metric(each, series, began_ns) for each in HISTOGRAMS])
-        reader = _reader(exporter)
+        _add_to_exports(
+            exporter, lambda: [_histogram_metric(instrument, series, began_ns) for instrument in HISTOGRAMS]
+        )
+        reader = _create_reader(exporter)
         self._provider = MeterProvider([reader], build_resource(replica), shutdown_on_exit=False)
         meter = self._provider.get_meter(_SCOPE, __version__)
-        for each in INSTRUMENTS:
-            _create(meter, each, series)
+        for instrument in INSTRUMENTS:
+            _create_instrument(meter, instrument, series)
 
     async def close(self) -> None:
-        """Exports the last values, for 2 s at most."""
+        """Exports the final values and shuts down, waiting at most 2 s."""
         await shutdown_provider(self._provider.shutdown)
 
 
-def _reader(exporter: MetricExporter) -> PeriodicExportingMetricReader:
-    """Returns a reader that keeps every series, since `SeriesCollector` has limited them.
+def _create_reader(exporter: MetricExporter) -> PeriodicExportingMetricReader:
+    """Returns a metric reader without a cardinality limit, because `SeriesCollector` already limits the series.
 
-    From 1.45.2 on, the SDK would add up those of a metric beyond the first 2,000, without their labels.
+    By default, SDK 1.45.2 and later merges all series of a metric beyond the first 2,000 and drops their labels.
     """
     options: dict[str, Any] = {}
     if "cardinality_limits" in inspect.signature(PeriodicExportingMetricReader).parameters:
@@ -57,26 +59,30 @@ def _reader(exporter: MetricExporter) -> PeriodicExportingMetricReader:
     return PeriodicExportingMetricReader(exporter, **options)
 
 
-def _create(meter: Meter, each: Instrument, series: SeriesCollector) -> None:
+def _create_instrument(meter: Meter, instrument: Instrument, series: SeriesCollector) -> None:
     def observe(_options: CallbackOptions) -> Iterable[Observation]:
-        return [Observation(value, label_dict(each.labels, labels)) for labels, value in series.values(each)]
+        return [
+            Observation(value, label_dict(instrument.labels, labels)) for labels, value in series.values(instrument)
+        ]
 
-    create = meter.create_observable_counter if each.kind == "counter" else meter.create_observable_gauge
-    create(each.name, [observe], each.unit, each.description)
+    create = meter.create_observable_counter if instrument.kind == "counter" else meter.create_observable_gauge
+    create(instrument.name, [observe], instrument.unit, instrument.description)
 
 
-def _metric(each: HistogramInstrument, series: SeriesCollector, began_ns: int) -> Metric:
+def _histogram_metric(instrument: HistogramInstrument, series: SeriesCollector, began_ns: int) -> Metric:
     now_ns = time.time_ns()
     points = [
-        _point(label_dict(each.labels, labels), buckets, began_ns, now_ns)
-        for labels, buckets in series.histograms(each)
+        _data_point(label_dict(instrument.labels, labels), buckets, began_ns, now_ns)
+        for labels, buckets in series.histograms(instrument)
     ]
-    return Metric(each.name, each.description, each.unit, Histogram(points, AggregationTemporality.CUMULATIVE))
+    return Metric(
+        instrument.name, instrument.description, instrument.unit, Histogram(points, AggregationTemporality.CUMULATIVE)
+    )
 
 
-def _point(labels: dict[str, str], buckets: Buckets, began_ns: int, now_ns: int) -> HistogramDataPoint:
+def _data_point(labels: dict[str, str], buckets: Buckets, began_ns: int, now_ns: int) -> HistogramDataPoint:
     counts = list(buckets.counts)
-    # The tally keeps no minimum and maximum; the exporter omits None.
+    # `Buckets` does not track the minimum and maximum. The exporter omits them if they are None.
     unknown: Any = None
     return HistogramDataPoint(
         labels, began_ns, now_ns, sum(counts), buckets.sum, counts, buckets.bounds, min=unknown, max=unknown
@@ -84,20 +90,26 @@ def _point(labels: dict[str, str], buckets: Buckets, began_ns: int, now_ns: int)
 
 
 def _add_to_exports(exporter: Any, histograms: Callable[[], list[Metric]]) -> None:
-    """Makes `exporter` send the histograms too. The SDK's own take 6 µs for each value, and each delivery has two."""
+    """Patches `exporter` to append the relay's own histograms to every export.
+
+    The SDK's histograms are not used because they take 6 µs per value, and each delivery records two values.
+    """
     export = exporter.export
 
     def with_histograms(metrics_data: MetricsData, *arguments: object, **options: object) -> object:
-        return export(_with(metrics_data, histograms()), *arguments, **options)
+        return export(_with_metrics(metrics_data, histograms()), *arguments, **options)
 
     exporter.export = with_histograms
 
 
-def _with(data: MetricsData, metrics: list[Metric]) -> MetricsData:
-    """Returns `data` with `metrics` added to the relay's scope. The SDK may have added scopes of its own."""
+def _with_metrics(data: MetricsData, metrics: list[Metric]) -> MetricsData:
+    """Returns `data` with `metrics` added to the relay's instrumentation scope. Other scopes are left unchanged."""
 
-    def extended(each: ScopeMetrics) -> ScopeMetrics:
-        return replace(each, metrics=[*each.metrics, *metrics]) if each.scope.name == _SCOPE else each
+    def extend_scope(scope: ScopeMetrics) -> ScopeMetrics:
+        return replace(scope, metrics=[*scope.metrics, *metrics]) if scope.scope.name == _SCOPE else scope
 
-    resources = [replace(each, scope_metrics=[*map(extended, each.scope_metrics)]) for each in data.resource_metrics]
+    resources = [
+        replace(resource, scope_metrics=[*map(extend_scope, resource.scope_metrics)])
+        for resource in data.resource_metrics
+    ]
     return replace(data, resource_metrics=resources)

@@ -1,7 +1,8 @@
-"""The standard OTEL_* variables. By their specification an invalid value is logged, and then counts as not set.
+"""Validates and reads the standard OTEL_* environment variables.
 
-The SDK raises an error for many invalid values, and reads them from the environment itself. So `correct` changes the
-environment before the SDK is imported. It leaves alone the variables for which the SDK follows the specification.
+The OpenTelemetry specification requires an invalid value to be logged and ignored, but the SDK raises an error for many
+invalid values. Because the SDK reads the environment directly, `sanitize` corrects the environment before the SDK is
+imported. Variables that the SDK already handles correctly are left unchanged.
 """
 
 import logging
@@ -20,25 +21,26 @@ _EXPORTERS = {
     "OTEL_METRICS_EXPORTER": ("otlp", "prometheus", "none"),
 }
 _SAMPLERS, _PARENT_BASED = ("always_on", "always_off", "traceidratio"), "parentbased_"
-# The specification's defaults.
+# The OpenTelemetry specification's defaults for OTEL_BSP_MAX_QUEUE_SIZE and OTEL_BSP_MAX_EXPORT_BATCH_SIZE.
 _QUEUE_SIZE, _BATCH_SIZE = 2048, 512
-# Stands for a timeout of 0, which means none. Sockets accept at most 2³¹ ms, and the exporters read seconds.
+# Replaces a timeout of 0, which means unlimited. The exporters read it as seconds, and sockets accept at most 2³¹ ms.
 _NO_TIMEOUT = "2000000"
-# The specification has the exporters' timeout in milliseconds, so a value from here on was probably meant that way.
+# An exporter timeout of this many seconds or more triggers a warning. It was probably meant as milliseconds, which is
+# the unit in the specification, but the Python exporters read seconds.
 _LONG_TIMEOUT_S = 100
 
 
-class _Type(NamedTuple):
-    """What a variable holds. `parse` returns a value as the SDK reads it, or None if it is invalid."""
+class _VariableType(NamedTuple):
+    """The type of an environment variable. `parse` normalizes a value for the SDK, or returns None if it is invalid."""
 
     expected: str
     parse: Callable[[str], str | None]
-    #: What an invalid value counts as.
+    #: The replacement for an invalid value. An empty string unsets the variable.
     otherwise: str = ""
 
 
-def _enum(*values: str) -> _Type:
-    return _Type(" or ".join(values), lambda text: text.lower() if text.lower() in values else None)
+def _enum(*values: str) -> _VariableType:
+    return _VariableType(" or ".join(values), lambda text: text.lower() if text.lower() in values else None)
 
 
 def _number(
@@ -46,7 +48,7 @@ def _number(
     kind: Callable[[str], float],
     valid: Callable[[float], bool],
     special: Mapping[float, str] | None = None,
-) -> _Type:
+) -> _VariableType:
     def parse(text: str) -> str | None:
         try:
             number = kind(text)
@@ -54,26 +56,27 @@ def _number(
             return None
         if special and number in special:
             return special[number]
-        # A larger number overflows in the SDK's waits and queues.
+        # Values of TIMEOUT_MAX or more would overflow in the SDK's timed waits and queue sizes.
         return text if valid(number) and number < threading.TIMEOUT_MAX else None
 
-    return _Type(expected, parse)
+    return _VariableType(expected, parse)
 
 
-def _otlp(option: str) -> list[str]:
+def _otlp_variables(option: str) -> list[str]:
     return [f"OTEL_EXPORTER_OTLP_{signal}{option}" for signal in ("", "TRACES_", "METRICS_")]
 
 
-# Not set is not always false: without OTEL_EXPORTER_OTLP_INSECURE, the endpoint's scheme decides about TLS.
+# An invalid boolean becomes "false" rather than unset, because the two can differ: if OTEL_EXPORTER_OTLP_INSECURE is
+# unset, the endpoint's scheme determines whether TLS is used.
 _BOOLEAN = _enum("true", "false")._replace(otherwise="false")
 _POSITIVE = _number("an integer above 0", int, lambda number: number > 0)
 _LIMIT = _number("an integer, 0 or more", int, lambda number: number >= 0)
 _TIMEOUT = _number("a number, 0 or more", float, lambda number: number > 0, {0: _NO_TIMEOUT})
 _TYPES = {
-    **dict.fromkeys(["OTEL_SDK_DISABLED", *_otlp("INSECURE")], _BOOLEAN),
-    **dict.fromkeys(_otlp("PROTOCOL"), _enum("http/protobuf", "grpc")),
-    **dict.fromkeys(_otlp("COMPRESSION"), _enum("gzip", "deflate", "none")),
-    **dict.fromkeys([*_otlp("TIMEOUT"), "OTEL_BSP_EXPORT_TIMEOUT", "OTEL_METRIC_EXPORT_TIMEOUT"], _TIMEOUT),
+    **dict.fromkeys(["OTEL_SDK_DISABLED", *_otlp_variables("INSECURE")], _BOOLEAN),
+    **dict.fromkeys(_otlp_variables("PROTOCOL"), _enum("http/protobuf", "grpc")),
+    **dict.fromkeys(_otlp_variables("COMPRESSION"), _enum("gzip", "deflate", "none")),
+    **dict.fromkeys([*_otlp_variables("TIMEOUT"), "OTEL_BSP_EXPORT_TIMEOUT", "OTEL_METRIC_EXPORT_TIMEOUT"], _TIMEOUT),
     "OTEL_BSP_SCHEDULE_DELAY": _POSITIVE,
     "OTEL_BSP_MAX_QUEUE_SIZE": _POSITIVE,
     "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": _POSITIVE,
@@ -85,7 +88,7 @@ _TYPES = {
     "OTEL_SPAN_LINK_COUNT_LIMIT": _LIMIT,
     "OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT": _LIMIT,
     "OTEL_LINK_ATTRIBUTE_COUNT_LIMIT": _LIMIT,
-    "OTEL_TRACES_SAMPLER": _enum(*_SAMPLERS, *(_PARENT_BASED + each for each in _SAMPLERS)),
+    "OTEL_TRACES_SAMPLER": _enum(*_SAMPLERS, *(_PARENT_BASED + name for name in _SAMPLERS)),
     "OTEL_TRACES_SAMPLER_ARG": _number("a number from 0 to 1", float, lambda number: 0 <= number <= 1),
     "OTEL_METRIC_EXPORT_INTERVAL": _number("a number above 0", float, lambda number: number > 0, {math.inf: "inf"}),
     "OTEL_METRICS_EXEMPLAR_FILTER": _enum("trace_based", "always_on", "always_off"),
@@ -93,21 +96,23 @@ _TYPES = {
 
 
 def sanitize() -> None:
-    """Removes empty and invalid values from the environment, and logs the invalid ones. A second call does nothing."""
-    for name, given in list(os.environ.items()):
+    """Removes or replaces empty and invalid OTEL_* values in the environment, and logs the invalid ones. Idempotent."""
+    for name, raw in list(os.environ.items()):
         if name.startswith("OTEL_"):
-            text = _corrected(name, given.strip())
+            text = _sanitize_value(name, raw.strip())
             if not text:
                 del os.environ[name]
-            elif text != given:
+            elif text != raw:
                 os.environ[name] = text
-    batch = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"
-    if int(os.environ.get(batch, "0")) > _queue_size():
-        _report(batch, os.environ.pop(batch), f"at most OTEL_BSP_MAX_QUEUE_SIZE, {_queue_size()}")
+    batch_variable = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"
+    if int(os.environ.get(batch_variable, "0")) > _queue_size():
+        _log_ignored(
+            batch_variable, os.environ.pop(batch_variable), f"at most OTEL_BSP_MAX_QUEUE_SIZE, {_queue_size()}"
+        )
 
 
 def is_exported(signal: OtelSignal) -> bool:
-    """Returns whether the variables request an export of this signal by OTLP."""
+    """Returns whether the OTEL_* variables enable OTLP export for `signal`."""
     exporters = os.environ.get(f"OTEL_{signal.upper()}_EXPORTER") or (
         "otlp" if exporter_option(signal, "ENDPOINT") else "none"
     )
@@ -115,19 +120,19 @@ def is_exported(signal: OtelSignal) -> bool:
 
 
 def exporter_option(signal: OtelSignal, name: str) -> str | None:
-    """Returns an option of the OTLP exporter: the signal's own, or else the one for all signals."""
+    """Returns an OTLP exporter option from the signal-specific variable, falling back to the generic variable."""
     return os.environ.get(f"OTEL_EXPORTER_OTLP_{signal.upper()}_{name}") or os.environ.get(f"OTEL_EXPORTER_OTLP_{name}")
 
 
 def warn_if_long_timeout(signal: OtelSignal) -> None:
-    """Logs a timeout of the exporter that looks like milliseconds. One export that hangs holds up all later ones."""
+    """Warns if the exporter timeout (seconds) looks like milliseconds. A hanging export blocks later exports."""
     timeout = exporter_option(signal, "TIMEOUT")
     if timeout and timeout != _NO_TIMEOUT and float(timeout) >= _LONG_TIMEOUT_S:
         event(logging.WARNING, "otel_timeout_long", signal=signal, timeout_s=float(timeout))
 
 
 def sampler() -> tuple[bool, float]:
-    """Returns whether a span follows the sampling decision of its parent, and the share of other traces to sample."""
+    """Returns whether the configured sampler is parent-based, and its sampling ratio for spans without a parent."""
     name = os.environ.get("OTEL_TRACES_SAMPLER", "parentbased_always_on")
     if name.endswith("traceidratio"):
         return name.startswith(_PARENT_BASED), float(os.environ.get("OTEL_TRACES_SAMPLER_ARG", "1"))
@@ -135,7 +140,7 @@ def sampler() -> tuple[bool, float]:
 
 
 def batch_size() -> int:
-    """Returns how many spans are exported together. The SDK would refuse a queue that is smaller than its default."""
+    """Returns the span export batch size, capped at the queue size because the SDK rejects a larger batch."""
     return min(int(os.environ.get("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", _BATCH_SIZE)), _queue_size())
 
 
@@ -143,21 +148,21 @@ def _queue_size() -> int:
     return int(os.environ.get("OTEL_BSP_MAX_QUEUE_SIZE", _QUEUE_SIZE))
 
 
-def _corrected(name: str, text: str) -> str:
+def _sanitize_value(name: str, text: str) -> str:
     if name in _EXPORTERS:
-        # The specification allows a list.
-        known = (_parsed(name, each.strip(), _enum(*_EXPORTERS[name])) for each in text.split(","))
-        return ",".join(filter(None, known))
-    return _parsed(name, text, _TYPES[name]) if name in _TYPES else text
+        # The exporter variables can contain a comma-separated list.
+        exporters = (_parse_or_default(name, item.strip(), _enum(*_EXPORTERS[name])) for item in text.split(","))
+        return ",".join(filter(None, exporters))
+    return _parse_or_default(name, text, _TYPES[name]) if name in _TYPES else text
 
 
-def _parsed(name: str, text: str, kind: _Type) -> str:
+def _parse_or_default(name: str, text: str, kind: _VariableType) -> str:
     parsed = text and kind.parse(text)
     if parsed is None:
-        _report(name, text, kind.expected)
+        _log_ignored(name, text, kind.expected)
         return kind.otherwise
     return parsed
 
 
-def _report(name: str, text: str, expected: str) -> None:
+def _log_ignored(name: str, text: str, expected: str) -> None:
     event(logging.WARNING, "otel_value_ignored", variable=name, value=redact_credentials(text), expected=expected)

@@ -1,7 +1,7 @@
-"""Exports traces and metrics to a collector by OTLP, as the standard OTEL_* variables specify.
+"""Exports traces and metrics to an OTLP collector, as configured by the standard OTEL_* environment variables.
 
-OpenTelemetry defines these variables, so `relay.telemetry.otel_env` and the SDK read them, and not `relay.config`.
-The SDK is imported only if it is needed, since it takes memory.
+These variables are read by `relay.telemetry.otel_env` and the SDK rather than by `relay.config`, because OpenTelemetry
+defines them. The SDK is imported only when needed, to save memory.
 """
 
 import contextlib
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from relay.telemetry.traces import Traces
 
 _PACKAGE = "opentelemetry.exporter.otlp.proto"
-# The module and the class, which have the same names for both protocols.
+# The exporter's module and class name for each signal. The names are the same in the HTTP and gRPC packages.
 _EXPORTERS = {"traces": ("trace_exporter", "OTLPSpanExporter"), "metrics": ("metric_exporter", "OTLPMetricExporter")}
-_RESULTS = {
+_RESULT_ENUMS = {
     "traces": ("opentelemetry.sdk.trace.export", "SpanExportResult"),
     "metrics": ("opentelemetry.sdk.metrics.export", "MetricExportResult"),
 }
@@ -37,21 +37,19 @@ _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 def start_traces(
     replica: str, *, continue_trace: bool = False, include_keys: bool = False, trace_statements: bool = True
 ) -> "Traces | None":
-    """Returns the traces of this replica, or None if they are off: no endpoint, exporter `none`, or the SDK disabled.
+    """Starts tracing, or returns None if it is off (no endpoint, exporter `none`, or the SDK is disabled).
 
-    The options are those of `Traces`.
-
-    Raises ConfigError if the exporter cannot be created.
+    The keyword arguments are passed to `Traces`. Raises ConfigError if the exporter cannot be created.
     """
     otel_env.sanitize()
     if not otel_env.is_exported("traces"):
         return None
     with _as_config_error():
-        # The SDK reads some variables when it is imported.
+        # Import after `sanitize`, because the SDK reads some OTEL_* variables at import time.
         from relay.telemetry.traces import Traces  # noqa: PLC0415
 
         return Traces(
-            _exporter("traces"),
+            _create_exporter("traces"),
             replica=replica,
             continue_trace=continue_trace,
             include_keys=include_keys,
@@ -60,7 +58,7 @@ def start_traces(
 
 
 def start_metrics(series: "SeriesCollector", replica: str) -> "Metrics | None":
-    """Starts the export of metrics, or returns None if no variable requests it. Prometheus can scrape them anyway.
+    """Starts the OTLP metrics export, or returns None if it is not enabled. Prometheus scraping is independent of it.
 
     Raises ConfigError if the exporter cannot be created.
     """
@@ -70,50 +68,50 @@ def start_metrics(series: "SeriesCollector", replica: str) -> "Metrics | None":
     with _as_config_error():
         from relay.telemetry.metrics import Metrics  # noqa: PLC0415
 
-        return Metrics(series, _exporter("metrics"), replica=replica)
+        return Metrics(series, _create_exporter("metrics"), replica=replica)
 
 
 @contextlib.contextmanager
 def _as_config_error() -> Iterator[None]:
-    """Raises ConfigError instead of OpenTelemetry's own errors, such as for an endpoint that is no URL."""
+    """Converts exceptions from OpenTelemetry, such as for an invalid endpoint URL, to ConfigError."""
     try:
         yield
     except ConfigError:
         raise
     except Exception as error:  # OpenTelemetry's packages raise errors of different types
-        why = redact_credentials(" ".join(str(error).split()))
-        raise ConfigError(f"invalid OpenTelemetry configuration in the OTEL_* variables: {why}") from error
+        reason = redact_credentials(" ".join(str(error).split()))
+        raise ConfigError(f"invalid OpenTelemetry configuration in the OTEL_* variables: {reason}") from error
 
 
-class _Reason(logging.Filter):
-    """Catches what an exporter logs, and keeps the first line of each export as the reason for its failure."""
+class _FailureReasonFilter(logging.Filter):
+    """A log filter that suppresses an exporter's messages, and saves the first one per export as the failure reason."""
 
     def __init__(self) -> None:
         super().__init__()
-        # With gRPC, spans and metrics share a logger, but each is exported by its own thread.
+        # Thread-local, because the gRPC span and metric exporters share a logger but run in separate threads.
         self._first = threading.local()
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Keeps the first line, which has the error; later ones only report the retries."""
+        """Drops the record, but saves the first message, which contains the error. Later ones only report retries."""
         self._first.line = getattr(self._first, "line", "") or record.getMessage()
         return False
 
     def take(self) -> str:
-        """Returns the line that this thread logged since the last call, without credentials."""
+        """Returns and clears the message saved for this thread, with credentials redacted."""
         line, self._first.line = getattr(self._first, "line", ""), ""
         return redact_credentials(line)
 
 
 @functools.cache
-def _reason(logger: str) -> _Reason:
-    """Returns the one filter of this logger: a second one would receive nothing."""
-    reason = _Reason()
-    # It comes first, since the SDK's own filter drops repeated messages, even if they are about different signals.
-    logging.getLogger(logger).filters.insert(0, reason)
-    return reason
+def _reason_filter(logger: str) -> _FailureReasonFilter:
+    """Installs the filter on `logger` and returns it. Cached, because a second filter would receive no records."""
+    reason_filter = _FailureReasonFilter()
+    # Insert it before the SDK's own filter, which drops repeated messages even if they concern different signals.
+    logging.getLogger(logger).filters.insert(0, reason_filter)
+    return reason_filter
 
 
-def _exporter(signal: OtelSignal) -> Any:
+def _create_exporter(signal: OtelSignal) -> Any:
     """Returns the SDK's exporter for a signal. Raises ConfigError if gRPC is requested but its extra is missing."""
     otel_env.warn_if_long_timeout(signal)
     grpc = otel_env.exporter_option(signal, "PROTOCOL") == "grpc"
@@ -124,52 +122,52 @@ def _exporter(signal: OtelSignal) -> Any:
         except ImportError as error:
             advice = "OTLP export over gRPC requires the grpc extra: run pip install '.[grpc]' in a clone of the relay"
             raise ConfigError(f"{advice} ({error})") from error
-    # The exporter for gRPC would refuse `none` in the variable.
+    # Pass the compression explicitly, because the gRPC exporter rejects the value `none` in the environment variable.
     compression = _COMPRESSIONS[otel_env.exporter_option(signal, "COMPRESSION") or "none"]
     compressions = import_module("grpc" if grpc else package).Compression
     options = {"compression": compressions[compression]}
-    # gRPC brings its own authorities.
+    # Only the HTTP exporter needs fallback CA certificates, because gRPC bundles its own.
     if not (grpc or otel_env.exporter_option(signal, "CERTIFICATE")):
         options["certificate_file"] = fallback_ca_file()
     exporter = getattr(import_module(f"{package}.{module}"), name)(**options)
-    # With gRPC, a base class in a module of its own logs for both signals.
-    _report_changes(exporter, signal, _reason(f"{package}.{'exporter' if grpc else module}"))
+    # The gRPC exporters for both signals log through their base class, which is in the module `exporter`.
+    _log_state_changes(exporter, signal, _reason_filter(f"{package}.{'exporter' if grpc else module}"))
     return exporter
 
 
-def _report_changes(exporter: Any, signal: OtelSignal, reason: _Reason) -> None:
-    """Makes `exporter` log when its exports begin to fail and when they succeed again, but not each time."""
+def _log_state_changes(exporter: Any, signal: OtelSignal, reason_filter: _FailureReasonFilter) -> None:
+    """Patches `exporter` to log one event when exports start failing and one when they recover."""
     export: Callable[..., Enum] = exporter.export
     failing = False
 
-    def reported(*arguments: object, **options: object) -> Enum:
+    def export_and_log(*arguments: object, **options: object) -> Enum:
         nonlocal failing
         was_failing = failing
         try:
-            result, why = export(*arguments, **options), reason.take()
+            result, reason = export(*arguments, **options), reason_filter.take()
         except OSError as error:
-            # The HTTP exporters of earlier versions, such as 1.35, raise where later ones log and return a failure.
-            module, name = _RESULTS[signal]
-            result, why = getattr(import_module(module), name).FAILURE, redact_credentials(str(error))
+            # Older HTTP exporters, such as version 1.35, raise on a connection error instead of returning FAILURE.
+            module, name = _RESULT_ENUMS[signal]
+            result, reason = getattr(import_module(module), name).FAILURE, redact_credentials(str(error))
         failing = result.name != "SUCCESS"
         match signal, was_failing, failing:
             case "traces", False, True:
-                event(logging.WARNING, "traces_not_exported", why=why)
+                event(logging.WARNING, "traces_not_exported", why=reason)
             case "traces", True, False:
                 event(logging.INFO, "traces_exported_again")
             case "metrics", False, True:
-                event(logging.WARNING, "metrics_not_exported", why=why)
+                event(logging.WARNING, "metrics_not_exported", why=reason)
             case "metrics", True, False:
                 event(logging.INFO, "metrics_exported_again")
         return result
 
-    exporter.export = reported
+    exporter.export = export_and_log
 
 
-def _hide_value(record: logging.LogRecord) -> bool:
+def _redact_arguments(record: logging.LogRecord) -> bool:
     record.args = ("…",)
     return True
 
 
-# The SDK's message about a header that it cannot parse quotes the header, and with it a token.
-logging.getLogger("opentelemetry.util.re").addFilter(_hide_value)
+# The SDK's warning about a malformed header quotes the header, which may contain a token.
+logging.getLogger("opentelemetry.util.re").addFilter(_redact_arguments)

@@ -1,6 +1,6 @@
-"""Limits the number of time series: destinations and databases beyond a maximum are added up.
+"""Limits metric cardinality: destinations and databases beyond a maximum are aggregated under the label `(others)`.
 
-This bounds the cost of a scrape, and what Prometheus stores, however many of them there are.
+This bounds both the cost of a scrape and the number of series that Prometheus stores.
 """
 
 import threading
@@ -12,46 +12,46 @@ from relay.telemetry.sources import MetricSources
 
 
 class SeriesCollector:
-    """The time series from `sources`. Any thread may read them.
+    """Collects the time series from `sources`. Thread-safe.
 
-    Only the first `most` destinations that appear, and `most_databases` databases, have series of their own.
+    Only the first `max_destinations` destinations and `max_databases` databases to appear get their own series.
     """
 
     def __init__(self, sources: MetricSources, max_destinations: int, max_databases: int = 0) -> None:
         self._sources = sources
-        self._most = max_destinations
-        self._named: set[str] = set()
+        self._max_destinations = max_destinations
+        self._labeled_destinations: set[str] = set()
         self._databases = DatabaseMetrics(sources.outboxes, sources.sleep_states or dict, max_databases)
         self._lock = threading.Lock()
 
-    def values(self, each: Instrument) -> Values:
+    def values(self, instrument: Instrument) -> Values:
         """Returns the values of a counter or a gauge with their labels. The label `database` may be empty."""
-        bounded: dict[tuple[str, ...], float] = {}
+        by_labels: dict[tuple[str, ...], float] = {}
         with self._lock:
-            for all_labels, value in (*self._databases.values(each), *each.values(self._sources)):
-                labels = self._bounded(each, all_labels)
-                bounded[labels] = each.combine(bounded[labels], value) if labels in bounded else value
-        return bounded.items()
+            for all_labels, value in (*self._databases.values(instrument), *instrument.values(self._sources)):
+                labels = self._limit_labels(instrument, all_labels)
+                by_labels[labels] = instrument.combine(by_labels[labels], value) if labels in by_labels else value
+        return by_labels.items()
 
-    def histograms(self, each: HistogramInstrument) -> HistogramValues:
+    def histograms(self, instrument: HistogramInstrument) -> HistogramValues:
         """Returns the values of a histogram with their labels."""
-        bounded: dict[tuple[str, ...], list[Buckets]] = {}
+        by_labels: dict[tuple[str, ...], list[Buckets]] = {}
         with self._lock:
-            for labels, buckets in self._databases.histograms(each):
-                bounded.setdefault(self._bounded(each, labels), []).append(buckets)
-        return [(labels, Buckets.merge(several)) for labels, several in bounded.items()]
+            for labels, buckets in self._databases.histograms(instrument):
+                by_labels.setdefault(self._limit_labels(instrument, labels), []).append(buckets)
+        return [(labels, Buckets.merge(parts)) for labels, parts in by_labels.items()]
 
-    def _bounded(self, each: Instrument | HistogramInstrument, labels: tuple[str, ...]) -> tuple[str, ...]:
-        if "destination" not in each.labels:
+    def _limit_labels(self, instrument: Instrument | HistogramInstrument, labels: tuple[str, ...]) -> tuple[str, ...]:
+        if "destination" not in instrument.labels:
             return labels
-        place = each.labels.index("destination")
-        if labels[place] not in self._named:
-            if len(self._named) >= self._most:
-                return (*labels[:place], OTHERS_LABEL, *labels[place + 1 :])
-            self._named.add(labels[place])
+        index = instrument.labels.index("destination")
+        if labels[index] not in self._labeled_destinations:
+            if len(self._labeled_destinations) >= self._max_destinations:
+                return (*labels[:index], OTHERS_LABEL, *labels[index + 1 :])
+            self._labeled_destinations.add(labels[index])
         return labels
 
 
 def label_dict(names: tuple[str, ...], values: tuple[str, ...]) -> dict[str, str]:
-    """Returns the labels of a series. A single database has no name, and so no label."""
+    """Returns a series' labels as a dict. Omits an empty `database` label, as in single-database mode."""
     return {name: value for name, value in zip(names, values, strict=True) if value or name != "database"}

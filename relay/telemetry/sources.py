@@ -1,4 +1,4 @@
-"""What the metrics are read from. All functions here are fast and may be called from any thread."""
+"""The callbacks from which metrics are read. All of them must be fast and safe to call from any thread."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from relay.telemetry.counters import Counters, Gauge
 
 @dataclass(frozen=True, slots=True)
 class SlotStats:
-    """The slots of one destination: how many are in use, how many there are, and what its flow control knows."""
+    """One destination's concurrency: requests in flight, configured limit, breaker state and adaptive limits."""
 
     destination: str
     used: int
@@ -21,7 +21,7 @@ class SlotStats:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionStats:
-    """The connections to receivers, and how many destinations are `waiting` for a slot of the connection `budget`."""
+    """Statistics on connections to receivers. `waiting` counts the destinations that are blocked by the `budget`."""
 
     budget: int
     busy: int
@@ -34,9 +34,9 @@ class ConnectionStats:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OutboxSources:
-    """The values of one database while it is served. If it is served anew, it has new sources that count from 0.
+    """The metric sources of one served database. If serving restarts, a new instance counts from 0 again.
 
-    `behind_s` returns for each loop by how many seconds it is late, `pool` the statistics of psycopg_pool.
+    `loop_lag_s` returns how far each background loop is behind schedule. `pool` returns the psycopg_pool statistics.
     """
 
     counters: Counters
@@ -56,10 +56,10 @@ class OutboxSources:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseListSources:
-    """The values of a relay that has several databases.
+    """The metric sources that exist only in multi-database mode.
 
-    `states` returns the number of databases in each state, and `poll_age_s` for each database how long ago this
-    replica last checked it for jobs. `abandoned` returns how many have left with unfinished jobs.
+    `states` returns the number of databases in each state. `poll_age_s` returns the time since this replica last
+    checked each database for jobs. `abandoned` returns how many databases were removed with unfinished jobs.
     """
 
     states: Callable[[], Mapping[str, int]]
@@ -71,11 +71,11 @@ class DatabaseListSources:
 
 @dataclass(frozen=True, slots=True)
 class MetricSources:
-    """The values of a replica.
+    """All metric sources of a replica.
 
-    `outboxes` returns every database by its name, with None for one that is not served. A single database has the name
-    "", and no `databases`. `behind_s` is for the loops that belong to no database. `rests` returns the sleep state of
-    each database, and is None unless databases sleep.
+    `outboxes` maps each database name to its sources, or to None if the database is not being served. In
+    single-database mode, the name is "" and `database_list` is None. `loop_lag_s` covers the background loops that
+    belong to no database. `sleep_states` returns each database's sleep state, and is None unless sleep is enabled.
     """
 
     outboxes: Callable[[], Mapping[str, OutboxSources | None]]

@@ -1,9 +1,9 @@
-"""The spans of a replica: one for each attempt, claim and settle, and for each job that a rule discards.
+"""Creates OpenTelemetry spans for delivery attempts, claims, settles (saving outcomes) and discarded jobs.
 
-Imported only if they are exported (`relay.telemetry.otlp`). The SDK reads limits and batch sizes from the standard
-OTEL_* variables. The sampling is decided here, because a span that the SDK drops still costs a third of a delivery's
-CPU time. Attributes are named as in the semantic conventions for messaging and HTTP, or `outbox.*` if those have no
-name. docs/operate/tracing.md lists all spans.
+This module is imported only if tracing is enabled (see `relay.telemetry.otlp`). The SDK reads limits and batch sizes
+from the standard OTEL_* variables. Sampling is done here rather than in the SDK, because a span that the SDK drops
+still costs a third of a delivery's CPU time. Attribute names follow the semantic conventions for messaging and HTTP
+where possible, and otherwise start with `outbox.`. docs/operate/tracing.md lists all spans.
 """
 
 import asyncio
@@ -44,11 +44,11 @@ from relay.telemetry.log import CURRENT_DATABASE
 from relay.telemetry.otel_env import batch_size, sampler
 from relay.telemetry.providers import build_resource, shutdown_provider
 
-# The parent of a span that begins a new trace.
+# An empty context, used as the parent of root spans.
 _ROOT = Context()
-# The fields of a traceparent.
+# The positions of the fields in a W3C traceparent header.
 _TRACE_ID, _SPAN_ID, _FLAGS = slice(3, 35), slice(36, 52), slice(53, 55)
-# Newer versions of the SDK mark a trace id as random (W3C Trace Context, level 2).
+# The "random trace id" flag of W3C Trace Context level 2, or 0 if this SDK version does not set it.
 _RANDOM_FLAG: int = getattr(TraceFlags, "RANDOM_TRACE_ID", 0)
 
 #: The values of the headers `traceparent` and `tracestate`.
@@ -56,10 +56,11 @@ TraceHeaders = tuple[str, str | None]
 
 
 class Traces:
-    """Makes the spans of one replica. Only `close` waits for the collector.
+    """Creates the spans of one replica. Only `close` waits for the collector.
 
-    An attempt begins a new trace, or with `continued` is a child of the producer's span. With `keys`, the spans of a
-    job have its entity key and its idempotency key. Without `statements`, claims and settles have no spans.
+    An attempt's span starts a new trace, or is a child of the producer's span if `continue_trace` is true.
+    `include_keys` adds the entity key and the idempotency key to a job's spans. `trace_statements` enables the spans
+    for claiming jobs and saving outcomes.
     """
 
     def __init__(
@@ -71,54 +72,55 @@ class Traces:
         include_keys: bool = False,
         trace_statements: bool = True,
     ) -> None:
-        self._continued = continue_trace
-        self._keys = include_keys
-        self._statements = trace_statements
-        self._follows_producer, ratio = sampler()
-        self._bound = TraceIdRatioBased.get_bound_for_rate(ratio)
-        self._ids = _Ids()
+        self._continue_trace = continue_trace
+        self._include_keys = include_keys
+        self._trace_statements = trace_statements
+        self._is_parent_based, ratio = sampler()
+        self._sampling_bound = TraceIdRatioBased.get_bound_for_rate(ratio)
+        self._id_generator = _PresetIdGenerator()
         self._provider = TracerProvider(
-            ALWAYS_ON, build_resource(replica), shutdown_on_exit=False, id_generator=self._ids
+            ALWAYS_ON, build_resource(replica), shutdown_on_exit=False, id_generator=self._id_generator
         )
         self._provider.add_span_processor(BatchSpanProcessor(exporter, max_export_batch_size=batch_size()))
         self._tracer = self._provider.get_tracer("relay", __version__)
 
     def start_attempt(self, job: Job, destination: Destination) -> "AttemptSpan | TraceHeaders":
-        """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context.
+        """Starts an attempt's span. If the job has a valid trace context, the span is its child or links to it.
 
-        If the span is not sampled, returns only the headers that pass its context to the receiver.
+        If the span is not sampled, returns only the headers that propagate the trace context to the receiver.
         """
-        producer = _valid(job.traceparent)
-        if self._samples(producer):
+        producer = _traceparent_if_valid(job.traceparent)
+        if self._sample_next(producer):
             name = _span_name("deliver", destination.name)
-            return AttemptSpan(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
+            return AttemptSpan(self._start_job_span(job, name, SpanKind.CLIENT, _attempt_attributes(job, destination)))
         flags, tracestate = _RANDOM_FLAG, None
-        if producer and self._continued:
+        if producer and self._continue_trace:
             flags &= int(producer[_FLAGS], 16)
             tracestate = _trace_state(job).to_header() or None if job.tracestate else None
-        return f"00-{self._ids.trace_id:032x}-{random.getrandbits(64) or 1:016x}-{flags:02x}", tracestate
+        return f"00-{self._id_generator.trace_id:032x}-{random.getrandbits(64) or 1:016x}-{flags:02x}", tracestate
 
-    def _samples(self, producer: str | None) -> bool:
+    def _sample_next(self, producer: str | None) -> bool:
         """Chooses the trace id of the next span, and returns whether that span is sampled.
 
-        This is the rule of the SDK's samplers, with the producer's span as the parent even if it is only linked.
+        The logic matches the SDK's samplers, except that the producer's span counts as the parent even when it is only
+        linked.
         """
-        if producer and self._continued:
-            self._ids.trace_id = int(producer[_TRACE_ID], 16)
+        if producer and self._continue_trace:
+            self._id_generator.trace_id = int(producer[_TRACE_ID], 16)
         else:
-            self._ids.trace_id = random.getrandbits(128) or 1
-        if producer and self._follows_producer:
+            self._id_generator.trace_id = random.getrandbits(128) or 1
+        if producer and self._is_parent_based:
             return bool(int(producer[_FLAGS], 16) & TraceFlags.SAMPLED)
-        return self._ids.trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._bound
+        return self._id_generator.trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._sampling_bound
 
     def record_discarded(self, jobs: Sequence[DiscardedJob]) -> None:
-        """Records jobs that a rule has just discarded, each where the span of its attempt would have been."""
+        """Records a span for each job that a delivery rule discarded, with the same parent or link as an attempt's."""
         for job in jobs:
-            if not self._samples(_valid(job.traceparent)):
+            if not self._sample_next(_traceparent_if_valid(job.traceparent)):
                 continue
             attributes: Attributes = {
-                **_operation("settle", "discard"),
-                **_database(CURRENT_DATABASE.get()),
+                **_operation_attributes("settle", "discard"),
+                **_database_attributes(CURRENT_DATABASE.get()),
                 "messaging.destination.name": job.destination,
                 "messaging.message.id": str(job.id),
                 "outbox.topic": job.topic,
@@ -126,42 +128,42 @@ class Traces:
                 "outbox.discard_reason": job.discard_reason,
                 **({} if job.superseded_by is None else {"outbox.superseded_by": str(job.superseded_by)}),
             }
-            self._start(job, _span_name("discard", job.destination), SpanKind.INTERNAL, attributes).end()
+            self._start_job_span(job, _span_name("discard", job.destination), SpanKind.INTERNAL, attributes).end()
 
-    def _start(self, job: Job | DiscardedJob, name: str, kind: SpanKind, attributes: Attributes) -> Span:
-        producer, parent, links = _producer(job), _ROOT, None
-        if producer is not None and self._continued:
+    def _start_job_span(self, job: Job | DiscardedJob, name: str, kind: SpanKind, attributes: Attributes) -> Span:
+        producer, parent, links = _producer_context(job), _ROOT, None
+        if producer is not None and self._continue_trace:
             parent = set_span_in_context(NonRecordingSpan(producer), _ROOT)
         elif producer is not None:
             links = [Link(producer)]
         span = self._tracer.start_span(name, parent, kind, attributes, links)
-        if self._keys:
+        if self._include_keys:
             span.set_attribute("outbox.idempotency_key", job.idempotency_key)
             if job.entity_key is not None:
                 span.set_attribute("outbox.entity_key", job.entity_key)
         return span
 
     def record_claim(self, jobs: int, since_s: float) -> None:
-        """Records a claim that was sent at `since_s` (monotonic) and has just returned `jobs` jobs."""
+        """Records a span for a claim query that started at `since_s` (monotonic), unless it returned no jobs."""
         if jobs:
-            self._batch(_operation("receive", "claim"), jobs, since_s)
+            self._record_batch(_operation_attributes("receive", "claim"), jobs, since_s)
 
     def record_settle(self, jobs: int, since_s: float) -> None:
-        """Records a settle that was sent at `since_s` (monotonic) and has just written `jobs` outcomes."""
-        self._batch(_operation("settle", "settle"), jobs, since_s)
+        """Records a span for a statement that started at `since_s` (monotonic) and has just saved `jobs` outcomes."""
+        self._record_batch(_operation_attributes("settle", "settle"), jobs, since_s)
 
     async def close(self) -> None:
-        """Exports the remaining spans, for 2 s at most."""
+        """Exports the remaining spans and shuts down, waiting at most 2 s."""
         await shutdown_provider(self._provider.shutdown)
 
-    def _batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
-        if not (self._statements and self._samples(None)):
+    def _record_batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
+        if not (self._trace_statements and self._sample_next(None)):
             return
         ended_ns = time.time_ns()
         began_ns = ended_ns - int((time.monotonic() - since_s) * 1e9)
         attributes: Attributes = {
             **operation,
-            **_database(CURRENT_DATABASE.get()),
+            **_database_attributes(CURRENT_DATABASE.get()),
             "messaging.batch.message_count": jobs,
         }
         name = operation["messaging.operation.name"]
@@ -169,13 +171,13 @@ class Traces:
 
 
 class AttemptSpan:
-    """A sampled attempt's span, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
+    """A context manager for the span of a sampled attempt. Cancellation is recorded as the outcome `released`."""
 
     def __init__(self, span: Span) -> None:
         self._span = span
         context = span.get_span_context()
         self.trace_id = f"{context.trace_id:032x}"
-        #: The span's own context, with the producer's tracestate if the span is in the producer's trace.
+        #: The trace headers for the outgoing request. The producer's tracestate is included if its trace is continued.
         self.headers: TraceHeaders = (
             f"00-{self.trace_id}-{context.span_id:016x}-{context.trace_flags:02x}",
             context.trace_state.to_header() or None,
@@ -194,11 +196,11 @@ class AttemptSpan:
             self._span.set_attribute("outbox.retry_in_s", round(delay_s, 3))
 
     def record_method(self, method: str) -> None:
-        """Replaces the entry's HTTP method with the method of its `otherwise` request."""
+        """Overwrites the span's HTTP method when a request template falls back to its `otherwise` branch."""
         self._span.set_attribute("http.request.method", method)
 
     def record_release(self) -> None:
-        """Records that the job is released, and the attempt not charged."""
+        """Records that the job was returned to the queue without using up an attempt."""
         self._span.set_attribute("outbox.outcome", "released")
 
     def __enter__(self) -> Self:
@@ -212,8 +214,8 @@ class AttemptSpan:
         self._span.end()
 
 
-class _Ids(RandomIdGenerator):
-    """Gives a new trace the id by which it was sampled."""
+class _PresetIdGenerator(RandomIdGenerator):
+    """An id generator that returns a preset trace id, so that a trace gets the id that the sampling decision used."""
 
     trace_id = 0
 
@@ -221,13 +223,13 @@ class _Ids(RandomIdGenerator):
         return self.trace_id
 
 
-def _valid(traceparent: str | None) -> str | None:
+def _traceparent_if_valid(traceparent: str | None) -> str | None:
     return traceparent if traceparent and valid_traceparent(traceparent) else None
 
 
-def _producer(job: Job | DiscardedJob) -> SpanContext | None:
+def _producer_context(job: Job | DiscardedJob) -> SpanContext | None:
     """Returns the producer's trace context (W3C Trace Context, section 3.2) if it is valid."""
-    if (text := _valid(job.traceparent)) is None:
+    if (text := _traceparent_if_valid(job.traceparent)) is None:
         return None
     return SpanContext(
         int(text[_TRACE_ID], 16),
@@ -244,15 +246,15 @@ def _trace_state(job: Job | DiscardedJob) -> TraceState:
 
 
 def _span_name(operation: str, destination: str) -> str:
-    """Returns a span's name. All endpoints share one, because backends group spans by their name."""
+    """Returns a span name. Customer endpoints all share one name, because tracing backends group spans by name."""
     return f"{operation} {'endpoint' if is_endpoint(destination) else destination}"
 
 
-def _attributes(job: Job, destination: Destination) -> Attributes:
+def _attempt_attributes(job: Job, destination: Destination) -> Attributes:
     address, port, scheme = _server(destination.url)
     return {
-        **_operation("send", "deliver"),
-        **_database(job.database_name),
+        **_operation_attributes("send", "deliver"),
+        **_database_attributes(job.database_name),
         "messaging.destination.name": destination.name,
         "messaging.message.id": str(job.id),
         "messaging.message.body.size": len(job.body),
@@ -264,7 +266,7 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
         "outbox.attempt": job.attempts,
         "outbox.attempt_kind": _attempt_kind(job),
         "outbox.priority": job.priority,
-        # A person can make a job due before the time for which it was scheduled.
+        # Clamped to 0, because an operator can have a job sent before its scheduled time.
         "outbox.waited_s": round(max(0.0, time.monotonic() - job.due_s), 3),
         **({} if job.tenant is None else {"outbox.tenant": job.tenant}),
     }
@@ -289,9 +291,9 @@ def _server(url: str) -> tuple[str, int, str]:
     return parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80), parts.scheme
 
 
-def _database(name: str) -> dict[str, str]:
+def _database_attributes(name: str) -> dict[str, str]:
     return {"outbox.database": name} if name else {}
 
 
-def _operation(kind: str, name: str) -> dict[str, str]:
+def _operation_attributes(kind: str, name: str) -> dict[str, str]:
     return {"messaging.system": "outbox", "messaging.operation.type": kind, "messaging.operation.name": name}

@@ -1,1 +1,1 @@
-"""Gives a request the credential that the setting `auth` asks for, and renews that credential."""
+"""Authenticates outgoing requests as specified by a destination's `auth` setting, and renews expiring credentials."""

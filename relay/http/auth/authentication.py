@@ -1,13 +1,13 @@
-"""The one place where a request gets what the setting `auth` asks for, before it is serialised.
+"""Adds the credentials of a destination's `auth` setting to a request, before the request is serialized.
 
-| `auth`        | the credential comes from | the request gets                             |
+| `auth`        | Credential source         | Added to the request                         |
 |---------------|---------------------------|----------------------------------------------|
 | bearer, basic | the configuration         | Authorization                                |
 | oauth2        | `oauth2.py`               | Authorization with a bearer token            |
 | google, azure | `cloud_identities.py`     | Authorization with a bearer token            |
 | aws           | `cloud_identities.py`     | a signature of method, URL, headers and body |
 
-The setting `httpx` takes the place of `auth`; see `httpx_flow.py`.
+A destination can use the `httpx` setting instead of `auth`; see `httpx_flow.py`.
 """
 
 import asyncio
@@ -30,134 +30,136 @@ from relay.rules.requests.aws_signing import canonical_target, signed_headers
 
 
 class Authenticators:
-    """The credentials of one sender. `transport` returns the connections on which a destination fetches its tokens."""
+    """Creates the authenticators of one sender and caches their credentials.
+
+    `transport` returns the HTTP transport that a destination uses for its token requests.
+    """
 
     def __init__(self, transport: Callable[[Destination], ClientTransport]) -> None:
         self._transport = transport
-        self._vendors = CloudClients()
-        self._renewals: dict[object, CredentialCache[str | Signer]] = {}
-        self._flows: dict[object, HttpxAuthenticator] = {}
+        self._cloud_clients = CloudClients()
+        self._caches: dict[object, CredentialCache[str | Signer]] = {}
+        self._httpx_authenticators: dict[object, HttpxAuthenticator] = {}
 
     @functools.cached_property
     def _stopping(self) -> asyncio.Future[None]:
         return asyncio.get_running_loop().create_future()
 
     def for_destination(self, destination: Destination) -> Authenticator | None:
-        """Return None if the destination has no `auth`.
+        """Returns the destination's authenticator, or None if the destination has no `auth` setting.
 
-        Raises OSError if its TLS files cannot be used, and ConfigError if the code of its `httpx.auth` cannot.
+        Raises OSError if the TLS files are unusable, and ConfigError if the `httpx.auth` callable cannot be loaded.
         """
         auth = destination.auth
         if auth is None:
             return None
         if isinstance(auth, StaticAuth):
-            return _Fixed(auth)
+            return _StaticAuthenticator(auth)
         if isinstance(auth, HttpxAuth):
-            return self._flow(destination, auth)
-        return _Renewed(self._renewal(destination, auth), auth)
+            return self._httpx_authenticator(destination, auth)
+        return _RenewingAuthenticator(self._credential_cache(destination, auth), auth)
 
     def load(self, destination: Destination, loop: asyncio.AbstractEventLoop | None = None) -> str | None:
-        """Make the destination's `httpx.Auth` unless it exists; return why that fails.
+        """Creates the destination's `httpx.Auth` if it does not exist yet. Returns an error message on failure.
 
         A caller in another thread must pass the sender's event loop.
         """
         try:
             if isinstance(destination.auth, HttpxAuth):
-                self._flow(destination, destination.auth, loop)
+                self._httpx_authenticator(destination, destination.auth, loop)
         except ConfigError as error:
             return str(error)
         return None
 
     async def check_identity(self, destination: Destination, identity: Identity) -> RequestError | None:
-        """Ask for the credential of the destination's identity, as a delivery would; return why there is none."""
+        """Fetches a credential for the cloud identity, as a delivery would. Returns the error, or None on success."""
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
-        found = await self._renewal(destination, identity).wait_for_new(until_s, CpuWait(destination))
-        return found if isinstance(found, RequestError) else None
+        result = await self._credential_cache(destination, identity).wait_for_new(until_s, CpuWait(destination))
+        return result if isinstance(result, RequestError) else None
 
     def configure(self, destinations: Iterable[Destination]) -> None:
-        """Keep the credentials of these destinations, and forget all others."""
-        used = set(map(_client, destinations))
-        for client in self._renewals.keys() - used:
-            self._renewals.pop(client).provider.close()
-        for client in set(self._flows) - used:
-            self._flows.pop(client).close()
-        self._vendors.keep(each for each in used if isinstance(each, Identity))
+        """Discards the cached credentials that none of `destinations` uses."""
+        used_keys = set(map(_credential_key, destinations))
+        for key in self._caches.keys() - used_keys:
+            self._caches.pop(key).provider.close()
+        for key in set(self._httpx_authenticators) - used_keys:
+            self._httpx_authenticators.pop(key).close()
+        self._cloud_clients.keep(key for key in used_keys if isinstance(key, Identity))
 
     def stop(self) -> None:
-        """End the requests that wait for a credential, now or later, with UnsentError."""
+        """Begins shutdown: current and future waits for a credential raise UnsentError."""
         if not self._stopping.done():
             self._stopping.set_result(None)
 
-    def _flow(
+    def _httpx_authenticator(
         self, destination: Destination, auth: HttpxAuth, loop: asyncio.AbstractEventLoop | None = None
     ) -> HttpxAuthenticator:
-        client = _client(destination)
-        if (found := self._flows.get(client)) is None:
-            made = HttpxAuthenticator(auth, functools.partial(self._transport, destination), loop)
-            found = self._flows.setdefault(client, made)
-        return found
+        key = _credential_key(destination)
+        if (authenticator := self._httpx_authenticators.get(key)) is None:
+            created = HttpxAuthenticator(auth, functools.partial(self._transport, destination), loop)
+            authenticator = self._httpx_authenticators.setdefault(key, created)
+        return authenticator
 
-    def _renewal(self, destination: Destination, auth: OAuth2 | Identity) -> CredentialCache[str | Signer]:
-        client = _client(destination)
-        if client not in self._renewals:
+    def _credential_cache(self, destination: Destination, auth: OAuth2 | Identity) -> CredentialCache[str | Signer]:
+        key = _credential_key(destination)
+        if key not in self._caches:
             provider: CredentialProvider[str | Signer]
             if isinstance(auth, OAuth2):
                 provider = OAuth2Provider(auth, self._transport(destination))
             else:
-                provider = IdentityProvider(auth, self._vendors)
-            self._renewals[client] = CredentialCache(provider, self._stopping)
-        return self._renewals[client]
+                provider = IdentityProvider(auth, self._cloud_clients)
+            self._caches[key] = CredentialCache(provider, self._stopping)
+        return self._caches[key]
 
 
-class _Fixed:
+class _StaticAuthenticator:
     def __init__(self, auth: StaticAuth) -> None:
-        self._added = {"Authorization": f"{auth.scheme} {auth.credential}"}
+        self._auth_headers = {"Authorization": f"{auth.scheme} {auth.credential}"}
 
     def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> Awaitable[RequestResult]:
         del until_s, wait
-        return post(request.target, _with(request.headers, self._added))
+        return post(request.target, _with_headers(request.headers, self._auth_headers))
 
 
-class _Renewed:
-    """Sends once, and once more with a new credential if the receiver refuses the first.
+class _RenewingAuthenticator:
+    """Authenticates with an expiring credential, and retries once with a new one if the receiver rejects it.
 
-    With OAuth 2.0, provider and receiver share the deadline. After a wait for a cloud's credential, the receiver still
-    gets its whole deadline, as far as the job's lease allows, since fetching the first credential also imports a
-    library.
+    With OAuth 2.0, the token request counts toward the delivery's deadline. Waiting for a cloud credential extends the
+    deadline instead, as far as the job's lease allows, because the first fetch also has to import the cloud's SDK.
     """
 
-    def __init__(self, renewal: CredentialCache[str | Signer], auth: OAuth2 | Identity) -> None:
-        self._renewal = renewal
+    def __init__(self, cache: CredentialCache[str | Signer], auth: OAuth2 | Identity) -> None:
+        self._cache = cache
         self._shares_deadline = isinstance(auth, OAuth2)
         self._service = auth.service if isinstance(auth, AwsIdentity) else ""
 
     async def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> RequestResult:
-        withheld: tuple[str, ...] = ()
+        redactions: tuple[str, ...] = ()
         is_repeat = False
         while True:
-            credential = self._renewal.get_valid() or await self._next(until_s, wait)
+            credential = self._cache.get_valid() or await self._wait_for_credential(until_s, wait)
             if isinstance(credential, RequestError):
                 return credential
-            target, added = self._proof(credential, request)
-            result = await post(target, _with(request.headers, added))
+            target, added = self._authenticate(credential, request)
+            result = await post(target, _with_headers(request.headers, added))
             if isinstance(result, RequestError):
                 return result
-            withheld += _secrets(added)
-            if not self._renewal.should_retry(credential, result.status, is_repeat=is_repeat):
-                return Response(result.status, result.headers, result.body, withheld, full_body=result.full_body)
+            redactions += _secrets_to_redact(added)
+            if not self._cache.should_retry(credential, result.status, is_repeat=is_repeat):
+                return Response(result.status, result.headers, result.body, redactions, full_body=result.full_body)
             is_repeat = True
 
-    async def _next(self, until_s: float, wait: CpuWait) -> str | Signer | RequestError:
+    async def _wait_for_credential(self, until_s: float, wait: CpuWait) -> str | Signer | RequestError:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        found = await self._renewal.wait_for_new(until_s, wait)
-        if not self._shares_deadline and not isinstance(found, RequestError):
-            # At most half of the allowed waiting time is used here. The rest is left for the TLS handshake's queue.
+        credential = await self._cache.wait_for_new(until_s, wait)
+        if not self._shares_deadline and not isinstance(credential, RequestError):
+            # Use at most half of the remaining wait allowance, to leave time for queuing for a TLS handshake.
             wait.add(max(0.0, min(loop.time() - began_s, wait.remaining_s / 2)))
-        return found
+        return credential
 
-    def _proof(self, credential: str | Signer, request: Request) -> tuple[str, dict[str, str]]:
-        """Return the target to send, and the headers that prove that the sender has the credential."""
+    def _authenticate(self, credential: str | Signer, request: Request) -> tuple[str, dict[str, str]]:
+        """Returns the request target (path and query) and the authentication headers for `credential`."""
         if isinstance(credential, str):
             return request.target, {"Authorization": f"Bearer {credential}"}
         target = canonical_target(request.target, self._service)
@@ -165,26 +167,26 @@ class _Renewed:
         return target, credential.sign(request.method, request.origin + target, signed, request.body)
 
 
-def _with(headers: Headers, added: dict[str, str]) -> Headers:
-    """Returns the headers with `added`. Drops the empty Authorization, which only kept out a job's own one."""
-    return [*(each for each in headers if each != AUTHORIZATION_PLACEHOLDER), *added.items()]
+def _with_headers(headers: Headers, added: dict[str, str]) -> Headers:
+    """Appends `added` to `headers`, and drops the empty placeholder that blocks a job's own Authorization header."""
+    return [*(header for header in headers if header != AUTHORIZATION_PLACEHOLDER), *added.items()]
 
 
-def _secrets(added: dict[str, str]) -> tuple[str, ...]:
-    """Return what no stored response may contain. AWS itself repeats the session token when it refuses a signature."""
-    scheme, _, rest = added["Authorization"].partition(" ")
+def _secrets_to_redact(added: dict[str, str]) -> tuple[str, ...]:
+    """Returns the secrets to redact from a stored response. AWS echoes the session token in signature errors."""
+    scheme, _, value = added["Authorization"].partition(" ")
     if scheme != "Bearer":
-        return rest.rpartition("Signature=")[2], added.get("X-Amz-Security-Token", "")
-    # A receiver may show a JWT in its parts, of which the signature is the secret one.
-    last = rest.rpartition(".")[2]
-    return (rest, last) if len(last) >= MIN_CREDENTIAL_LENGTH else (rest,)
+        return value.rpartition("Signature=")[2], added.get("X-Amz-Security-Token", "")
+    # A receiver may echo the segments of a JWT separately, so the last segment, the signature, is also redacted.
+    signature = value.rpartition(".")[2]
+    return (value, signature) if len(signature) >= MIN_CREDENTIAL_LENGTH else (value,)
 
 
-def _client(destination: Destination) -> object:
-    """Return what destinations that share a credential have in common."""
+def _credential_key(destination: Destination) -> object:
+    """Returns the cache key of a destination's credential. Destinations with equal keys share a credential."""
     if not isinstance(destination.auth, OAuth2 | HttpxAuth):
         return destination.auth
     timeouts_s = destination.deadline_s, destination.connect_timeout_s
-    client = destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s
-    # An httpx.Auth may remember a challenge or a session, which another receiver must not get.
-    return (*client, destination.name, destination.url) if isinstance(destination.auth, HttpxAuth) else client
+    key = destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s
+    # An httpx.Auth may store a challenge or a session, which must not be sent to another receiver.
+    return (*key, destination.name, destination.url) if isinstance(destination.auth, HttpxAuth) else key

@@ -1,4 +1,4 @@
-"""What the sender and every kind of authentication know of each other."""
+"""The interface between the sender and the authentication methods."""
 
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Protocol
@@ -7,15 +7,15 @@ from relay.http.resources.cpu_wait import CpuWait
 from relay.model.delivery import RequestResult
 
 Headers = list[tuple[str, str]]
-#: Serialises the request with this path and query and these headers, and sends it.
+#: A function that serializes and sends the request, given its target (path and query) and its headers.
 Post = Callable[[str, Headers], Awaitable[RequestResult]]
 
-#: It only keeps out a job's own Authorization, and is never sent.
+#: An empty header that prevents a job from supplying its own Authorization header. It is removed before sending.
 AUTHORIZATION_PLACEHOLDER = ("Authorization", "")
 
 
 class Request(NamedTuple):
-    """A request as it is going to be sent. `origin` has the host as Host does, and `target` is the path and query."""
+    """A request to authenticate. `origin` is the scheme plus the Host value; `target` is the path and query."""
 
     method: str
     origin: str
@@ -25,7 +25,10 @@ class Request(NamedTuple):
 
 
 class Authenticator(Protocol):
-    """One kind of authentication."""
+    """An authentication method, such as a bearer token or an AWS signature."""
 
     def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> Awaitable[RequestResult]:
-        """Authenticate the request and `post` it. Without a credential by `until_s`, return a fault."""
+        """Authenticates the request and sends it with `post`.
+
+        Returns a `RequestError` if no credential is available by `until_s`.
+        """

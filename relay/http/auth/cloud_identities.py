@@ -1,4 +1,4 @@
-"""Asks the vendors' libraries for the credentials of cloud identities, in threads that nothing else uses."""
+"""Fetches AWS, Google and Azure credentials by calling the cloud SDKs in dedicated threads."""
 
 import asyncio
 import contextlib
@@ -15,39 +15,46 @@ from relay.identity.google import Google
 from relay.model.destination import AwsIdentity, AzureIdentity, Cloud, GoogleIdentity, Identity
 from relay.rules.access import token_renewal
 
-#: How many calls to one cloud run at a time. Each cloud has its own threads, so a cloud that hangs delays no other.
+#: Maximum concurrent SDK calls per cloud. The limit is per cloud, so that a hanging cloud does not delay the others.
 MAX_THREADS = 16
 
-_LACKING: dict[Cloud, str] = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
+_ERROR_PREFIXES: dict[Cloud, str] = {
+    "aws": "no AWS credentials",
+    "google": "no Google ID token",
+    "azure": "no Entra token",
+}
 
-_Fetched = IssuedCredential[str | Signer] | str
-# What builds a vendor's object, and its arguments.
-_Principal = tuple[Callable[..., Any], tuple[str | None, ...]]
+_FetchResult = IssuedCredential[str | Signer] | str
+# The cache key of an SDK client: its constructor and the constructor's arguments.
+_ClientKey = tuple[Callable[..., Any], tuple[str | None, ...]]
 
 
 class CloudClients:
-    """The vendors' objects and threads. Identities that differ only in service or scope share an object."""
+    """Caches SDK clients and runs their calls in threads.
+
+    Identities that differ only in service, audience or scope share a client.
+    """
 
     def __init__(self) -> None:
         self._threads = DaemonThreadPool("identity")
-        self._permits = {cloud: asyncio.Semaphore(MAX_THREADS) for cloud in _LACKING}
-        self._objects: dict[_Principal, Any] = {}
+        self._permits = {cloud: asyncio.Semaphore(MAX_THREADS) for cloud in _ERROR_PREFIXES}
+        self._clients: dict[_ClientKey, Any] = {}
 
-    async def start(self, identity: Identity) -> asyncio.Future[_Fetched]:
-        """Start a call as soon as the cloud has a free thread; return its outcome to come. Raises ShortageError."""
+    async def start(self, identity: Identity) -> asyncio.Future[_FetchResult]:
+        """Waits for a free thread, starts fetching a credential, and returns a future. Raises ShortageError."""
         loop, permits = asyncio.get_running_loop(), self._permits[identity.cloud]
         await permits.acquire()
-        build, arguments = principal = _principal(identity)
-        if principal not in self._objects:
-            self._objects[principal] = build(*arguments)
-        vendor, outcome = self._objects[principal], loop.create_future()
+        build, arguments = key = _client_key(identity)
+        if key not in self._clients:
+            self._clients[key] = build(*arguments)
+        client, future = self._clients[key], loop.create_future()
 
-        def finish(fetched: _Fetched) -> None:
+        def finish(fetched: _FetchResult) -> None:
             permits.release()
-            outcome.set_result(fetched)
+            future.set_result(fetched)
 
         def call() -> None:
-            fetched = _fetch(vendor, identity)
+            fetched = _fetch(client, identity)
             with contextlib.suppress(RuntimeError):  # the event loop has been closed
                 loop.call_soon_threadsafe(finish, fetched)
 
@@ -56,47 +63,47 @@ class CloudClients:
         except RuntimeError as error:
             permits.release()
             raise ShortageError("threads") from error
-        return outcome
+        return future
 
     def forget(self, identity: Identity) -> None:
-        """Let the next call for `identity` have a new object, since a call that hangs holds the lock of this one."""
-        self._objects.pop(_principal(identity), None)
+        """Drops the cached SDK client of `identity`, so that the next call is not blocked by a hanging call's lock."""
+        self._clients.pop(_client_key(identity), None)
 
     def keep(self, identities: Iterable[Identity]) -> None:
-        """Forget the credentials of all other identities."""
-        used = set(map(_principal, identities))
-        self._objects = {principal: each for principal, each in self._objects.items() if principal in used}
+        """Drops the cached clients, and their credentials, that none of `identities` uses."""
+        used = set(map(_client_key, identities))
+        self._clients = {key: client for key, client in self._clients.items() if key in used}
 
 
 class IdentityProvider:
-    """The `Provider` of a cloud identity. It issues a `Signer` for AWS, and otherwise a bearer token."""
+    """The `CredentialProvider` for a cloud identity. Issues a `Signer` for AWS, and a bearer token for other clouds."""
 
-    waited_s = 0.0  # its connections are the library's, which do not queue for the replica's handshakes
+    waited_s = 0.0  # the SDK opens its own connections, which never wait in the relay's TLS handshake queue
 
-    def __init__(self, identity: Identity, vendors: CloudClients) -> None:
-        self.error_prefix = _LACKING[identity.cloud]
+    def __init__(self, identity: Identity, clients: CloudClients) -> None:
+        self.error_prefix = _ERROR_PREFIXES[identity.cloud]
         self._identity = identity
-        self._vendors = vendors
-        self._abandoned: list[asyncio.Future[_Fetched]] = []
+        self._cloud_clients = clients
+        self._abandoned: list[asyncio.Future[_FetchResult]] = []
 
-    async def fetch(self) -> _Fetched:
-        """Return a new credential, or why there is none. Raises ShortageError."""
-        self._abandoned = [each for each in self._abandoned if not each.done()]
+    async def fetch(self) -> _FetchResult:
+        """Returns a new credential, or an error message. Raises ShortageError."""
+        self._abandoned = [call for call in self._abandoned if not call.done()]
         if (hanging := len(self._abandoned)) >= token_renewal.MAX_ABANDONED:
             return f"{hanging} credential requests are hanging; fix the identity provider, and restart the replica"
-        outcome = await self._vendors.start(self._identity)
-        await asyncio.wait([outcome], timeout=token_renewal.ABANDON_AFTER_S)
-        if outcome.done():
-            return outcome.result()
-        self._abandoned.append(outcome)
-        self._vendors.forget(self._identity)
+        future = await self._cloud_clients.start(self._identity)
+        await asyncio.wait([future], timeout=token_renewal.ABANDON_AFTER_S)
+        if future.done():
+            return future.result()
+        self._abandoned.append(future)
+        self._cloud_clients.forget(self._identity)
         return f"no response within {token_renewal.ABANDON_AFTER_S:g} s"
 
     def close(self) -> None:
-        """Does nothing: this provider holds none of the replica's connections."""
+        """Does nothing, because the SDK manages its own connections."""
 
 
-def _principal(identity: Identity) -> _Principal:
+def _client_key(identity: Identity) -> _ClientKey:
     match identity:
         case AwsIdentity():
             return Aws, (identity.region, identity.role_arn)
@@ -106,19 +113,20 @@ def _principal(identity: Identity) -> _Principal:
             return Azure, (identity.client_id,)
 
 
-def _fetch(vendor: Any, identity: Identity) -> _Fetched:
-    """Returns the credential, or why there is none. It blocks, and does not raise."""
+def _fetch(client: Any, identity: Identity) -> _FetchResult:
+    """Makes the blocking SDK call, and returns the credential or an error message. Never raises."""
     try:
         if isinstance(identity, AwsIdentity):
-            signer = vendor.signer(identity.service)
-            # AWS answers 403 to a missing permission too, and botocore would return the same credentials.
+            signer = client.signer(identity.service)
+            # No status triggers a renewal: AWS also returns 403 for a missing permission, and botocore would return the
+            # same credentials again.
             return IssuedCredential(signer, signer.lifetime_s)
         if isinstance(identity, GoogleIdentity):
-            token = vendor.id_token(identity.audience)
+            token = client.id_token(identity.audience)
         else:
-            token = vendor.token(identity.scope)
+            token = client.token(identity.scope)
         return IssuedCredential(token.value, token.lifetime_s, (401,))
     except IdentityError as error:
         return str(error)
-    except BaseException as error:  # noqa: BLE001 - requests wait for an outcome; the error's text may quote a token
+    except BaseException as error:  # noqa: BLE001 - callers need a result; the message may contain a token
         return f"{type(error).__name__} in the vendor's library"

@@ -1,7 +1,8 @@
-"""Runs the steps of a plain `auth_flow` in a thread, since they may block. httpx would run them in the event loop.
+"""Runs a synchronous `httpx.Auth.auth_flow` in a worker thread, because httpx would let it block the event loop.
 
-A destination has one thread, so its `httpx.Auth` need not be thread-safe, and a provider that hangs costs one thread.
-Each `httpx.Auth` is made in the thread that runs its flow, since what it opens, such as SQLite, may work in no other.
+Each destination has one thread, so its `httpx.Auth` need not be thread-safe, and a hanging identity provider ties up
+only one thread. The `httpx.Auth` is also created in that thread, because it may open resources, such as a SQLite
+connection, that cannot be used from another thread.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ import httpx
 from relay.errors import ConfigError
 from relay.http.auth.user_code import AuthFactory, NoEventLoopError
 
-_NEVER_BLOCK = (httpx.Auth, httpx.BasicAuth, httpx.DigestAuth, httpx.NetRCAuth)
+_NON_BLOCKING_CLASSES = (httpx.Auth, httpx.BasicAuth, httpx.DigestAuth, httpx.NetRCAuth)
 _NO_AUTH = httpx.Auth()
 
 _Call = Callable[[], None]
@@ -27,29 +28,33 @@ _T = TypeVar("_T")
 
 
 def make_auth(factory: AuthFactory, loop: asyncio.AbstractEventLoop | None) -> httpx.Auth:
-    """Return what `factory` makes, with a thread unless it is one of httpx's own or was written for an event loop.
+    """Creates the `httpx.Auth`, and wraps it to run in a worker thread unless it is asynchronous or built into httpx.
 
-    `loop` will run the attempts; it is None if the caller is in that loop's thread. Blocks, and raises ConfigError.
+    `loop` is the event loop that will send the requests, or None if the caller is in that loop's thread. This function
+    blocks, and raises ConfigError on failure.
 
-    A function may block, so it is called in a new thread first. If its result then turns out to belong to the event
-    loop, or if it has asked for that loop, it is called again there.
+    A factory function may block, so it is first called in a new thread. If it needs an event loop or returns an
+    asynchronous `httpx.Auth`, it is called again in the event loop's thread.
     """
-    if factory.auth_class in _NEVER_BLOCK:
+    if factory.auth_class in _NON_BLOCKING_CLASSES:
         return factory.make()
     if factory.auth_class is None or factory.auth_class.async_auth_flow is httpx.Auth.async_auth_flow:
         with contextlib.suppress(NoEventLoopError):
-            if (auth := _made_in_thread(factory)) is not None:
+            if (auth := _make_in_thread(factory)) is not None:
                 return auth
-    auth = factory.make() if loop is None else _result(factory.make, loop.call_soon_threadsafe)
-    return _unblocking(auth, _Worker())
+    auth = factory.make() if loop is None else _call_in_thread(factory.make, loop.call_soon_threadsafe)
+    return _wrap_if_blocking(auth, _Worker())
 
 
-def _made_in_thread(factory: AuthFactory) -> httpx.Auth | None:
-    """Return None for an object with `async_auth_flow`, which is then freed in the thread that has made it."""
+def _make_in_thread(factory: AuthFactory) -> httpx.Auth | None:
+    """Creates the `httpx.Auth` in a new worker thread.
+
+    Returns None if the object overrides `async_auth_flow`. The object is then freed in the thread that created it.
+    """
 
     def make() -> httpx.Auth | None:
         auth = factory.make()
-        return _unblocking(auth, worker) if _is_plain(auth) else None
+        return _wrap_if_blocking(auth, worker) if _is_synchronous(auth) else None
 
     def start(call: _Call) -> None:
         try:
@@ -57,31 +62,31 @@ def _made_in_thread(factory: AuthFactory) -> httpx.Auth | None:
         except RuntimeError:
             raise ConfigError(f"no thread can be started for {factory.name}; raise the limit of processes") from None
 
-    worker, made = _Worker(), None
+    worker, created = _Worker(), None
     try:
-        made = _result(make, start)
+        created = _call_in_thread(make, start)
     finally:
-        if not isinstance(made, _Threaded):
+        if not isinstance(created, _ThreadedAuth):
             worker.close()
-    return made
+    return created
 
 
-def _is_plain(auth: httpx.Auth) -> bool:
+def _is_synchronous(auth: httpx.Auth) -> bool:
     return getattr(auth.async_auth_flow, "__func__", None) is httpx.Auth.async_auth_flow
 
 
-def _unblocking(auth: httpx.Auth, worker: "_Worker") -> httpx.Auth:
-    return _Threaded(auth, worker) if _is_plain(auth) and type(auth) not in _NEVER_BLOCK else auth
+def _wrap_if_blocking(auth: httpx.Auth, worker: "_Worker") -> httpx.Auth:
+    return _ThreadedAuth(auth, worker) if _is_synchronous(auth) and type(auth) not in _NON_BLOCKING_CLASSES else auth
 
 
-def _result(function: Callable[[], _T], start: Callable[[_Call], object]) -> _T:
-    """Have `start` run the function in another thread, and wait for what it returns or raises."""
+def _call_in_thread(function: Callable[[], _T], start: Callable[[_Call], object]) -> _T:
+    """Uses `start` to run `function` in another thread, then waits and returns its result or re-raises its error."""
     future = Future[_T]()
 
     def call() -> None:
         try:
             future.set_result(function())
-        except BaseException as error:  # noqa: BLE001 - `result` raises it again
+        except BaseException as error:  # noqa: BLE001 - re-raised by `future.result()`
             future.set_exception(error)
 
     start(call)
@@ -89,79 +94,86 @@ def _result(function: Callable[[], _T], start: Callable[[_Call], object]) -> _T:
 
 
 class _Worker:
-    """Runs calls one at a time. Unlike an executor, it lets the process exit while one hangs, and can forget a call."""
+    """A thread that runs queued calls one at a time, urgent calls first.
+
+    Unlike a `ThreadPoolExecutor`, it lets the process exit while a call hangs, and can remove a call from its queue.
+    """
 
     def __init__(self) -> None:
-        #: What the calls use. The thread lets go of it at its end, so that a `__del__` runs there too.
+        #: The user's `httpx.Auth`. The thread drops this reference on exit, so that any `__del__` runs in that thread.
         self.auth = _NO_AUTH
         self._urgent = deque[_Call]()
-        self._others = deque[_Call]()
+        self._normal = deque[_Call]()
         self._changed = threading.Condition()
         self._has_thread = self._is_closed = False
 
     def add(self, call: _Call, *, urgent: bool) -> None:
-        """`call` must not raise. Raises RuntimeError if the thread cannot be started."""
+        """Queues `call`, which must not raise. Raises RuntimeError if the thread cannot be started."""
         if not self._has_thread:
             threading.Thread(target=self._work, name="httpx.auth", daemon=True).start()
             self._has_thread = True
         with self._changed:
-            (self._urgent if urgent else self._others).append(call)
+            (self._urgent if urgent else self._normal).append(call)
             self._changed.notify()
 
     def withdraw(self, call: _Call) -> bool:
-        """Forget a call unless it has begun; return whether it was forgotten."""
+        """Removes a call from the queue. Returns False if the call has already started."""
         with self._changed:
-            for calls in (self._urgent, self._others):
+            for calls in (self._urgent, self._normal):
                 if call in calls:
                     calls.remove(call)
                     return True
         return False
 
     def close(self) -> None:
-        """End the thread after the calls that wait."""
+        """Makes the thread exit after it has run the queued calls."""
         with self._changed:
             self._is_closed = True
             self._changed.notify()
 
     def _work(self) -> None:
-        while call := self._next():
+        while call := self._next_call():
             call()
-            del call  # an idle thread must keep no payload in memory
+            del call  # the closure would keep a job's payload in memory while the thread is idle
         self.auth = _NO_AUTH
 
-    def _next(self) -> _Call | None:
+    def _next_call(self) -> _Call | None:
         with self._changed:
-            self._changed.wait_for(lambda: self._urgent or self._others or self._is_closed)
-            calls = self._urgent or self._others
+            self._changed.wait_for(lambda: self._urgent or self._normal or self._is_closed)
+            calls = self._urgent or self._normal
             return calls.popleft() if calls else None
 
 
-class _Threaded(httpx.Auth):
+class _ThreadedAuth(httpx.Auth):
     def __init__(self, auth: httpx.Auth, worker: _Worker) -> None:
         self._worker = worker
         worker.auth = auth
-        # A reload may remove the destination while its attempts still need the thread.
+        # Stop the thread only when this object is garbage collected, because attempts may still be using the thread
+        # after a configuration reload has removed the destination.
         finalizer = weakref.finalize(self, worker.close)
-        # At the exit, the thread would run a `__del__` while the interpreter shuts down.
+        # Skip the finalizer at process exit, or the thread would run a `__del__` during interpreter shutdown.
         finalizer.atexit = False
 
     async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
-        """Unlike httpx's own method it reads no body, since the relay's requests and responses are in memory."""
+        """Runs each step of the synchronous `auth_flow` in the worker thread.
+
+        Unlike the base method, it does not read request or response bodies, because they are already in memory.
+        """
         flow = _Flow(self._worker, self._steps(request))
         try:
             response = None
-            while following := await flow.step(response):
-                response = yield following
+            while next_request := await flow.step(response):
+                response = yield next_request
         finally:
             flow.close()
 
     def _steps(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
-        # `auth_flow` may be a function that blocks before it returns a generator.
+        # This generator defers the call to the worker thread, because `auth_flow` may block before it returns.
         yield from self._worker.auth.auth_flow(request)
 
 
 class _Flow:
-    """One run of `auth_flow`. Only the worker's thread runs its code, `finally` included."""
+    """One run of the `auth_flow` generator. All its code, including `finally` blocks, runs in the worker thread."""
 
     def __init__(self, worker: _Worker, steps: Generator[httpx.Request, httpx.Response, None]) -> None:
         self._worker = worker
@@ -171,23 +183,24 @@ class _Flow:
         self._error: BaseException | None = None
 
     async def step(self, response: httpx.Response | None) -> httpx.Request | None:
-        """Return the flow's next request, or None at its end. Raises what the flow raises."""
+        """Resumes the flow with `response`, and returns the next request or None at the end. Propagates exceptions."""
         loop = asyncio.get_running_loop()
-        stepped: asyncio.Future[httpx.Request | None] = loop.create_future()
+        future: asyncio.Future[httpx.Request | None] = loop.create_future()
 
         def finish(request: httpx.Request | None) -> None:
-            if not stepped.cancelled():
-                stepped.set_result(request)
+            if not future.cancelled():
+                future.set_result(request)
 
         def call() -> None:
             request = self._context.run(self._advance, response)
             with contextlib.suppress(RuntimeError):  # the event loop has been closed
                 loop.call_soon_threadsafe(finish, request)
 
-        # Behind the slow first steps of other jobs, one that was accepted would miss its deadline and be sent again.
+        # Steps that handle a response have priority. Queued behind the slow first steps of other jobs, a job that the
+        # receiver has already accepted could miss its deadline and be sent again.
         self._worker.add(call, urgent=response is not None)
         try:
-            request = await stepped
+            request = await future
         except asyncio.CancelledError:
             self._is_open |= not self._worker.withdraw(call)
             raise
@@ -196,11 +209,11 @@ class _Flow:
             if self._error is not None:
                 raise self._error
         finally:
-            self._error = None  # its traceback refers to this object
+            self._error = None  # breaks a reference cycle: the exception's traceback refers to `self`
         return request
 
     def close(self) -> None:
-        """End a flow that has begun, without waiting for it."""
+        """Closes the generator in the worker thread if it is unfinished. Does not wait."""
         if self._is_open:
             self._worker.add(self._close, urgent=True)
 
@@ -210,10 +223,11 @@ class _Flow:
                 return next(self._steps)
             with contextlib.suppress(StopIteration):
                 return self._steps.send(response)
-        except BaseException as error:  # noqa: BLE001 - `step` raises it again
+        except BaseException as error:  # noqa: BLE001 - re-raised by `step`
             self._error = error
         return None
 
     def _close(self) -> None:
-        with contextlib.suppress(BaseException):  # the attempt has its result, and the message may contain a secret
+        # Errors are not reported: the attempt already has a result, and the message may contain a secret.
+        with contextlib.suppress(BaseException):
             self._context.run(self._steps.close)

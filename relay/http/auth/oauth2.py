@@ -1,4 +1,4 @@
-"""Fetches OAuth 2.0 access tokens by client credentials (RFC 6749, section 4.4)."""
+"""Fetches OAuth 2.0 access tokens with the client credentials grant (RFC 6749, section 4.4)."""
 
 import math
 import re
@@ -17,17 +17,18 @@ from relay.model.delivery import Response
 from relay.model.destination import OAuth2
 from relay.rules.outcomes.classify import requested_wait_s
 
-# A longer lifetime may be in milliseconds, or a date.
+# An `expires_in` above this value is not trusted, because it may be in milliseconds or be a timestamp.
 MAX_PLAUSIBLE_LIFETIME_S = 86_400.0
-# Only a restart ends the wait that a provider has asked for, so a wrong Retry-After must not last for days.
+# Caps the token endpoint's Retry-After. Only a restart can end the wait early, so a wrong value must not last for days.
 MAX_RETRY_AFTER_S = 3_600.0
 
 _TOKEN = re.compile(r"[!-~]+")
-# Providers have many names for a bearer token, so only the types that need a proof of possession are refused.
-_NOT_BEARER = {"mac", "pop", "dpop"}
-# The codes of RFC 6749, 6750, 8707, 9396 and 9449, and one of Entra. Anything else in an error response may repeat
-# the client's secret.
-_ERRORS = (
+# Token types that require proof of possession, which is unsupported. All other types are accepted, because providers
+# use many names for bearer tokens.
+_NON_BEARER_TYPES = {"mac", "pop", "dpop"}
+# Error codes that are safe to report, from RFC 6749, 6750, 8707, 9396 and 9449 and from Microsoft Entra. Any other text
+# in an error response might echo the client secret.
+_KNOWN_ERROR_CODES = (
     "invalid_request",
     "invalid_client",
     "invalid_grant",
@@ -48,48 +49,48 @@ _ERRORS = (
 
 
 class OAuth2Provider:
-    """The token endpoint of one client; a `Provider`."""
+    """The `CredentialProvider` that requests access tokens for one OAuth 2.0 client."""
 
     def __init__(self, oauth2: OAuth2, transport: ClientTransport) -> None:
         self._oauth2 = oauth2
         self._transport = transport
         headers = {"User-Agent": f"outbox-relay/{__version__}", "Accept": "application/json"}
-        # The transport has the time limit.
+        # The client needs no timeout, because the transport enforces the deadline.
         self._client = httpx.AsyncClient(transport=transport, headers=headers, timeout=None, trust_env=False)  # noqa: S113
-        # The end of the wait that the provider's Retry-After has asked for, and what to report until then.
-        self._quiet_until_s, self._quiet_why = -math.inf, ""
+        # When the token endpoint's Retry-After period ends, and the error message that `fetch` returns until then.
+        self._blocked_until_s, self._blocked_message = -math.inf, ""
 
     @property
     def error_prefix(self) -> str:
-        """The start of a fault's detail."""
+        """The prefix of error messages about a failed token request."""
         return f"no access token from {authority(httpx.URL(self._oauth2.token_url))}"
 
     @property
     def waited_s(self) -> float:
-        """The total seconds that this provider's requests have waited for the replica's CPU."""
+        """The total time that token requests have spent in this process's TLS handshake queues."""
         return self._transport.waited_s
 
     async def fetch(self) -> IssuedCredential[str] | str:
-        """Return a new token, or why there is none. Raises ShortageError or UnsentError."""
-        if time.monotonic() < self._quiet_until_s:
-            return self._quiet_why
+        """Returns a new token, or an error message. Raises ShortageError or UnsentError."""
+        if time.monotonic() < self._blocked_until_s:
+            return self._blocked_message
         try:
             response = await self._request()
         except httpx.HTTPError as error:
             return str(error)
-        found = _read(response)
-        if isinstance(found, str):
-            if wait_s := _wait_s(response):
-                found += f"; it is asked again after {wait_s:.0f} s"
-                self._quiet_until_s, self._quiet_why = time.monotonic() + wait_s, found
-            return found
-        token, lifetime_s = found
-        # Some receivers answer 403 to an expired token. If the token cannot have expired, a 403 has another cause, and
-        # new tokens would only use up the provider's quota.
+        result = _parse_token(response)
+        if isinstance(result, str):
+            if wait_s := _retry_after_s(response):
+                result += f"; it is asked again after {wait_s:.0f} s"
+                self._blocked_until_s, self._blocked_message = time.monotonic() + wait_s, result
+            return result
+        token, lifetime_s = result
+        # Some receivers return 403 for an expired token, so a 403 triggers a renewal if the token's lifetime is unknown
+        # or implausible. Otherwise a 403 has another cause, and renewing would only use up the token quota.
         return IssuedCredential(token, lifetime_s, (401,) if lifetime_s <= MAX_PLAUSIBLE_LIFETIME_S else (401, 403))
 
     def close(self) -> None:
-        """Close the connections, once a request that is open has ended."""
+        """Closes the connections to the token endpoint, after any request in flight has ended."""
         self._transport.close()
 
     async def _request(self) -> httpx.Response:
@@ -106,25 +107,30 @@ class OAuth2Provider:
         return await self._client.post(oauth2.token_url, data=data, auth=auth)
 
 
-def _read(response: httpx.Response) -> tuple[str, float] | str:
-    """Return the token and its lifetime in seconds, or why there is none."""
-    fields = _fields(response)
-    token, kind = fields.get("access_token"), str(fields.get("token_type")).lower()
-    if response.is_success and isinstance(token, str) and _TOKEN.fullmatch(token) and kind not in _NOT_BEARER:
+def _parse_token(response: httpx.Response) -> tuple[str, float] | str:
+    """Returns the access token and its lifetime in seconds, or an error message."""
+    fields = _parse_body(response)
+    token, token_type = fields.get("access_token"), str(fields.get("token_type")).lower()
+    if (
+        response.is_success
+        and isinstance(token, str)
+        and _TOKEN.fullmatch(token)
+        and token_type not in _NON_BEARER_TYPES
+    ):
         return token, _lifetime_s(fields.get("expires_in"))
-    if (error := fields.get("error")) in _ERRORS:
+    if (error := fields.get("error")) in _KNOWN_ERROR_CODES:
         remedy = "; turn off DPoP for this client" if "dpop" in str(error) else ""
         return f"{response.status_code} {error}{remedy}"
     return "the response has no bearer token" if response.is_success else f"status {response.status_code}"
 
 
-def _wait_s(response: httpx.Response) -> float:
-    asked_s = requested_wait_s(Response(response.status_code, response.headers, b""), time.time())
-    return min(asked_s or 0.0, MAX_RETRY_AFTER_S)
+def _retry_after_s(response: httpx.Response) -> float:
+    requested_s = requested_wait_s(Response(response.status_code, response.headers, b""), time.time())
+    return min(requested_s or 0.0, MAX_RETRY_AFTER_S)
 
 
-def _fields(response: httpx.Response) -> Mapping[str, Any]:
-    """Return the fields of a response in JSON or as a form, whatever its Content-Type says."""
+def _parse_body(response: httpx.Response) -> Mapping[str, Any]:
+    """Parses the response body as JSON or else as URL-encoded form data, regardless of its Content-Type."""
     try:
         content = response.json()
     except (ValueError, RecursionError):
@@ -133,7 +139,7 @@ def _fields(response: httpx.Response) -> Mapping[str, Any]:
 
 
 def _lifetime_s(expires_in: Any) -> float:
-    """Return infinity if the lifetime is unknown. Providers also write 0 or -1 for a token that does not expire."""
+    """Parses `expires_in`. Returns infinity if it is missing or invalid, or not positive, which means no expiry."""
     try:
         lifetime_s = float(expires_in)
     except (TypeError, ValueError, OverflowError):

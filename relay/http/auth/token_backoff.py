@@ -1,4 +1,4 @@
-"""Decides when to fetch a new token after a receiver has refused one. Auth0 may allow only 1,000 a month."""
+"""Limits how often a token that a receiver rejects is replaced. Auth0, for example, may issue only 1,000 a month."""
 
 import math
 
@@ -8,22 +8,23 @@ MAX_PAUSE_S = 3_600.0
 
 
 class TokenBackoff:
-    """Allows a new token after `shortest_s`, or after twice the last pause if the last new one was refused too.
+    """Exponential backoff between replacements of a rejected token.
 
-    An accepted request does not shorten a pause, since destinations share a token, and only one of them may refuse it.
+    The pause is `min_pause_s`, and doubles each time the replacement is rejected too. A successful request does not
+    shorten the pause, because several destinations can share a token while only one of their receivers rejects it.
     """
 
     def __init__(self, min_pause_s: float) -> None:
-        self._shortest_s = self._pause_s = self._last_pause_s = min_pause_s
+        self._min_pause_s = self._pause_s = self._last_pause_s = min_pause_s
         self._replaced_s = -math.inf
 
     def try_replace(self, now_s: float) -> bool:
-        """Return whether to replace a token that is refused now. If so, the next pause begins."""
+        """Returns whether a rejected token may be replaced now. If so, starts the next pause."""
         if now_s < self._replaced_s + self._pause_s:
             return False
-        self._replaced_s, self._last_pause_s, self._pause_s = now_s, self._pause_s, self._shortest_s
+        self._replaced_s, self._last_pause_s, self._pause_s = now_s, self._pause_s, self._min_pause_s
         return True
 
     def record_failure(self) -> None:
-        """Record that the replacement was refused too. Any number of requests may report that."""
-        self._pause_s = next_backoff_s(self._last_pause_s, self._shortest_s, MAX_PAUSE_S)
+        """Doubles the pause because the new token was also rejected. Idempotent until the next replacement."""
+        self._pause_s = next_backoff_s(self._last_pause_s, self._min_pause_s, MAX_PAUSE_S)

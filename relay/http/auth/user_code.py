@@ -1,6 +1,6 @@
-"""Imports and calls the callable that the setting `httpx.auth` names.
+"""Imports and calls the user-supplied class or function named by the `httpx.auth` setting.
 
-No text here quotes an exception of that code, since its message may contain an argument, which may be a secret.
+Errors report only the type of an exception from user code, because its message may contain a secret argument.
 """
 
 import contextlib
@@ -15,60 +15,63 @@ import httpx
 
 from relay.errors import ConfigError
 
-_FLOWS = ("auth_flow", "async_auth_flow", "sync_auth_flow")
+_FLOW_METHODS = ("auth_flow", "async_auth_flow", "sync_auth_flow")
 
 
 class NoEventLoopError(ConfigError):
-    """The callable has asked for an event loop in a thread that has none."""
+    """The `httpx.auth` callable needs an event loop, but was called in a thread without one."""
 
 
 class AuthFactory:
-    """The callable `name` with its keyword arguments. Raises ConfigError if it cannot be imported or refuses them."""
+    """The imported `httpx.auth` callable and its keyword arguments.
+
+    Raises ConfigError if `name` cannot be imported, or if the arguments do not match its signature.
+    """
 
     def __init__(self, name: str, arguments_json: str) -> None:
         self.name = name
-        self._callable = found = _imported(name)
+        self._callable = target = _import_callable(name)
         self._arguments_json = arguments_json
-        #: The class that `name` is. None for a function, of which only a call shows what it makes.
-        self.auth_class = found if isinstance(found, type) and issubclass(found, httpx.Auth) else None
+        #: The callable, if it is an `httpx.Auth` subclass. None for a function, whose result type is not yet known.
+        self.auth_class = target if isinstance(target, type) and issubclass(target, httpx.Auth) else None
         try:
             with contextlib.suppress(ValueError):  # some callables written in C have no signature
-                inspect.signature(found).bind(**json.loads(arguments_json))
-        except TypeError as error:  # it has only the names of arguments
+                inspect.signature(target).bind(**json.loads(arguments_json))
+        except TypeError as error:  # safe to report: the message contains argument names, but no values
             raise ConfigError(f"{name} does not accept its arguments: {error}; correct httpx.arguments") from None
 
     def make(self) -> httpx.Auth:
-        """Call it in this thread. Raises ConfigError."""
+        """Creates the `httpx.Auth` in the current thread. Raises ConfigError on failure."""
         name = self.name
         try:
-            # Each call gets arguments of its own, since it may change them.
+            # Parse the arguments again for every call, because the callable may modify them.
             auth = self._callable(**json.loads(self._arguments_json))
         except (Exception, SystemExit) as error:  # noqa: BLE001 - the user's code may raise anything
-            # asyncio has no class for this error.
-            lacks_loop = isinstance(error, RuntimeError) and "event loop" in str(error)
-            failure = NoEventLoopError if lacks_loop else ConfigError
-            raise failure(f"{name} raised {type(error).__name__}; check httpx.arguments, and the code") from None
+            # asyncio has no dedicated exception class for a missing event loop, so match the message.
+            needs_loop = isinstance(error, RuntimeError) and "event loop" in str(error)
+            error_type = NoEventLoopError if needs_loop else ConfigError
+            raise error_type(f"{name} raised {type(error).__name__}; check httpx.arguments, and the code") from None
         if not isinstance(auth, httpx.Auth):
             raise ConfigError(f"{name} returned {type(auth).__name__}; it must return an httpx.Auth")
-        own = [flow for flow in _FLOWS if getattr(type(auth), flow) is not getattr(httpx.Auth, flow)]
-        if own == ["sync_auth_flow"]:
-            # httpx would send the request without any authentication.
+        overridden = [flow for flow in _FLOW_METHODS if getattr(type(auth), flow) is not getattr(httpx.Auth, flow)]
+        if overridden == ["sync_auth_flow"]:
+            # httpx.AsyncClient ignores sync_auth_flow, and would send the request unauthenticated.
             advice = "add auth_flow or async_auth_flow"
             raise ConfigError(f"{name} has only sync_auth_flow, which is never called; {advice}")
         return auth
 
 
-def _imported(name: str) -> Callable[..., Any]:
-    # The module may have been installed since the process began.
+def _import_callable(name: str) -> Callable[..., Any]:
+    # Clear the import caches, because the module may have been installed after this process started.
     importlib.invalidate_caches()
     try:
-        found: object = pkgutil.resolve_name(name)
+        target: object = pkgutil.resolve_name(name)
     except ModuleNotFoundError as error:
         advice = "install it beside the relay, or add its folder to PYTHONPATH"
         raise ConfigError(f"{name} cannot be imported: there is no module {error.name}; {advice}") from None
-    except (Exception, SystemExit) as error:  # noqa: BLE001 - as above
+    except (Exception, SystemExit) as error:  # noqa: BLE001 - importing user code may raise anything
         advice = "check the name, and import the module in Python to see the cause"
         raise ConfigError(f"{name} cannot be imported: {type(error).__name__}; {advice}") from None
-    if not callable(found):
+    if not callable(target):
         raise ConfigError(f"{name} is not callable; name a class or a function that returns an httpx.Auth")
-    return found
+    return target

@@ -15,19 +15,19 @@ from relay.http.tls.protocol import TlsProtocol, read_remaining
 from relay.model.delivery import ErrorClass, RequestError, RequestResult
 from relay.model.error_codes import NEEDS_CLIENT_CERTIFICATE
 
-# Most bytes given to the event loop at a time. The rest of a long body is not copied until the socket accepts it.
+# Maximum body bytes per write. Writing in chunks avoids copying a large body before the socket can accept it.
 WRITE_CHUNK_BYTES = 65_536
-# struct linger of <sys/socket.h>, on for 0 s: closing the socket resets the connection (RFC 9293, section 3.10.5).
-_RESET = struct.pack("ii", 1, 0)
-_NOTHING = memoryview(b"")
-# The likely cause of a TLS error, by the suffix of OpenSSL's error code; the prefix depends on OpenSSL's version.
-# Tenants read these sentences too, so they name no setting.
-_TLS_CAUSES = {
+# SO_LINGER value with a timeout of 0, which makes close() send a TCP reset (RFC 9293, section 3.10.5).
+_LINGER_RESET = struct.pack("ii", 1, 0)
+_EMPTY = memoryview(b"")
+# Hints for TLS errors, keyed by the suffix of OpenSSL's error code, because the prefix varies between versions. Tenants
+# also see these hints, so they do not mention relay settings.
+_TLS_HINTS = {
     ("ALERT_HANDSHAKE_FAILURE",): "the server probably has only older ciphers (enable ECDHE with AES-GCM, or TLS 1.3), "
     "or it requires a client certificate",
     ("ALERT_PROTOCOL_VERSION", "UNSUPPORTED_PROTOCOL"): "the server's TLS is too old: enable TLS 1.3 there",
     ("WRONG_VERSION_NUMBER",): "the server probably speaks no TLS at this port",
-    # Alerts come from the server, so they refer to the relay's certificate and not to the server's.
+    # TLS alerts are sent by the server, so these codes refer to the relay's client certificate.
     (
         "ALERT_BAD_CERTIFICATE",
         "ALERT_CERTIFICATE_EXPIRED",
@@ -41,23 +41,23 @@ _TLS_CAUSES = {
 
 
 class Connection(asyncio.Protocol):
-    """An asyncio protocol, connected by `relay.http.connections.dial`. It carries one `post` at a time.
+    """An HTTP/1.1 connection that carries one request at a time. `relay.http.connections.dial` opens it.
 
-    If a `post` ends early, the connection is aborted: an orderly close would wait for ever for a receiver that does not
-    read. The connection is also aborted when the receiver sends data that no request asked for.
+    If `post` is cancelled or times out, the connection is aborted, because a graceful close would wait forever for a
+    receiver that does not read. The connection is also aborted if the receiver sends unsolicited data.
     """
 
     _transport: asyncio.Transport
 
     def __init__(self, body_bytes: int = MAX_BODY_BYTES, reader: type[ResponseReader] = ResponseReader) -> None:
-        self.reusable_until_s = math.inf  # the loop's time after which it carries no further request
+        self.reusable_until_s = math.inf  # event loop time after which the connection is too old to reuse
         self.on_lost: Callable[[Connection], None] | None = None
         self._loop = asyncio.get_running_loop()
         self._reader = reader(body_bytes)
         self._result: asyncio.Future[RequestResult] | None = None
-        self._unsent = _NOTHING
+        self._unsent = _EMPTY
         self._paused = False
-        # One timer serves many requests. If it was set for an earlier request's deadline, it sets itself again.
+        # The deadline timer is reused across requests. If it fires before the current deadline, it is rescheduled.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = self._until_s = math.inf
 
@@ -73,15 +73,15 @@ class Connection(asyncio.Protocol):
 
     @property
     def phase(self) -> str:
-        """What the request is doing, as the end of a sentence."""
+        """The current phase of the request, as a phrase for error messages."""
         return "while sending the request" if self._sending else "while waiting for the response"
 
     async def post(self, head: bytes, body: bytes, until_s: float) -> RequestResult:
-        """Send `head` and `body`; return the response, or a fault if there is none.
+        """Sends `head` and `body`, and returns the response or a `RequestError`.
 
-        A response counts as soon as its headers are complete, even if its body never is. Raises TimeoutError with the
-        phase as its text if the headers are not complete when the loop's clock reaches `until_s`, and
-        ShortageError if the connection is lost for lack of memory.
+        A response is valid once its headers are complete, even if its body never completes. Raises TimeoutError, with
+        `phase` as its message, if the headers are incomplete at `until_s` on the event loop's clock. Raises
+        ShortageError if the connection is lost because this process is out of memory.
         """
         if self.closed:
             return RequestError(ErrorClass.READ, "the receiver closed the connection before the request was sent")
@@ -96,7 +96,7 @@ class Connection(asyncio.Protocol):
                 return RequestError(ErrorClass.WRITE, "the receiver reset the connection before the request was sent")
             if len(body) > WRITE_CHUNK_BYTES:
                 self._unsent = memoryview(body)[WRITE_CHUNK_BYTES:]
-                self._write_on()
+                self._write_unsent()
             result = await self._result
         except BaseException:
             self._discard_unsent()
@@ -106,37 +106,37 @@ class Connection(asyncio.Protocol):
             self._result = None
         if self._sending or not self._reader.keep_alive:
             self.abort()
-        # Even an empty slice of a body would keep the whole body in memory as long as this connection is idle.
-        self._unsent = _NOTHING
+        # Even an empty memoryview of the body would keep the whole body in memory while this connection is idle.
+        self._unsent = _EMPTY
         return result
 
     def abort(self) -> None:
-        """Close at once, without sending what is left."""
+        """Closes the connection immediately, discarding buffered output."""
         self._transport.abort()
 
     def _discard_unsent(self) -> None:
-        """Make the kernel discard what it has not sent yet when the socket is closed.
+        """Makes the kernel discard unsent data when the socket is closed.
 
-        Otherwise it keeps sending for minutes, and an abandoned request could arrive after its retry, or after the next
-        job of the entity.
+        Otherwise the kernel keeps sending for minutes, and an abandoned request could arrive after its own retry or
+        after the next job of the same entity.
         """
         if not self.closed:
-            # macOS refuses the option with EINVAL if the receiver has reset the connection. Nothing is left then.
+            # macOS fails with EINVAL if the receiver has already reset the connection, which leaves nothing to discard.
             with contextlib.suppress(OSError):
-                self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
+                self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_RESET)
 
     def close(self) -> None:
-        """Close an idle connection; over TLS, send close_notify first."""
+        """Closes an idle connection gracefully, which includes sending close_notify over TLS."""
         self._transport.close()
 
     @property
     def _sending(self) -> bool:
         return self._paused or bool(self._unsent)
 
-    def _write_on(self) -> None:
+    def _write_unsent(self) -> None:
         while self._unsent and not self._paused and not self.closed:
-            piece, self._unsent = self._unsent[:WRITE_CHUNK_BYTES], self._unsent[WRITE_CHUNK_BYTES:]
-            self._transport.write(piece)
+            chunk, self._unsent = self._unsent[:WRITE_CHUNK_BYTES], self._unsent[WRITE_CHUNK_BYTES:]
+            self._transport.write(chunk)
 
     def _set_timer(self, at_s: float) -> None:
         if self._timer is not None:
@@ -157,27 +157,27 @@ class Connection(asyncio.Protocol):
 
     # The event loop calls the methods below.
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # of a stream
-        """The connection is established, TLS included."""
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # always a stream
+        """Stores the transport once the connection, including any TLS handshake, is established."""
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Read a part of the response; without a request, abort."""
+        """Feeds response data to the parser. Aborts the connection if no request is in flight."""
         if self._result is None or self._result.done():
             self.abort()
             return
         try:
             if self._reader.feed(data):
                 self._result.set_result(self._reader.response())
-        except MalformedResponseError as fault:
-            self._result.set_result(RequestError(ErrorClass.PROTOCOL, str(fault)))
+        except MalformedResponseError as error:
+            self._result.set_result(RequestError(ErrorClass.PROTOCOL, str(error)))
 
     def eof_received(self) -> None:
-        """The receiver has stopped sending. Abort, since asyncio would first send everything that is buffered."""
+        """Aborts the connection at EOF, because asyncio's default close would first wait to flush the write buffer."""
         self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection has ended, on either side."""
+        """Completes the request in flight, if any, with the response received so far or with an error."""
         self._set_timer(math.inf)
         if self.on_lost is not None:
             self.on_lost(self)
@@ -191,32 +191,32 @@ class Connection(asyncio.Protocol):
         if self._reader.status:
             self._result.set_result(self._reader.response() if exc else self._reader.response_at_close())
             return
-        if lack := as_exhaustion_error(exc):
-            self._result.set_exception(lack)
+        if exhaustion := as_exhaustion_error(exc):
+            self._result.set_exception(exhaustion)
             return
-        kind = ErrorClass.WRITE if self._sending else ErrorClass.READ
-        if isinstance(exc, ssl.SSLError):  # with TLS 1.3, a client certificate is refused after the handshake
-            kind = ErrorClass.TLS
-        self._result.set_result(RequestError(kind, f"connection lost {self.phase}: {describe_error(exc)}"))
+        error_class = ErrorClass.WRITE if self._sending else ErrorClass.READ
+        if isinstance(exc, ssl.SSLError):  # TLS 1.3 rejects a client certificate only after the handshake
+            error_class = ErrorClass.TLS
+        self._result.set_result(RequestError(error_class, f"connection lost {self.phase}: {describe_error(exc)}"))
 
     def pause_writing(self) -> None:
-        """The socket's buffer is full."""
+        """Pauses sending the body while the write buffer is full."""
         self._paused = True
 
     def resume_writing(self) -> None:
-        """The socket's buffer has space again."""
+        """Resumes sending the body after the write buffer has drained."""
         self._paused = False
-        self._write_on()
+        self._write_unsent()
 
 
 def describe_error(error: BaseException | None) -> str:
-    """Return why a connection failed, as the operating system or OpenSSL says it."""
+    """Returns the operating system's or OpenSSL's description of a connection error."""
     match error:
         case ssl.SSLCertVerificationError():
             return error.verify_message
         case ssl.SSLError():
-            code = getattr(error, "reason", None) or str(error)  # only the errors of OpenSSL itself have one
-            return "; ".join([code, *(cause for ends, cause in _TLS_CAUSES.items() if code.endswith(ends))])
+            code = getattr(error, "reason", None) or str(error)  # only OpenSSL's own errors have a `reason`
+            return "; ".join([code, *(hint for suffixes, hint in _TLS_HINTS.items() if code.endswith(suffixes))])
         case OSError(errno=int(number)) if number > 0:
             return os.strerror(number)
         case OSError():

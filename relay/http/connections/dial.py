@@ -1,4 +1,4 @@
-"""Opens connections: resolves the name, connects only to an address that the egress policy allows, and begins TLS."""
+"""Opens connections: resolves the host name, connects to an address that the egress policy allows, and starts TLS."""
 
 import asyncio
 import contextlib
@@ -28,23 +28,24 @@ from relay.model.delivery import ErrorClass, RequestError
 from relay.model.error_codes import format_unresolved, format_untrusted
 from relay.rules.access import egress
 
-STAGGER_S = 0.25  # time after which the next address is tried as well (RFC 8305, section 8)
-# Tenants read this too, so it names no file and no variable.
-_NO_AUTHORITIES = "the relay's own machine has no certificate authorities; `relay check` there says why"
-SEQUENTIAL_TIMEOUT_S = 1.0  # time after which the next address is tried instead, if there is no socket for both
+STAGGER_S = 0.25  # Happy Eyeballs delay before trying the next address in parallel (RFC 8305, section 8)
+# Tenants also see this message, so it does not mention files or environment variables.
+_NO_CA_MESSAGE = "the relay's own machine has no certificate authorities; `relay check` there says why"
+SEQUENTIAL_TIMEOUT_S = 1.0  # timeout per address when there are too few spare sockets to try them in parallel
 
 _PORTS = {"http": 80, "https": 443}
-# Both rules parse addresses in Python, and each new connection asks them again.
+# Cached because both functions parse IP addresses in pure Python, and run for every new connection.
 _canonical_host = functools.lru_cache(maxsize=256)(egress.canonical_host)
-_refusal = functools.lru_cache(maxsize=256)(egress.address_error)
+_address_error = functools.lru_cache(maxsize=256)(egress.address_error)
 _Protocol = TypeVar("_Protocol", bound=asyncio.Protocol)
 
 
 class Dialer:
-    """Opens connections to the host of one URL, directly or through a proxy, under one egress policy.
+    """Opens connections to the host of one URL, directly or through a proxy, subject to an egress policy.
 
-    With a proxy, the policy applies to the proxy's address, since the relay connects only to that. `context` is for TLS
-    with the host or the proxy, and None if neither uses TLS. `body_bytes` is how much of a response's body is kept.
+    With a proxy, the policy applies to the proxy's address, because the relay connects only to the proxy. `context` is
+    used for TLS with both the host and the proxy, and is None if neither uses TLS. `body_bytes` limits how much of a
+    response body is kept.
     """
 
     def __init__(
@@ -60,7 +61,7 @@ class Dialer:
         body_bytes: int = MAX_BODY_BYTES,
         reader: type[ResponseReader] = ResponseReader,
     ) -> None:
-        #: Whether a new connection needs a handshake.
+        #: Whether a new connection needs a TLS handshake, with the host or with the proxy.
         self.secure = uses_tls(url, proxy)
         self._url = url
         self._proxy = proxy
@@ -74,14 +75,14 @@ class Dialer:
 
     @property
     def resumable_sessions(self) -> int:
-        """How many sessions a new connection would offer, to the host and the proxy together."""
+        """The number of cached TLS sessions that a new connection would try to resume, for the host and the proxy."""
         peers = (self._peer(url) for url in (self._url, self._proxy) if url is not None and url.scheme == "https")
         return sum(self._handshakes.sessions.get(peer) is not None for peer in peers)
 
     async def connect(self, wait: CpuWait) -> Connection | RequestError:
-        """Return a new connection that is ready for a request, or a fault that says which step failed.
+        """Returns a new connection that is ready for a request, or a `RequestError` that names the failed step.
 
-        Raises ShortageError if the cause is in this process.
+        Raises ShortageError if this process runs out of a resource.
         """
         peer = self._proxy or self._url
         allowed = await self._allowed_addresses(peer)
@@ -93,65 +94,67 @@ class Dialer:
             return RequestError(ErrorClass.CONNECT, f"cannot connect to {authority(peer)}: {describe_error(error)}")
         try:
             if self._proxy is not None and self._url.scheme == "https":
-                return await self._tunnelled(sock, self._proxy, wait)
+                return await self._connect_via_proxy(sock, self._proxy, wait)
             return await self._attach(Connection(self._body_bytes, self._reader), sock, peer, wait)
         except OSError as error:
-            return _fault(error, authority(peer), self._context)
+            return _connection_error(error, authority(peer), self._context)
 
     async def _allowed_addresses(self, peer: httpx.URL) -> Sequence[str] | RequestError:
-        """Return the addresses of a URL's host that the policy allows, if there are any."""
+        """Resolves the host of `peer`, and returns the addresses that the egress policy allows, or an error if none."""
         try:
             addresses = await self._resolver.resolve(host(peer))
         except OSError as error:
             return RequestError(ErrorClass.DNS, format_unresolved(host(peer), describe_error(error)))
-        refusals = [_refusal(address, self._policy) for address in addresses]
-        allowed = [address for address, refusal in zip(addresses, refusals, strict=True) if refusal is None]
+        rejections = [_address_error(address, self._policy) for address in addresses]
+        allowed = [address for address, rejection in zip(addresses, rejections, strict=True) if rejection is None]
         return allowed or RequestError(
-            ErrorClass.EGRESS, f"connection to {authority(peer)} not allowed: {refusals[-1]}"
+            ErrorClass.EGRESS, f"connection to {authority(peer)} not allowed: {rejections[-1]}"
         )
 
     async def _open_socket(self, addresses: Sequence[str], port: int) -> socket.socket:
-        """Return a socket that is connected to one of the addresses. Raises OSError or ShortageError."""
+        """Returns a socket that is connected to one of the addresses. Raises OSError or ShortageError."""
         try:
-            with self._pool.extra_sockets(len(addresses) - 1) as together:
-                return await (_connect if together else _connect_in_turn)(addresses, port)
+            with self._pool.extra_sockets(len(addresses) - 1) as in_parallel:
+                return await (_connect if in_parallel else _connect_sequentially)(addresses, port)
         except OSError as error:
             raise_if_exhausted(error)
             raise_if_no_port(error, addresses, port)
             raise
 
-    async def _tunnelled(self, sock: socket.socket, proxy: httpx.URL, wait: CpuWait) -> Connection | RequestError:
+    async def _connect_via_proxy(
+        self, sock: socket.socket, proxy: httpx.URL, wait: CpuWait
+    ) -> Connection | RequestError:
         tunnel = await self._attach(Tunnel(), sock, proxy, wait)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
-            if refusal := await tunnel.open(authority(self._url), proxy_auth_header(proxy)):
-                return RequestError(ErrorClass.CONNECT, refusal)
+            if rejection := await tunnel.open(authority(self._url), proxy_auth_header(proxy)):
+                return RequestError(ErrorClass.CONNECT, rejection)
             cleanup.pop_all()
         return await self._connect_through(tunnel, wait)
 
     async def _connect_through(self, tunnel: Tunnel, wait: CpuWait) -> Connection | RequestError:
-        """Return a connection through an open tunnel, with TLS if the URL is https. A failure closes the tunnel."""
+        """Returns a connection through an open tunnel, with TLS if the URL is https. A failure closes the tunnel."""
         connection = Connection(self._body_bytes, self._reader)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
             secure = self._url.scheme == "https"
-            above = TlsProtocol(connection, self._peer(self._url), self._handshakes, wait) if secure else connection
-            tunnel.transport.set_protocol(above)
-            above.connection_made(tunnel.transport)
+            protocol = TlsProtocol(connection, self._peer(self._url), self._handshakes, wait) if secure else connection
+            tunnel.transport.set_protocol(protocol)
+            protocol.connection_made(tunnel.transport)
             try:
-                if isinstance(above, TlsProtocol):
-                    await above.wait_for_handshake()
+                if isinstance(protocol, TlsProtocol):
+                    await protocol.wait_for_handshake()
             except OSError as error:
-                return _fault(error, authority(self._url), self._context)
+                return _connection_error(error, authority(self._url), self._context)
             cleanup.pop_all()
             return connection
 
     async def _attach(self, protocol: _Protocol, sock: socket.socket, peer: httpx.URL, wait: CpuWait) -> _Protocol:
-        """Return `protocol`, connected through `sock`, with TLS if the peer's URL is https. Raises OSError."""
+        """Returns `protocol`, connected through `sock`, with TLS if the peer's URL is https. Raises OSError."""
         if peer.scheme == "https":
-            secured = TlsProtocol(protocol, self._peer(peer), self._handshakes, wait)
-            await _loop().create_connection(lambda: secured, sock=sock)
-            await secured.wait_for_handshake()
+            tls_protocol = TlsProtocol(protocol, self._peer(peer), self._handshakes, wait)
+            await _loop().create_connection(lambda: tls_protocol, sock=sock)
+            await tls_protocol.wait_for_handshake()
         else:
             await _loop().create_connection(lambda: protocol, sock=sock)
         return protocol
@@ -162,31 +165,31 @@ class Dialer:
 
 
 def uses_tls(url: httpx.URL, proxy: httpx.URL | None) -> bool:
-    """Return whether a connection needs TLS, with the host or with the proxy."""
+    """Returns whether a connection needs TLS, with the host or with the proxy."""
     return url.scheme == "https" or (proxy is not None and proxy.scheme == "https")
 
 
 def host(url: httpx.URL) -> str:
-    """Return the host to resolve and to verify: a name in ASCII, or an address without brackets."""
+    """Returns the host for DNS lookup and certificate verification: an ASCII name, or an address without brackets."""
     return _canonical_host(url.raw_host.decode("ascii"))
 
 
 def effective_port(url: httpx.URL) -> int:
-    """Return the port, or the default one if the URL has none."""
+    """Returns the port, or the default one if the URL has none."""
     return url.port or _PORTS[url.scheme]
 
 
 def authority(url: httpx.URL) -> str:
-    """Return HOST:PORT, with the default port if the URL has none."""
+    """Returns HOST:PORT, with the default port if the URL has none."""
     name = url.netloc.decode("ascii")
     return name if url.port is not None else f"{name}:{_PORTS[url.scheme]}"
 
 
 async def _connect(addresses: Sequence[str], port: int) -> socket.socket:
-    """Return the first socket that connects, by Happy Eyeballs: an unresponsive address costs a quarter of a second.
+    """Tries the addresses in parallel, staggered by `STAGGER_S` (Happy Eyeballs), and returns the first to connect.
 
-    The library alternates between IPv6 and IPv4 and begins with the family that comes first. That is the family of the
-    best address; within a family the order is random, so that connections spread over the addresses of a name.
+    aiohappyeyeballs alternates between IPv6 and IPv4, starting with the family that is listed first, which here is the
+    family of `addresses[0]`. The order within a family is random, to spread connections across a host's addresses.
     """
     candidates = [
         (socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port))
@@ -197,15 +200,18 @@ async def _connect(addresses: Sequence[str], port: int) -> socket.socket:
 
 
 def interleave_families(addresses: Sequence[str]) -> list[str]:
-    """Return the addresses in the order in which `_connect` tries them."""
+    """Shuffles the addresses and alternates between IPv6 and IPv4, starting with the family of `addresses[0]`."""
     shuffled = random.sample(addresses, len(addresses))
-    six, four = [each for each in shuffled if ":" in each], [each for each in shuffled if ":" not in each]
-    families = (six, four) if ":" in addresses[0] else (four, six)
+    ipv6, ipv4 = (
+        [address for address in shuffled if ":" in address],
+        [address for address in shuffled if ":" not in address],
+    )
+    families = (ipv6, ipv4) if ":" in addresses[0] else (ipv4, ipv6)
     return list(filter(None, itertools.chain.from_iterable(itertools.zip_longest(*families))))
 
 
-async def _connect_in_turn(addresses: Sequence[str], port: int) -> socket.socket:
-    """Return the first socket that connects, with only one open at a time: an unresponsive address costs a second."""
+async def _connect_sequentially(addresses: Sequence[str], port: int) -> socket.socket:
+    """Tries the addresses one at a time until one connects. All but the last time out after `SEQUENTIAL_TIMEOUT_S`."""
     *others, last = interleave_families(addresses)
     for address in others:
         try:
@@ -217,14 +223,14 @@ async def _connect_in_turn(addresses: Sequence[str], port: int) -> socket.socket
     return await _connect([last], port)
 
 
-def _fault(error: OSError, peer: str, context: ssl.SSLContext | None) -> RequestError:
+def _connection_error(error: OSError, peer: str, context: ssl.SSLContext | None) -> RequestError:
     raise_if_exhausted(error)
     match error:
         case ssl.SSLCertVerificationError():
             require_descriptor()
-            trusts_nobody = context is not None and not context.cert_store_stats()["x509"] and missing_ca_error()
+            has_no_ca = context is not None and not context.cert_store_stats()["x509"] and missing_ca_error()
             return RequestError(
-                ErrorClass.TLS, format_untrusted(peer, _NO_AUTHORITIES if trusts_nobody else describe_error(error))
+                ErrorClass.TLS, format_untrusted(peer, _NO_CA_MESSAGE if has_no_ca else describe_error(error))
             )
         case ssl.SSLError():
             return RequestError(ErrorClass.TLS, f"TLS handshake with {peer} failed: {describe_error(error)}")

@@ -7,17 +7,17 @@ from http import HTTPStatus
 
 import httpx
 
-MAX_HEAD_BYTES = 16_384  # most of a proxy's response
+MAX_HEAD_BYTES = 16_384  # reading of the proxy's response to CONNECT stops beyond this size
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
-# RFC 9112, section 2.2, lets a recipient take a bare line feed for the end of a line.
+# The blank line that ends the headers. RFC 9112, section 2.2, allows accepting a bare LF as a line ending.
 _END_OF_HEAD = re.compile(rb"\n\r?\n")
-# With one of these, a 503 is about the proxy itself. The last two are Envoy's.
-_OF_OVERLOAD = (b"retry-after", b"x-envoy-overloaded", b"x-envoy-local-overloaded")
+# A 503 with one of these headers means that the proxy itself is overloaded, rather than that the host is unreachable.
+_OVERLOAD_HEADERS = (b"retry-after", b"x-envoy-overloaded", b"x-envoy-local-overloaded")
 
 
 class Tunnel(asyncio.Protocol):
-    """An asyncio protocol for the CONNECT request, after which the connection leads to the receiver."""
+    """An asyncio protocol that performs the CONNECT exchange. Afterwards, `transport` is a tunnel to the receiver."""
 
     transport: asyncio.Transport
 
@@ -25,56 +25,65 @@ class Tunnel(asyncio.Protocol):
         #: The status of the proxy's response, if it has sent one.
         self.status: int | None = None
         self._head = b""
-        self._answered: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self._response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     async def open(self, authority: str, credentials: str) -> str | None:
-        """Request a tunnel to `authority` (HOST:PORT), with the header line `credentials`; return an error or None."""
+        """Sends CONNECT for `authority` (HOST:PORT), and returns an error message, or None on success.
+
+        `credentials` is a complete Proxy-Authorization header line, or empty.
+        """
         self.transport.write(f"CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n{credentials}\r\n".encode("ascii"))
-        found = _STATUS_LINE.match(await self._answered)
-        if found is None:
+        status_line = _STATUS_LINE.match(await self._response)
+        if status_line is None:
             return "the proxy sent no HTTP response to CONNECT"
-        self.status = int(found[1])
-        return None if found[1].startswith(b"2") else f"the proxy refused CONNECT with status {found[1].decode()}"
+        self.status = int(status_line[1])
+        return (
+            None
+            if status_line[1].startswith(b"2")
+            else f"the proxy refused CONNECT with status {status_line[1].decode()}"
+        )
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether the proxy has refused because of its own limits. Squid's plain 503 means an unreachable host."""
-        is_temporary = self.status == HTTPStatus.SERVICE_UNAVAILABLE and any(map(self._has, _OF_OVERLOAD))
+        """Whether the proxy rejected CONNECT due to overload. A plain 503, as from Squid, means an unreachable host."""
+        is_temporary = self.status == HTTPStatus.SERVICE_UNAVAILABLE and any(map(self._has_header, _OVERLOAD_HEADERS))
         return is_temporary or self.status == HTTPStatus.TOO_MANY_REQUESTS
 
     @property
     def requires_auth(self) -> bool:
-        """Whether the proxy asks for credentials: by 407 with a challenge, or by 401 as tinyproxy does.
+        """Whether the proxy requires credentials: a 407 with Proxy-Authenticate, or a 401 as sent by tinyproxy.
 
-        Smokescreen's 407 has no challenge, and means a forbidden host.
+        The Smokescreen proxy sends a 407 without that header to indicate a forbidden host.
         """
-        is_challenge = self.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED and self._has(b"proxy-authenticate")
+        is_challenge = self.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED and self._has_header(
+            b"proxy-authenticate"
+        )
         return is_challenge or self.status == HTTPStatus.UNAUTHORIZED
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # of a stream
-        """The connection to the proxy is established, TLS included."""
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # always a stream
+        """Stores the transport once the connection to the proxy, including any TLS handshake, is established."""
         self.transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Read the proxy's response. Nothing follows its headers, since the receiver waits for our first bytes."""
+        """Buffers the proxy's response headers. No tunneled data follows them yet, because the client sends first."""
         self._head += data
         if _END_OF_HEAD.search(self._head) or len(self._head) > MAX_HEAD_BYTES:
-            self._answer(self._head)
+            self._set_response(self._head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the signature is asyncio's
-        """The connection has ended, before the response or long after the tunnel was opened."""
-        self._answer(b"")
+        """Wakes `open` with an empty response if it is still waiting."""
+        self._set_response(b"")
 
-    def _has(self, header: bytes) -> bool:
+    def _has_header(self, header: bytes) -> bool:
         return b"\n%b:" % header in _END_OF_HEAD.split(self._head)[0].lower()
 
-    def _answer(self, head: bytes) -> None:
-        if not self._answered.done():
-            self._answered.set_result(head)
+    def _set_response(self, head: bytes) -> None:
+        if not self._response.done():
+            self._response.set_result(head)
 
 
 def proxy_auth_header(proxy: httpx.URL) -> str:
-    """Return the Proxy-Authorization header line (RFC 7617), empty if the proxy's URL has no user."""
+    """Returns the Proxy-Authorization header line (RFC 7617), empty if the proxy's URL has no user."""
     if not proxy.userinfo:
         return ""
     pair = f"{proxy.username}:{proxy.password}".encode()

@@ -1,1 +1,1 @@
-"""Sends to endpoints, directly or through the operator's proxy, and finds out whether that proxy works."""
+"""Sends requests to customer endpoints, directly or through an egress proxy, and monitors the health of that proxy."""

@@ -1,4 +1,4 @@
-"""Sends to endpoints through the operator's proxy, and tells its outages from those of the endpoints."""
+"""Sends to customer endpoints through the egress proxy, and distinguishes proxy outages from endpoint failures."""
 
 import math
 import time
@@ -21,31 +21,33 @@ from relay.model.endpoints import EndpointPolicy, EndpointProxy, ProxyFailure
 from relay.rules.connection_budget import MAX_CONNECTIONS
 from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE
 
-# A test of the proxy begins when a connection is not open after this time. A test that began only at the timeout would
-# miss an outage of the proxy that has ended by then.
-_SLOW_S = 1.0
-# How many threads look up the names of the proxy and of the test URL.
-_OWN_LOOK_UPS = 8
-# The faults that occur before the proxy is asked.
-_BEFORE_PROXY = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
+# A proxy health check starts when connecting takes longer than this. Waiting for the connect timeout instead would miss
+# a proxy outage that has ended by then.
+_SLOW_CONNECT_S = 1.0
+# Resolver threads reserved for the host names of the proxy and of its health check URL.
+_PROXY_RESOLVER_THREADS = 8
+# Errors that occur before the proxy is contacted, and so cannot be caused by the proxy.
+_PRE_PROXY_ERRORS = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
 
 OnChange = Callable[[ProxyFailure | None], None]
 
 
 class ProxiedSender(EndpointSender):
-    """Sends to endpoints through the proxy. `template` has the settings of all endpoints.
+    """Sends to endpoints through the proxy. `template` holds the settings that all endpoints share.
 
-    `on_change` gets the fault when an outage of the proxy begins, and None when it ends.
+    `on_change` is called with the failure when a proxy outage begins, and with None when it ends.
     """
 
     def __init__(self, budget: int, proxy: EndpointProxy, template: Destination, on_change: OnChange) -> None:
         super().__init__(budget)
         self.monitor = ProxyMonitor(self.test, self._on_change)
         self._template = template
-        self._report = on_change
+        self._report_change = on_change
         self._resolver = Resolver(budget, all_families=True)
-        own = Resolver(_OWN_LOOK_UPS, all_families=True)
-        self._access = ProxyContext(proxy, own, min(_SLOW_S, template.connect_timeout_s / 2), self.monitor.request_test)
+        proxy_resolver = Resolver(_PROXY_RESOLVER_THREADS, all_families=True)
+        self._proxy_context = ProxyContext(
+            proxy, proxy_resolver, min(_SLOW_CONNECT_S, template.connect_timeout_s / 2), self.monitor.request_test
+        )
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -55,7 +57,7 @@ class ProxiedSender(EndpointSender):
 
     @property
     def proxy_error(self) -> ProxyFailure | None:
-        """Why the proxy has failed its last test, if it has."""
+        """The failure from the proxy's last health check, or None if the check passed."""
         return self.monitor.error
 
     async def send(
@@ -67,9 +69,10 @@ class ProxiedSender(EndpointSender):
         wait: CpuWait | None = None,
         form: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
-        """Like `Sender.send`, but returns a fault only after the proxy has passed a test; else raises ProxyDownError.
+        """Like `Sender.send`, but runs a proxy health check before returning an error that the proxy may have caused.
 
-        `wait` counts the time of that test, which the endpoint has not caused.
+        Raises ProxyDownError if the check fails. The duration of the check is added to `wait`, so that it is not
+        attributed to the endpoint.
         """
         began_s, wait = time.monotonic(), wait or CpuWait(destination)
         try:
@@ -77,29 +80,29 @@ class ProxiedSender(EndpointSender):
         except ProxyDownError as error:
             self.monitor.record_unreachable(error.why)
             raise
-        if isinstance(result, RequestError) and result.error_class not in _BEFORE_PROXY:
+        if isinstance(result, RequestError) and result.error_class not in _PRE_PROXY_ERRORS:
             failed_s = time.monotonic()
             await self.monitor.require_working(began_s)
             wait.add(time.monotonic() - failed_s)
         return result
 
     async def test(self) -> ProxyFailure | None:
-        """Tests the proxy now. The test URL is the operator's, so it may have a private address."""
-        url = httpx.URL(self._access.proxy.test_url)
+        """Runs a proxy health check. The operator configures the test URL, so private addresses are allowed."""
+        url = httpx.URL(self._proxy_context.proxy.test_url)
         try:
-            dialler = self._through_proxy(url, "any", self._access.resolver)
+            dialer = self._proxy_dialer(url, "any", self._proxy_context.resolver)
         except OSError as error:
             return ProxyFailure("test_url", f"endpoints.tls: {describe_tls_error(self._template.tls, error)}")
-        return await check_proxy(dialler, url, self._template)
+        return await check_proxy(dialer, url, self._template)
 
     def _create_dialer(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> ProxyDialer:  # noqa: ARG002
-        return self._through_proxy(url, destination.egress, self._resolver)
+        return self._proxy_dialer(url, destination.egress, self._resolver)
 
-    def _through_proxy(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialer:
-        secure = uses_tls(url, httpx.URL(self._access.proxy.url))
+    def _proxy_dialer(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialer:
+        secure = uses_tls(url, httpx.URL(self._proxy_context.proxy.url))
         return ProxyDialer(
             url,
-            self._access,
+            self._proxy_context,
             context=self._context(self._template.tls) if secure else None,
             policy=policy,
             resolver=resolver,
@@ -107,16 +110,16 @@ class ProxiedSender(EndpointSender):
             handshakes=self.handshakes,
         )
 
-    def _on_change(self, fault: ProxyFailure | None) -> None:
-        # A tunnel from before the outage may lead nowhere, and the attempt that tried it would be charged.
+    def _on_change(self, failure: ProxyFailure | None) -> None:
+        # Idle tunnels may be broken after an outage, and a job that reused one would waste an attempt.
         self.pool.close_idle()
-        self._report(fault)
+        self._report_change(failure)
 
 
 def create_endpoint_sender(
     policy: EndpointPolicy, budget: int = MAX_CONNECTIONS, on_change: OnChange = lambda _: None
 ) -> EndpointSender:
-    """Returns the sender for everything that goes to an endpoint."""
+    """Returns the sender for requests to customer endpoints, which uses the proxy if one is configured."""
     if policy.proxy is None:
         return EndpointSender(budget)
     return ProxiedSender(budget, policy.proxy, policy.template, on_change)

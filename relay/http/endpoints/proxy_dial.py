@@ -1,7 +1,7 @@
-"""Opens the connections of endpoints through the operator's proxy, and never in another way.
+"""Opens connections to customer endpoints through the egress proxy. There is no fallback to a direct connection.
 
-Plain http goes through a tunnel too. So the proxy connects to the address that was checked, and neither its headers nor
-its error pages reach a tenant.
+Plain HTTP also uses a CONNECT tunnel. This makes the proxy connect to the address that the egress policy approved, and
+keeps the proxy's own headers and error pages from reaching a tenant.
 """
 
 import asyncio
@@ -33,22 +33,23 @@ from relay.model.delivery import ErrorClass, RequestError
 from relay.model.endpoints import EndpointProxy
 from relay.rules.access.egress import is_address
 
-# A tenant's name can have any number of addresses, and a proxy may keep trying each long after the relay has left.
+# Maximum addresses tried per connection. A tenant's host name can resolve to any number of addresses, and the proxy may
+# keep trying each one long after the relay has disconnected.
 MAX_ADDRESSES = 4
 
 
 class TunnelRejection(NamedTuple):
-    """The proxy has opened no tunnel. `status` is None if it sent no HTTP response."""
+    """The result of a failed CONNECT request. `status` is None if the proxy sent no HTTP response."""
 
     status: int | None
     requires_auth: bool = False
 
 
 class ProxyContext(NamedTuple):
-    """What the diallers of one proxy share.
+    """State shared by all dialers that use one proxy.
 
-    `resolver` looks up the proxy's name. It is separate, so that tenants' names that hang cannot take its threads.
-    `on_slow` is called when a connection is not open after `slow_s`.
+    `resolver` resolves the proxy's host name. It is a separate resolver, so that hanging lookups of tenants' host names
+    cannot use up its threads. `on_slow` is called when connecting takes longer than `slow_s`.
     """
 
     proxy: EndpointProxy
@@ -58,12 +59,12 @@ class ProxyContext(NamedTuple):
 
 
 class ProxyDialer(Dialer):
-    """Opens connections to the host of one URL through tunnels. The egress policy applies to that host."""
+    """Opens CONNECT tunnels to the host of one URL. The egress policy applies to that host, not to the proxy."""
 
     def __init__(
         self,
         url: httpx.URL,
-        access: ProxyContext,
+        proxy_context: ProxyContext,
         *,
         context: ssl.SSLContext | None,
         policy: str | tuple[str, ...],
@@ -71,97 +72,110 @@ class ProxyDialer(Dialer):
         pool: Pool,
         handshakes: HandshakeScheduler,
     ) -> None:
-        self._access = access
-        self._via = httpx.URL(access.proxy.url)
+        self._proxy_context = proxy_context
+        self._proxy_url = httpx.URL(proxy_context.proxy.url)
         super().__init__(
-            url, self._via, context=context, policy=policy, resolver=resolver, pool=pool, handshakes=handshakes
+            url, self._proxy_url, context=context, policy=policy, resolver=resolver, pool=pool, handshakes=handshakes
         )
 
     async def connect(self, wait: CpuWait) -> Connection | RequestError:
-        """Like `open`, but a refusal is a fault that tells a tenant nothing about the proxy or its network."""
-        timer = asyncio.get_running_loop().call_later(self._access.slow_s, self._access.on_slow)
+        """Like `open`, but converts a `TunnelRejection` to a generic error that hides proxy details from tenants."""
+        timer = asyncio.get_running_loop().call_later(self._proxy_context.slow_s, self._proxy_context.on_slow)
         try:
             opened = await self.open(wait)
         finally:
             timer.cancel()
         if isinstance(opened, TunnelRejection):
-            why = "it is unreachable, or webhooks may not be sent to it"
-            return RequestError(ErrorClass.CONNECT, f"cannot connect to {authority(self._url)}: {why}")
+            reason = "it is unreachable, or webhooks may not be sent to it"
+            return RequestError(ErrorClass.CONNECT, f"cannot connect to {authority(self._url)}: {reason}")
         return opened
 
     async def open(self, wait: CpuWait) -> Connection | RequestError | TunnelRejection:
-        """Return a connection that is ready for a request, or why there is none.
+        """Returns a connection that is ready for a request, or the reason for the failure.
 
-        Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError if this process lacks a
+        Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError if this process runs out of a
         resource.
         """
         name = host(self._url)
-        by_name = self._access.proxy.enforces_egress and not is_address(name)
+        by_name = self._proxy_context.proxy.enforces_egress and not is_address(name)
         hosts = [name] if by_name else await self._allowed_addresses(self._url)
         if isinstance(hosts, RequestError):
             return hosts
-        targets = [f"[{each}]" if ":" in each else each for each in interleave_families(hosts)[:MAX_ADDRESSES]]
-        with self._pool.extra_sockets(len(targets) - 1) as together:
-            tunnel = await (self._first if together and len(targets) > 1 else self._in_turn)(targets, wait)
+        targets = [
+            f"[{address}]" if ":" in address else address for address in interleave_families(hosts)[:MAX_ADDRESSES]
+        ]
+        with self._pool.extra_sockets(len(targets) - 1) as in_parallel:
+            tunnel = await (self._open_in_parallel if in_parallel and len(targets) > 1 else self._open_sequentially)(
+                targets, wait
+            )
         if isinstance(tunnel, TunnelRejection):
             return tunnel
         if tunnel.transport.is_closing():
             return TunnelRejection(tunnel.status)
         return await self._connect_through(tunnel, wait)
 
-    async def _in_turn(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
-        """Return the first tunnel that opens, with one socket at a time: an unresponsive address costs a second."""
+    async def _open_sequentially(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
+        """Tries the targets one at a time until a tunnel opens. All but the last get `SEQUENTIAL_TIMEOUT_S`."""
         for target in targets[:-1]:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(SEQUENTIAL_TIMEOUT_S):
-                    if isinstance(tunnel := await self._tunnel(target, wait), Tunnel):
+                    if isinstance(tunnel := await self._open_tunnel(target, wait), Tunnel):
                         return tunnel
-        return await self._tunnel(targets[-1], wait)
+        return await self._open_tunnel(targets[-1], wait)
 
-    async def _first(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
-        """Return the first tunnel that opens, by Happy Eyeballs. The library races only its own sockets."""
-        left, tries, first = list(targets), list[asyncio.Task[Tunnel | TunnelRejection]](), None
+    async def _open_in_parallel(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
+        """Tries the targets in parallel, staggered by `STAGGER_S` (Happy Eyeballs), and returns the first open tunnel.
+
+        aiohappyeyeballs cannot be used here, because it only races plain TCP connections.
+        """
+        remaining, tasks, winner = list(targets), list[asyncio.Task[Tunnel | TunnelRejection]](), None
         try:
-            while first is None and (left or not all(each.done() for each in tries)):
-                if left:
-                    tries.append(asyncio.create_task(self._tunnel(left.pop(0), wait)))
-                running = [each for each in tries if not each.done()]
-                await asyncio.wait(running, timeout=STAGGER_S if left else None, return_when=asyncio.FIRST_COMPLETED)
-                first = next(filter(None, map(_opened, tries)), None)
+            while winner is None and (remaining or not all(task.done() for task in tasks)):
+                if remaining:
+                    tasks.append(asyncio.create_task(self._open_tunnel(remaining.pop(0), wait)))
+                running = [task for task in tasks if not task.done()]
+                await asyncio.wait(
+                    running, timeout=STAGGER_S if remaining else None, return_when=asyncio.FIRST_COMPLETED
+                )
+                winner = next(filter(None, map(_tunnel_if_open, tasks)), None)
         finally:
-            for each in tries:
-                each.cancel()
-                if (tunnel := _opened(each)) and tunnel is not first:
+            for task in tasks:
+                task.cancel()
+                if (tunnel := _tunnel_if_open(task)) and tunnel is not winner:
                     tunnel.transport.abort()
-        # If any try has raised, its address might have answered.
-        return first or [each.result() for each in tries][-1]
+        # If no tunnel opened, an exception from any task takes precedence over a rejection, because that task's address
+        # might have been reachable.
+        return winner or [task.result() for task in tasks][-1]
 
-    async def _tunnel(self, target: str, wait: CpuWait) -> Tunnel | TunnelRejection:
-        tunnel = await self._reach(wait)
+    async def _open_tunnel(self, target: str, wait: CpuWait) -> Tunnel | TunnelRejection:
+        tunnel = await self._connect_to_proxy(wait)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
-            if await tunnel.open(f"{target}:{effective_port(self._url)}", proxy_auth_header(self._via)):
+            if await tunnel.open(f"{target}:{effective_port(self._url)}", proxy_auth_header(self._proxy_url)):
                 if tunnel.is_overloaded:
                     raise ProxyDownError(f"it answers CONNECT with status {tunnel.status}", is_overloaded=True)
                 return TunnelRejection(tunnel.status, tunnel.requires_auth)
             cleanup.pop_all()
         return tunnel
 
-    async def _reach(self, wait: CpuWait) -> Tunnel:
-        """Connect to the proxy. No tenant's input affects that, so a failure is the proxy's without a test."""
+    async def _connect_to_proxy(self, wait: CpuWait) -> Tunnel:
+        """Connects to the proxy itself.
+
+        No tenant input affects this step, so a failure raises ProxyDownError without needing a health check.
+        """
         step = "its name does not resolve"
         try:
-            addresses = await self._access.resolver.resolve(host(self._via))
+            addresses = await self._proxy_context.resolver.resolve(host(self._proxy_url))
             step = "it accepts no connection"
-            sock = await self._open_socket(addresses, effective_port(self._via))
+            sock = await self._open_socket(addresses, effective_port(self._proxy_url))
             step = "the TLS handshake with it failed"
-            return await self._attach(Tunnel(), sock, self._via, wait)
+            return await self._attach(Tunnel(), sock, self._proxy_url, wait)
         except OSError as error:
             raise_if_exhausted(error)
             raise ProxyDownError(f"{step}: {describe_error(error)}") from None
 
 
-def _opened(attempt: asyncio.Task[Tunnel | TunnelRejection]) -> Tunnel | None:
-    if not attempt.done() or attempt.cancelled() or attempt.exception():
+def _tunnel_if_open(task: asyncio.Task[Tunnel | TunnelRejection]) -> Tunnel | None:
+    if not task.done() or task.cancelled() or task.exception():
         return None
-    return result if isinstance(result := attempt.result(), Tunnel) else None
+    return result if isinstance(result := task.result(), Tunnel) else None

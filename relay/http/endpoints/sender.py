@@ -1,4 +1,4 @@
-"""Sends to endpoints, of which there are too many to keep anything for each."""
+"""The sender for customer endpoints. It caches no per-endpoint state, because there can be too many endpoints."""
 
 import httpx
 
@@ -6,21 +6,21 @@ from relay.http.sender import PreparedDestination, Sender, route_key
 from relay.model.destination import Destination
 from relay.model.endpoints import ProxyFailure, url_origin
 
-# How many more transports are kept than there can be connections. If a host's transport was dropped, its URL must be
-# parsed again at the next use.
+# The transport cache holds this many entries more than the connection budget. An evicted host's URL has to be parsed
+# again on its next use.
 _EXTRA_TRANSPORTS = 1_024
 
 
 class EndpointSender(Sender):
-    """Keeps the transports of the hosts that were used last. It has connections and name look-ups of its own.
+    """A `Sender` for customer endpoints, with an LRU cache of transports and its own connection pool and resolver.
 
-    An endpoint's URL is stored as it is sent, and has no proxy of its own and no access token. So it need not be
-    parsed.
+    The URL is not parsed for each request: an endpoint's URL is stored in the form in which it is sent, and an endpoint
+    has no proxy setting or access token of its own.
     """
 
     @property
     def proxy_error(self) -> ProxyFailure | None:
-        """Why the proxy of the endpoints does not work; this sender has none."""
+        """The current failure of the egress proxy. Always None here, because this sender uses no proxy."""
         return None
 
     def _prepared_for(self, destination: Destination) -> PreparedDestination:

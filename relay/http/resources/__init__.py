@@ -1,1 +1,1 @@
-"""This process's own files, memory, threads and CPU time, whose lack is never a receiver's fault."""
+"""Local resources: file descriptors, memory, threads and CPU time. Exhausting them is never blamed on a receiver."""

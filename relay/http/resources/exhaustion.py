@@ -1,4 +1,4 @@
-"""Tells the errors that mean a lack of this process's own resources from those that a receiver caused."""
+"""Distinguishes local resource exhaustion (file descriptors, memory, threads, ports) from receiver errors."""
 
 import errno
 import os
@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from relay.errors import Resource, ShortageError
 
-_LACKS: dict[int, Resource] = {
+_RESOURCE_BY_ERRNO: dict[int, Resource] = {
     errno.EMFILE: "file descriptors",
     errno.ENFILE: "file descriptors",
     errno.ENOMEM: "memory",
@@ -17,7 +17,7 @@ _LACKS: dict[int, Resource] = {
 
 
 def as_exhaustion_error(error: BaseException | None) -> ShortageError | None:
-    """Return what the process lacks, if that is what `error` says."""
+    """Returns a ShortageError if `error` indicates local resource exhaustion, or else None."""
     match error:
         case ShortageError():
             return error
@@ -25,23 +25,31 @@ def as_exhaustion_error(error: BaseException | None) -> ShortageError | None:
             return ShortageError("memory")
         case RuntimeError(args=("can't start new thread",)):
             return ShortageError("threads")
-        case socket.gaierror() | ssl.SSLError():  # their numbers are not the system's
+        case socket.gaierror() | ssl.SSLError():  # their `errno` values are not operating system error codes
             return None
         case OSError():
-            return next((ShortageError(what) for number, what in _LACKS.items() if _times(error, number)), None)
+            return next(
+                (
+                    ShortageError(resource)
+                    for code, resource in _RESOURCE_BY_ERRNO.items()
+                    if _count_failures(error, code)
+                ),
+                None,
+            )
     return None
 
 
 def raise_if_exhausted(error: BaseException) -> None:
-    """Raise ShortageError if `error` says that the process lacks something."""
-    if found := as_exhaustion_error(error):
-        raise found from error
+    """Raises ShortageError if `error` indicates local resource exhaustion."""
+    if exhaustion := as_exhaustion_error(error):
+        raise exhaustion from error
 
 
 def require_descriptor() -> None:
-    """Raise ShortageError if no file can be opened now.
+    """Raises ShortageError if the process is out of file descriptors.
 
-    The resolver and OpenSSL open files of their own. If they cannot, they report an unknown name or certificate.
+    getaddrinfo and OpenSSL open files internally. When that fails, they misreport it as an unknown host name or an
+    untrusted certificate.
     """
     try:
         os.close(os.open(os.devnull, os.O_RDONLY))
@@ -50,16 +58,17 @@ def require_descriptor() -> None:
 
 
 def raise_if_no_port(error: OSError, addresses: Sequence[str], port: int) -> None:
-    """Raise ShortageError if connecting to one of `addresses` failed because all local ports are in use.
+    """Raises ShortageError if connecting to one of `addresses` failed because all ephemeral ports are in use.
 
-    The same error means that this machine has no address from which to reach the receiver, as with IPv6 turned off.
+    EADDRNOTAVAIL can also mean that this machine has no suitable source address, for example if IPv6 is disabled. Such
+    failures are not counted.
     """
-    failures = len(addresses) if error.errno == errno.EADDRNOTAVAIL else _times(error, errno.EADDRNOTAVAIL)
-    if failures and failures > sum(_lacks_source(address, port) for address in addresses):
+    failures = len(addresses) if error.errno == errno.EADDRNOTAVAIL else _count_failures(error, errno.EADDRNOTAVAIL)
+    if failures and failures > sum(_has_no_source_address(address, port) for address in addresses):
         raise ShortageError("local ports") from error
 
 
-def _lacks_source(address: str, port: int) -> bool:
+def _has_no_source_address(address: str, port: int) -> bool:
     """Whether this machine has no source address from which to reach `address`.
 
     Connecting a UDP socket chooses a source address, but sends nothing and needs none of TCP's ports.
@@ -72,9 +81,9 @@ def _lacks_source(address: str, port: int) -> bool:
     return False
 
 
-def _times(error: OSError, number: int) -> int:
-    """Return how many addresses failed with the errno `number`.
+def _count_failures(error: OSError, code: int) -> int:
+    """Returns how many of the addresses that were tried failed with the errno `code`.
 
-    If the addresses of a name fail in different ways, aiohappyeyeballs has their numbers only in its text.
+    If the addresses fail with different errors, aiohappyeyeballs reports the errno values only in its message.
     """
-    return str(error).count(f"[Errno {number}]") if error.errno is None else int(error.errno == number)
+    return str(error).count(f"[Errno {code}]") if error.errno is None else int(error.errno == code)

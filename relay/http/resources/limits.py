@@ -1,4 +1,4 @@
-"""Reads this process's limits of files and memory, which determine its connection and payload budgets."""
+"""Reads the process's open file and memory limits, which determine its budgets for connections and payloads."""
 
 import contextlib
 import os
@@ -10,15 +10,15 @@ from relay.rules.connection_budget import ConnectionBudget, connection_budget
 
 
 def obtain_connection_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:
-    """Raise the soft limit of open files as far as the budget needs and the system allows; return the budget."""
+    """Returns the connection budget, after raising the soft open file limit as far as needed and permitted."""
     memory = memory_limit_bytes()
     wanted = connection_budget(setting, files=None, memory_bytes=memory, pool_size=pool_size)
-    files = _raise_files(wanted.files_wanted)
+    files = _raise_file_limit(wanted.files_wanted)
     return connection_budget(setting, files=files, memory_bytes=memory, pool_size=pool_size, endpoints=endpoints)
 
 
-def _raise_files(wanted: int) -> int | None:
-    """Return the soft limit afterwards; None if there is none."""
+def _raise_file_limit(wanted: int) -> int | None:
+    """Raises the soft open file limit toward `wanted`. Returns the resulting limit, or None if it is unlimited."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return None
@@ -34,10 +34,10 @@ def _raise_files(wanted: int) -> int | None:
 
 
 def memory_limit_bytes(root: Path = Path("/")) -> int:
-    """Return the machine's memory, or the lowest limit of this process's control group and those above it."""
+    """Returns the smallest of the physical memory and the memory limits of this process's cgroup and its ancestors."""
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     for file in _limit_files(root):
-        with contextlib.suppress(OSError, ValueError):  # there is no such file, or it says "max"
+        with contextlib.suppress(OSError, ValueError):  # the file is missing, or contains "max" (no limit)
             limits.append(_read_limit(file))
     return min(limits)
 
@@ -50,7 +50,10 @@ def _read_limit(file: Path) -> int:
 
 
 def _limit_files(root: Path) -> Iterator[Path]:
-    """Yield where a limit may stand, by cgroups(7). A container may have its own group mounted as the top one."""
+    """Yields the cgroup files that may contain a memory limit for this process; see cgroups(7).
+
+    All ancestor directories are included, which also covers a container whose own cgroup is mounted as the root.
+    """
     try:
         lines = (root / "proc/self/cgroup").read_text(errors="surrogateescape").splitlines()
     except OSError:

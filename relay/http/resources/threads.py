@@ -1,26 +1,26 @@
-"""Threads for calls that may hang. To start a thread takes more CPU time than to look up a name, so they are reused."""
+"""A thread pool for calls that may hang. Threads are reused, because starting one costs more CPU than a DNS lookup."""
 
 import queue
 import threading
 from collections.abc import Callable
 
-IDLE_TIMEOUT_S = 5.0  # a thread without work ends after this time
+IDLE_TIMEOUT_S = 5.0  # an idle thread exits after this time
 
 
 class DaemonThreadPool:
-    """Gives each call an idle thread or a new one, so no call waits for another.
+    """An unbounded thread pool: each call gets an idle thread or a new one, so calls never queue.
 
-    Unlike those of `concurrent.futures` they are daemon threads, so that the process can exit while one hangs.
+    Unlike `ThreadPoolExecutor`, it uses daemon threads, so that the process can exit while a call hangs.
     """
 
     def __init__(self, name: str) -> None:
         self._name = name
-        # The inboxes of the idle threads. The last one is reused first, so the surplus threads of a burst end.
+        # One queue per idle thread. Threads are reused in LIFO order, so that surplus threads time out after a burst.
         self._idle: dict[queue.SimpleQueue[Callable[[], None]], None] = {}
         self._lock = threading.Lock()
 
     def start(self, call: Callable[[], None]) -> None:
-        """Start `call` on an idle thread or a new one, without waiting for it. `call` must not raise.
+        """Starts `call` on an idle thread or a new one, without waiting for it. `call` must not raise.
 
         Raises RuntimeError if a new thread is needed and cannot be started.
         """

@@ -1,1 +1,1 @@
-"""TLS on a connection: the protocol, the scheduling of handshakes, and sessions to resume."""
+"""Client-side TLS: the asyncio protocol, handshake scheduling and session resumption."""

@@ -1,4 +1,4 @@
-"""Reads when a certificate expires, which the standard library tells only for the peer's own, not for its chain."""
+"""Parses the validity period of DER certificates. The `ssl` module exposes it only for the leaf, not for the chain."""
 
 import datetime as dt
 
@@ -6,16 +6,18 @@ _VERSION, _UTC_TIME, _INDEFINITE = 0xA0, 0x17, 0x80
 
 
 def expiry_epoch_s(der: bytes) -> float:
-    """Return `notAfter` (RFC 5280, section 4.1) of a certificate that OpenSSL has verified. Raises ValueError."""
+    """Returns `notAfter` (RFC 5280, section 4.1) of a certificate that OpenSSL has verified. Raises ValueError."""
     return validity_epoch_s(der)[1]
 
 
 def validity_epoch_s(der: bytes) -> tuple[float, float]:
-    """Return a certificate's `notBefore` and `notAfter`. Raises ValueError."""
-    [(_, certificate)] = _elements(der)
-    (_, signed), *_ = _elements(certificate)
-    _serial, _algorithm, _issuer, (_, validity), *_ = (each for each in _elements(signed) if each[0] != _VERSION)
-    not_before, not_after = _elements(validity)
+    """Returns a certificate's `notBefore` and `notAfter`. Raises ValueError."""
+    [(_, certificate)] = _parse_der(der)
+    (_, signed), *_ = _parse_der(certificate)
+    _serial, _algorithm, _issuer, (_, validity), *_ = (
+        element for element in _parse_der(signed) if element[0] != _VERSION
+    )
+    not_before, not_after = _parse_der(validity)
     return _epoch_s(*not_before), _epoch_s(*not_after)
 
 
@@ -25,9 +27,9 @@ def _epoch_s(tag: int, text: bytes) -> float:
     return dt.datetime.fromisoformat(f"{text[:8].decode()}T{text[8:].decode()}").timestamp()
 
 
-def _elements(data: bytes) -> list[tuple[int, bytes]]:
-    """Return the tag and the content of each element in `data`."""
-    found = []
+def _parse_der(data: bytes) -> list[tuple[int, bytes]]:
+    """Splits DER-encoded `data` into the (tag, content) pairs of its top-level elements."""
+    elements = []
     while data:
         (tag, length), start = data[:2], 2
         if length & 0x80:
@@ -35,6 +37,6 @@ def _elements(data: bytes) -> list[tuple[int, bytes]]:
             length = int.from_bytes(data[2:start])
         if data[1] == _INDEFINITE or length > len(data) - start:
             raise ValueError("not DER")
-        found.append((tag, data[start : start + length]))
+        elements.append((tag, data[start : start + length]))
         data = data[start + length :]
-    return found
+    return elements

@@ -1,8 +1,8 @@
-"""Shares the event loop between deliveries and TLS handshakes, each of which takes the CPU time of 10 to 50 deliveries.
+"""Keeps TLS handshakes, which each cost as much CPU time as 10 to 50 deliveries, from starving the event loop.
 
-An iteration of the loop usually admits one new connection, and computes one step of one handshake. New connections are
-admitted no faster than their steps are computed, so most of them wait before they have a socket, where no receiver's
-timeout runs.
+A *step* is one call into OpenSSL that advances a handshake. An event loop iteration usually admits one new connection
+and runs one step. Connections are admitted no faster than steps are run, so most of the queuing happens before a socket
+is opened, when the receiver cannot time out yet.
 """
 
 import asyncio
@@ -20,45 +20,45 @@ _T = TypeVar("_T")
 
 Step = Callable[[], None]
 
-# uvloop's timers have whole milliseconds, so a shorter one would keep the event loop spinning.
-_SHORTEST_TIMER_S = 0.001
+# uvloop's timers have millisecond resolution, so a shorter delay would cause a busy loop.
+_MIN_TIMER_S = 0.001
 
 
 class HandshakeScheduler:
-    """A sender's two wait queues: requests that want to open a connection, and handshake steps that want to run.
+    """Throttles a sender's TLS handshakes with two queues: requests waiting to connect, and steps waiting to run.
 
-    In both, the owners (destinations or tenants) take turns. It also keeps at most `sessions` TLS sessions. Other
-    threads may read the counts.
+    Both queues are round-robin by owner, which is a destination or a tenant. The scheduler also holds the TLS session
+    cache, with at most `sessions` entries. Other threads may read the counters.
     """
 
     def __init__(self, sessions: int) -> None:
         self.sessions = SessionCache(sessions)
-        #: The completed handshakes since the start.
+        #: The number of full and of resumed handshakes completed since startup.
         self.full = self.resumed = 0
         self._waiters: RoundRobinQueue[asyncio.Future[Any]] = RoundRobinQueue()
         self._steps: RoundRobinQueue[Step] = RoundRobinQueue()
-        self._pace = HandshakeRateLimiter()
+        self._rate_limiter = HandshakeRateLimiter()
         self._served_this_iteration = False
         self._timer: asyncio.TimerHandle | None = None
         self._stopping = False
 
     @property
     def waiting(self) -> int:
-        """How many requests wait for their turn to open a connection."""
+        """The number of requests waiting for permission to open a connection."""
         return len(self._waiters)
 
     async def wait_for_admission(self, waiter: asyncio.Future[_T | None], wait: CpuWait) -> _T | None:
-        """Wait for permission to open a connection, and return None.
+        """Waits for permission to open a connection, and returns None.
 
-        If the caller sets a result on `waiter` first, such as a connection that has become idle, return that.
+        If `waiter` is given a result first, such as a connection that has become idle, returns that result instead.
 
-        Raises ShortageError if the attempt may wait no longer, and UnsentError if the replica stops.
+        Raises ShortageError if the allowance of `wait` runs out, and UnsentError at shutdown.
         """
         self._waiters.add(wait.owner, waiter, wait.due_s)
-        self._serve(others_s=0.0)
+        self._serve(other_work_s=0.0)
         if waiter.done():
             return waiter.result()
-        over = asyncio.get_running_loop().call_later(wait.remaining_s, _fail, waiter, ShortageError("CPU time"))
+        timeout = asyncio.get_running_loop().call_later(wait.remaining_s, _fail, waiter, ShortageError("CPU time"))
         wait.begin()
         try:
             if self._stopping:
@@ -66,55 +66,55 @@ class HandshakeScheduler:
             return await waiter
         finally:
             wait.end()
-            over.cancel()
+            timeout.cancel()
             self._waiters.discard(wait.owner, waiter)
 
     def run(self, owner: str, step: Step) -> None:
-        """Call `step`, which must not raise, now or when it is the owner's turn."""
+        """Queues a handshake step, and runs it immediately if the event loop has capacity. `step` must not raise."""
         self._steps.add(owner, step)
-        self._serve(others_s=0.0)
+        self._serve(other_work_s=0.0)
 
     def cancel(self, owner: str, step: Step) -> None:
-        """Remove a step from the queue, if it still waits there."""
+        """Removes a handshake step from the queue, if it has not run yet."""
         self._steps.discard(owner, step)
 
     def record_completed(self, took_s: float, *, resumed: bool) -> None:
-        """Count a handshake whose steps took `took_s` seconds."""
+        """Records a completed handshake that took `took_s` seconds of processing time."""
         self.resumed += resumed
         self.full += not resumed
-        self._pace.record(took_s)
+        self._rate_limiter.record(took_s)
 
     def stop(self) -> None:
-        """End the requests that wait for their turn to open a connection, now or later."""
+        """Begins shutdown: current and future waits for permission to connect raise UnsentError."""
         self._stopping = True
         while self._waiters:
             _fail(self._waiters.pop(), UnsentError())
 
-    def _serve(self, others_s: float) -> None:
-        """Admit the new connections, and run the handshake steps, that this iteration of the event loop allows.
+    def _serve(self, other_work_s: float) -> None:
+        """Admits new connections and runs handshake steps, up to the quota for this event loop iteration.
 
-        Other work has kept them waiting for `others_s` seconds.
+        `other_work_s` is the time that the event loop has spent on other work since the previous batch.
         """
         if self._served_this_iteration:
             return
-        now_s, share = time.monotonic(), self._pace.iteration_quota(others_s)
-        admitted = self._admit(min(share, self._pace.admissible(now_s, len(self._steps))), now_s)
+        now_s, quota = time.monotonic(), self._rate_limiter.iteration_quota(other_work_s)
+        admitted = self._admit(min(quota, self._rate_limiter.admissible(now_s, len(self._steps))), now_s)
         if admitted or self._steps:
             self._served_this_iteration = True
-            for _ in range(share):
+            for _ in range(quota):
                 if self._steps:
                     self._steps.pop()()
             asyncio.get_running_loop().call_soon(self._on_next_iteration, time.monotonic())
         elif self._waiters and self._timer is None:
-            wait_s = max(_SHORTEST_TIMER_S, self._pace.wait_s(now_s))
+            wait_s = max(_MIN_TIMER_S, self._rate_limiter.wait_s(now_s))
             self._timer = asyncio.get_running_loop().call_later(wait_s, self._on_timer)
 
-    def _admit(self, most: int, now_s: float) -> int:
+    def _admit(self, limit: int, now_s: float) -> int:
         admitted = 0
-        while self._waiters and admitted < most:
+        while self._waiters and admitted < limit:
             if not (waiter := self._waiters.pop()).done():
                 waiter.set_result(None)
-                self._pace.admit(now_s)
+                self._rate_limiter.admit(now_s)
                 admitted += 1
         return admitted
 
@@ -125,7 +125,7 @@ class HandshakeScheduler:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._serve(others_s=0.0)
+        self._serve(other_work_s=0.0)
 
 
 def _fail(waiter: asyncio.Future[Any], error: Exception) -> None:

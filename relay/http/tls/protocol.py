@@ -1,7 +1,7 @@
-"""A TLS layer between a socket's transport and the protocol above it.
+"""A TLS layer between a socket's transport and the application protocol.
 
-The TLS of the event loops discards received data when a write fails. The response of a receiver that answers early, and
-then resets the connection instead of reading the rest of a long request, would be lost.
+The built-in TLS of asyncio and uvloop is not used, because it discards received data when a write fails. That would
+lose the response of a receiver that responds early and then resets the connection instead of reading a long request.
 """
 
 import asyncio
@@ -17,19 +17,18 @@ from relay.http.tls.handshakes import HandshakeScheduler
 from relay.http.tls.sessions import Peer
 
 _READ_BYTES = 65_536
-# The most bytes that may arrive while a step of the handshake waits for its turn. OpenSSL accepts 100 KiB of
-# certificates.
-_HANDSHAKE_BYTES = 262_144
-# Only the waits of this many steps extend the timeout. A handshake has two to four steps. A peer that sends it byte by
-# byte causes more, and must not escape its timeout.
-_EXCUSED_STEPS = 12
-_NOBODY = asyncio.Protocol()
+# Maximum unprocessed input during the handshake. It must exceed OpenSSL's limit of 100 KiB for a certificate chain.
+_MAX_HANDSHAKE_BYTES = 262_144
+# Only the queuing time of the first 12 handshake steps extends the timeout. A normal handshake has 2 to 4 steps, but a
+# peer that sends one byte at a time causes many more, and must not be able to extend its timeout that way.
+_MAX_CREDITED_STEPS = 12
+_NULL_PROTOCOL = asyncio.Protocol()
 
 
 class TlsProtocol(asyncio.Protocol, asyncio.Transport):
-    """Client-side TLS: a protocol for the transport below it, and a transport for the protocol above it.
+    """Client-side TLS. Acts as the protocol of the underlying transport, and as the transport of the protocol `above`.
 
-    Each step of its handshake waits for a turn at `handshakes`, and `wait` counts that time.
+    Each handshake step is queued in the scheduler `handshakes`, and the queuing time is recorded in `wait`.
     """
 
     _below: asyncio.Transport
@@ -40,21 +39,21 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         self._peer = peer
         self._handshakes = handshakes
         self._wait = wait
-        self._offered = session = handshakes.sessions.get(peer)
+        self._offered_session = session = handshakes.sessions.get(peer)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = peer.context.wrap_bio(
             self._incoming, self._outgoing, server_hostname=peer.host, session=session.state if session else None
         )
         self._handshake: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._is_queued = self._open = self._answered = False
+        self._is_queued = self._is_established = self._has_response = False
         self._steps, self._steps_s = 0, 0.0
-        # Why the connection has ended during the handshake.
-        self._lost: Exception | None = None
+        # The error with which the connection was lost during the handshake, if any.
+        self._lost_error: Exception | None = None
         self._unsent = b""
-        self._fault: ssl.SSLError | None = None
+        self._tls_error: ssl.SSLError | None = None
 
     async def wait_for_handshake(self) -> None:
-        """Wait until the handshake is complete. Raises OSError if it fails."""
+        """Waits until the handshake is complete. Raises OSError if it fails."""
         try:
             await self._handshake
         except BaseException:
@@ -63,22 +62,22 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
             self.abort()
             raise
 
-    # The protocol above calls the methods below.
+    # Transport interface, called by the application protocol.
 
     def write(self, data: bytes) -> None:  # type: ignore[override]  # only bytes are written here
-        """Encrypt and send."""
+        """Encrypts and sends `data`."""
         self._unsent += data
-        self._try(self._write_on)
+        self._run_operation(self._write_unsent)
 
     def close(self) -> None:
-        """Send close_notify and close, without waiting for the peer's close_notify."""
+        """Sends close_notify and closes, without waiting for the peer's close_notify."""
         with contextlib.suppress(ssl.SSLError):
             self._tls.unwrap()
         self._flush()
         self._below.close()
 
     def abort(self) -> None:
-        """Close at once."""
+        """Closes the connection immediately, without sending close_notify."""
         self._suspend_sessions()
         self._below.abort()
 
@@ -87,73 +86,73 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         return self._below.is_closing()
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Replace the protocol above; used for TLS with the receiver inside TLS with a proxy."""
+        """Replaces the application protocol. Used to nest TLS to the receiver inside TLS to a proxy."""
         self._above = cast("asyncio.Protocol", protocol)
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return what the transport below returns."""
+        """Delegates to the underlying transport."""
         return self._below.get_extra_info(name, default)
 
-    # The transport below calls these methods.
+    # Protocol interface, called by the underlying transport.
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # of a stream
-        """The socket is connected; begin the handshake."""
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # always a stream
+        """Starts the TLS handshake on the newly connected socket."""
         self._below = transport
         self._queue_step()
 
     def data_received(self, data: bytes) -> None:
-        """Decrypt received data."""
+        """Decrypts incoming data, or queues the next handshake step if the handshake is still in progress."""
         self._incoming.write(data)
-        if not self._open:
+        if not self._is_established:
             self._queue_step()
-        elif self._fault is None:
-            self._try(self._read_on)
-        if self._unsent:  # a renegotiation had delayed it
-            self._try(self._write_on)
+        elif self._tls_error is None:
+            self._run_operation(self._read_available)
+        if self._unsent:  # retry a write that was blocked by a TLS renegotiation
+            self._run_operation(self._write_unsent)
 
     def eof_received(self) -> None:
-        """The peer has stopped sending. During the handshake, `connection_lost` reports it."""
-        if self._open:
+        """Forwards EOF to the application protocol. During the handshake, `connection_lost` reports it instead."""
+        if self._is_established:
             self._above.eof_received()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection has ended; first read what arrived before."""
+        """Processes any data left in the socket, then notifies the application protocol or fails the handshake."""
         for data in read_remaining(self._below):
             self.data_received(data)
-        if self._open:
+        if self._is_established:
             self._suspend_sessions()
-            self._above.connection_lost(self._fault or exc)
-            # The two refer to each other, so OpenSSL's memory would wait for the garbage collector.
-            self._above = _NOBODY
+            self._above.connection_lost(self._tls_error or exc)
+            # Break the reference cycle, so that OpenSSL's memory is freed without waiting for garbage collection.
+            self._above = _NULL_PROTOCOL
             return
-        self._lost = exc or ConnectionResetError()
-        if not self._is_queued:  # otherwise the step may find an alert with the reason
-            self._fail(self._lost)
+        self._lost_error = exc or ConnectionResetError()
+        if not self._is_queued:  # a queued step runs first, because it may read a TLS alert with the real cause
+            self._fail(self._lost_error)
 
     def pause_writing(self) -> None:
-        """The socket's buffer is full."""
+        """Tells the application protocol that the write buffer is full."""
         self._above.pause_writing()
 
     def resume_writing(self) -> None:
-        """The socket's buffer has space again."""
+        """Tells the application protocol that the write buffer has drained."""
         self._above.resume_writing()
 
     def _suspend_sessions(self) -> None:
-        """Stop offering sessions to the peer if it was offered one and closed without an answer.
+        """Suspends TLS session resumption for the peer if a connection that offered a session ends without a response.
 
-        The session may have been the cause.
+        The offered session may have caused the failure.
         """
-        if self._offered is not None and not self._answered:
+        if self._offered_session is not None and not self._has_response:
             self._handshakes.sessions.suspend(self._peer)
 
     def _queue_step(self) -> None:
-        """Add the next step of the handshake to the queue of `handshakes`, unless it already waits there."""
-        if self._incoming.pending > _HANDSHAKE_BYTES:
+        """Queues the next handshake step in the scheduler, unless a step is already queued."""
+        if self._incoming.pending > _MAX_HANDSHAKE_BYTES:
             self._fail(ssl.SSLError(0, "the peer has sent far more than a handshake needs"))
         elif not self._is_queued and not self._handshake.done():
             self._is_queued = True
             self._steps += 1
-            if self._steps <= _EXCUSED_STEPS:
+            if self._steps <= _MAX_CREDITED_STEPS:
                 self._wait.begin()
             self._handshakes.run(self._wait.owner, self._step)
 
@@ -163,21 +162,21 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         self._wait.end()
         began_s = time.monotonic()
         try:
-            self._try(self._shake_hands)
-        except Exception as error:  # noqa: BLE001 - it is raised again in the attempt, and not in another's turn
+            self._run_operation(self._do_handshake)
+        except Exception as error:  # noqa: BLE001 - must reach this connection's request, not the scheduler
             self._fail(error)
         self._steps_s += time.monotonic() - began_s
         self._is_queued = False
-        if self._open:
+        if self._is_established:
             self._handshakes.record_completed(self._steps_s, resumed=self._tls.session_reused)
-            self._try(self._read_on)
-        elif self._lost is not None:
-            self._fail(self._lost)
+            self._run_operation(self._read_available)
+        elif self._lost_error is not None:
+            self._fail(self._lost_error)
 
-    def _shake_hands(self) -> None:
+    def _do_handshake(self) -> None:
         self._tls.do_handshake()
-        if self._lost is None:
-            self._open = True
+        if self._lost_error is None:
+            self._is_established = True
             self._above.connection_made(self)
             self._handshake.set_result(None)
 
@@ -186,32 +185,32 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
             self._handshake.set_exception(error)
         self._below.abort()
 
-    def _read_on(self) -> None:
+    def _read_available(self) -> None:
         while self._incoming.pending or self._tls.pending():
             data = self._tls.read(_READ_BYTES)
             if not data:
                 self._above.eof_received()
                 return
-            if not self._answered:
-                self._answered = True
-                self._handshakes.sessions.store(self._peer, self._offered, self._tls)
+            if not self._has_response:
+                self._has_response = True
+                self._handshakes.sessions.store(self._peer, self._offered_session, self._tls)
             self._above.data_received(data)
 
-    def _write_on(self) -> None:
+    def _write_unsent(self) -> None:
         while self._unsent:
             self._unsent = self._unsent[self._tls.write(self._unsent) :]
 
-    def _try(self, step: Callable[[], None]) -> None:
-        """Run `step` as far as the received data allows, and send its output. Abort the connection if it fails."""
+    def _run_operation(self, operation: Callable[[], None]) -> None:
+        """Runs an OpenSSL operation until it needs more input, and sends its output. Aborts on a TLS error."""
         try:
-            step()
+            operation()
         except ssl.SSLWantReadError:
             pass
-        except ssl.SSLError as fault:
-            self._fault = fault
+        except ssl.SSLError as error:
+            self._tls_error = error
         self._flush()
-        if self._fault is not None:
-            self._fail(self._fault)
+        if self._tls_error is not None:
+            self._fail(self._tls_error)
 
     def _flush(self) -> None:
         data = self._outgoing.read()
@@ -220,7 +219,7 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
 
 
 def read_remaining(transport: asyncio.Transport) -> Iterator[bytes]:
-    """Yield the data that a lost connection had received: after a failed write, event loops do not read it."""
+    """Yields the unread data in the socket of a lost connection. Event loops stop reading after a failed write."""
     descriptor = transport.get_extra_info("socket").fileno()
     with contextlib.suppress(OSError):
         while data := os.read(descriptor, _READ_BYTES):

@@ -1,9 +1,9 @@
-"""A round-robin queue: owners, which are destinations or tenants, take turns however many entries each has.
+"""A fair queue for TLS handshakes: owners (destinations or tenants) take turns, however many entries each has.
 
-An owner that has had its turn goes to the back of the queue. One event for all tenants brings thousands of owners, and
-an event that follows it would wait for all of them. So every second turn goes to the owner with the newest job, among
-those that have had fewer than four turns since they joined. The others wait at most twice as long as in plain round
-robin.
+After its turn, an owner moves to the back of the queue. An event that fans out to all tenants adds thousands of owners,
+and a later event would have to wait for all of them. Every second turn therefore goes to the owner with the newest job,
+among the owners that have had fewer than `PRIORITY_TURNS` turns since they joined the queue. Other owners wait at most
+twice as long as in plain round robin.
 """
 
 from collections import OrderedDict
@@ -16,23 +16,23 @@ _Entry = TypeVar("_Entry", bound=Hashable)
 
 
 class RoundRobinQueue(Generic[_Entry]):
-    """A queue in which owners take turns. The entries of one owner are served in order."""
+    """A queue that serves owners (destinations or tenants) round-robin, and each owner's entries in FIFO order."""
 
     def __init__(self) -> None:
         self._owners: OrderedDict[str, OrderedDict[_Entry, None]] = OrderedDict()
-        self._turns_had: dict[str, int] = {}
-        # When the newest job was due, for each owner that may still get a turn ahead of the round-robin order.
+        self._turn_counts: dict[str, int] = {}
+        # The due time of each owner's newest job. Contains only owners that are still eligible for priority turns.
         self._newest_s: dict[str, float] = {}
-        self._newest_next = False
+        self._next_is_priority = False
         self._length = 0
 
     def __len__(self) -> int:
         return self._length
 
     def add(self, owner: str, entry: _Entry, due_s: float = 0.0) -> None:
-        """Adds an entry behind the owner's others, for a job that became due at `due_s` on any one clock."""
+        """Appends an entry to the owner's queue. `due_s` is when its job became due, on a clock common to all calls."""
         if owner not in self._owners:
-            self._owners[owner], self._turns_had[owner], self._newest_s[owner] = OrderedDict(), 0, due_s
+            self._owners[owner], self._turn_counts[owner], self._newest_s[owner] = OrderedDict(), 0, due_s
         elif due_s > self._newest_s.get(owner, due_s):
             self._newest_s[owner] = due_s
         self._owners[owner][entry] = None
@@ -46,17 +46,17 @@ class RoundRobinQueue(Generic[_Entry]):
         del entries[entry]
         self._length -= 1
         if not entries:
-            del self._owners[owner], self._turns_had[owner]
+            del self._owners[owner], self._turn_counts[owner]
             self._newest_s.pop(owner, None)
 
     def pop(self) -> _Entry:
         """Removes and returns the entry whose turn it is. The queue must not be empty."""
-        newest = self._newest_next and bool(self._newest_s)
-        self._newest_next = not newest
-        owner = max(self._newest_s, key=self._newest_s.__getitem__) if newest else next(iter(self._owners))
+        is_priority = self._next_is_priority and bool(self._newest_s)
+        self._next_is_priority = not is_priority
+        owner = max(self._newest_s, key=self._newest_s.__getitem__) if is_priority else next(iter(self._owners))
         self._owners.move_to_end(owner)
-        self._turns_had[owner] += 1
-        if self._turns_had[owner] == PRIORITY_TURNS:
+        self._turn_counts[owner] += 1
+        if self._turn_counts[owner] == PRIORITY_TURNS:
             del self._newest_s[owner]
         entry = next(iter(self._owners[owner]))
         self.discard(owner, entry)
