@@ -1,4 +1,4 @@
-"""The processes of the demo, apart from PostgreSQL: relay commands, replicas and the receiver."""
+"""Manages the demo's child processes other than PostgreSQL: relay commands, replicas and the receiver."""
 
 import asyncio
 import base64
@@ -23,7 +23,7 @@ START_TIMEOUT_S = 30.0
 POLL_S = 0.02
 LEASE_S = 8
 
-# Some requests fail, every answer takes a while, and the poisoned job is always refused.
+# Options for `relay listen`: fail some requests, delay every response, and always reject the poison job.
 RECEIVER = ("--fail=3%", "--delay=10ms", f"--refuse={POISON}")
 
 LISTENING = b"SELECT FROM pg_stat_activity WHERE query = 'LISTEN outbox'"
@@ -32,13 +32,13 @@ Process = subprocess.Popen[bytes]
 
 
 class Fleet:
-    """Starts, kills and stops the processes; the sandbox ends any that are left."""
+    """Starts, kills and stops the demo's processes. The sandbox terminates any that are still running at exit."""
 
     def __init__(self, sandbox: Sandbox, dsn: str, **variables: str) -> None:
         self.replicas: dict[str, Process] = {}
         self._sandbox = sandbox
         self._dsn = dsn
-        self._record = self._log("receiver")
+        self._receiver_log = self._log("receiver")
         self._read_bytes = 0
         self._receiver: Process | None = None
         self._parent = os.getppid()
@@ -46,17 +46,17 @@ class Fleet:
         self._environment = relay_environment(sandbox, **signing_secrets, **variables)
 
     def run_command(self, *arguments: str) -> None:
-        """Runs a relay command to its end. Raises RelayError with its output if it fails."""
+        """Runs a relay command to completion. Raises RelayError with its output if it fails."""
         run_command(self._sandbox, self._environment, *arguments)
 
     async def start_receiver(self, configure: Callable[[str, str], dict[str, object]]) -> None:
-        """Starts the receiver, and writes the configuration that `configure` makes of the DSN and its URL."""
+        """Starts the receiver, then writes the result of `configure(dsn, receiver_url)` to relay.yaml."""
         argv = [sys.executable, "-m", "relay", "listen", "--port=0", "--json", *RECEIVER]
         argv += [f"--secret=env:{secret_variable(name)}" for name in SUBSCRIPTIONS]
-        self._receiver = self._sandbox.start(argv, log=self._record, env=self._environment)
+        self._receiver = self._sandbox.start(argv, log=self._receiver_log, env=self._environment)
         async with asyncio.timeout(START_TIMEOUT_S):
             while not (lines := self._new_lines()):
-                _check_running("receiver", self._receiver, self._record)
+                _check_running("receiver", self._receiver, self._receiver_log)
                 await asyncio.sleep(POLL_S)
         [url] = re.findall(r"http://[0-9.:]+", lines[0])
         config = self._sandbox.path / "relay.yaml"
@@ -65,13 +65,13 @@ class Fleet:
         config.write_text(json.dumps(configure(self._dsn, url), indent=2))
 
     async def start_replicas(self, connection: Connection, *names: str) -> None:
-        """Starts replicas and waits until they listen, so that no latency includes their start-up."""
+        """Starts replicas and waits until each has run LISTEN, so that measured latencies exclude startup time."""
         for name in names:
             self.start_replica(name)
-        give_up = time.monotonic() + START_TIMEOUT_S
+        deadline_s = time.monotonic() + START_TIMEOUT_S
         while (listening := (await connection.execute(LISTENING)).rowcount) < len(names):
             self.check_running()
-            if time.monotonic() > give_up:
+            if time.monotonic() > deadline_s:
                 raise RelayError(f"only {listening} of {len(names)} replicas were ready after {START_TIMEOUT_S:.0f} s")
             await asyncio.sleep(POLL_S)
 
@@ -91,7 +91,7 @@ class Fleet:
         self._sandbox.untrack(process)
 
     async def stop_replicas(self) -> None:
-        """Stops all replicas with SIGTERM. Raises RelayError if one exits with another code than 0."""
+        """Stops all replicas with SIGTERM. Raises RelayError if any exits with a nonzero code."""
         for name, process in self.replicas.items():
             code = await asyncio.to_thread(self._sandbox.stop, process, signal.SIGTERM, fallback=signal.SIGKILL)
             if code != 0:
@@ -104,18 +104,18 @@ class Fleet:
         for name, process in self.replicas.items():
             _check_running(name, process, self._log(name))
         if self._receiver is not None:
-            _check_running("receiver", self._receiver, self._record)
+            _check_running("receiver", self._receiver, self._receiver_log)
 
     def read_requests(self) -> list[ReceivedRequest]:
         """Returns the requests that the receiver recorded since the last call."""
         return [ReceivedRequest.parse(line) for line in self._new_lines()]
 
     def _new_lines(self) -> list[str]:
-        if not self._record.exists():
+        if not self._receiver_log.exists():
             return []
-        with self._record.open("rb") as record:
-            record.seek(self._read_bytes)
-            complete, newline, _ = record.read().rpartition(b"\n")
+        with self._receiver_log.open("rb") as log:
+            log.seek(self._read_bytes)
+            complete, newline, _ = log.read().rpartition(b"\n")
         self._read_bytes += len(complete) + len(newline)
         return complete.decode().splitlines()
 
@@ -124,14 +124,14 @@ class Fleet:
 
 
 def configuration(dsn: str, receiver: str) -> dict[str, object]:
-    """Returns the demo's configuration, in which retries and leases take seconds."""
+    """Returns the demo's configuration, with retry delays and leases shortened to a few seconds."""
     return {
         "database": {"dsn": dsn},
         "replica": {"lease_s": LEASE_S, "drain_s": 8, "termination_grace_s": 18},
         "retention": {"sweep_s": 1},
         "defaults": {
             "deadline_s": 2,
-            # On a busy machine, more requests would wait in the receiver until their deadline.
+            # With higher concurrency, requests would queue in the receiver and time out on a busy machine.
             "max_in_flight": 8,
             "retry": {"max_attempts": 5, "base_s": 0.2, "factor": 2, "cap_s": 2},
         },

@@ -1,4 +1,4 @@
-"""`relay demo`: a shop, a receiver and two replicas on a private PostgreSQL; one replica is killed half-way."""
+"""`relay demo`: runs a shop, a receiver and two replicas on a private PostgreSQL, and kills one replica halfway."""
 
 import asyncio
 import signal
@@ -22,8 +22,8 @@ from relay.text.counts import pluralize
 
 GRACE_S = 30.0
 TICK_S = 0.25
-QUIET_SHARE = 0.3
-QUIET_S = 4.0
+QUIET_FRACTION = 0.3
+MAX_QUIET_S = 4.0
 VICTIM = "replica-1"
 INTERRUPTED = 130
 
@@ -34,14 +34,16 @@ RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND starts_w
 Connection = psycopg.AsyncConnection[TupleRow]
 
 
-def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT001 - the command's flag
-    """Runs the demo for `seconds`, and up to 30 s more until every job has been delivered; returns the exit code.
+def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT001 - mirrors the --json flag
+    """Runs the demo for `seconds`, plus up to 30 s to deliver the remaining jobs, and returns the exit code.
 
-    0: nothing lost, no job out of order, every signature verified, and only the poisoned job dead. 1: a promise was
-    broken. 130: interrupted. With `json` the last line is the summary as a JSON object. Raises RelayError.
-    With `tenants` it tells the story of `relay.demo.endpoints` instead.
+    The code is 0 if no job was lost or out of order, every signature was valid and only the poison job is dead. It is 1
+    if a guarantee was violated or the run was inconclusive, and 130 if the demo was interrupted.
+
+    If `json` is true, the last line of output is the summary as a JSON object. If `tenants` is true, the scenario in
+    `relay.demo.endpoints` runs instead. Raises RelayError if a process fails.
     """
-    # A script's background job inherits SIGINT as ignored.
+    # Restore the SIGINT handler: a process that a shell script starts in the background ignores SIGINT.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     unset_libpq_variables()
     try:
@@ -64,7 +66,7 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
 
 @dataclass
 class Demo:
-    """One run, from the first migration to the summary."""
+    """One run of the default demo. `orphaned` is the number of jobs that the killed replica left in flight."""
 
     sandbox: Sandbox
     postgres: Postgres
@@ -84,7 +86,7 @@ class Demo:
         async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
             await fleet.start_replicas(connection, VICTIM, "replica-2")
             start_s = time.monotonic()
-            quiet_s = min(QUIET_SHARE * self.seconds, QUIET_S)
+            quiet_s = min(QUIET_FRACTION * self.seconds, MAX_QUIET_S)
             producer = Producer(dsn, self.tally, start_s + self.seconds - quiet_s)
             writers = asyncio.create_task(producer.run())
             try:
@@ -94,13 +96,13 @@ class Demo:
             await fleet.stop_replicas()
             self._collect(fleet)
             return self.tally.summary(
-                await _rows(connection),
+                await _fetch_jobs(connection),
                 killed_replicas=1,
-                postgres=await _value(connection, "SHOW server_version"),
+                postgres=await _fetch_value(connection, "SHOW server_version"),
             )
 
     async def _watch(self, fleet: Fleet, connection: Connection, start_s: float, writers: asyncio.Task[None]) -> None:
-        """Shows the progress, kills a replica half-way, and returns when every job is finished or the time is up."""
+        """Shows progress, kills a replica halfway, and returns when all jobs are finished or the grace period ends."""
         killed = stopped = False
         while True:
             fleet.check_running()
@@ -122,7 +124,7 @@ class Demo:
 
     async def _kill_and_replace(self, fleet: Fleet, connection: Connection) -> None:
         fleet.kill_replica(VICTIM)
-        self.orphaned = int(await _value(connection, RUNNING, VICTIM))
+        self.orphaned = int(await _fetch_value(connection, RUNNING, VICTIM))
         self.view.note(f"{VICTIM} was killed with {pluralize(self.orphaned, 'job')} in flight; replica-3 replaces it")
         if self.orphaned:
             self.view.note(f"waiting for its {LEASE_S} s lease to expire so that other replicas can take over its jobs")
@@ -132,26 +134,26 @@ class Demo:
         cursor = await connection.execute(STATUSES.encode())
         jobs = {str(status): int(number) for status, number in await cursor.fetchall()}
         if self.orphaned:
-            left = int(await _value(connection, RUNNING, VICTIM))
-            if left == 0:
+            remaining = int(await _fetch_value(connection, RUNNING, VICTIM))
+            if remaining == 0:
                 self.view.note(f"the other replicas have taken over {pluralize(self.orphaned, 'job')} from {VICTIM}")
                 self.orphaned = 0
         self.view.show(elapsed_s, self.tally, jobs)
 
     def _collect(self, fleet: Fleet) -> None:
-        for arrival in fleet.read_requests():
-            self.tally.record_request(arrival)
+        for request in fleet.read_requests():
+            self.tally.record_request(request)
 
     async def _finished(self, connection: Connection) -> bool:
-        return "unfinished" not in job_states(await _rows(connection)).values()
+        return "unfinished" not in job_states(await _fetch_jobs(connection)).values()
 
 
-async def _rows(connection: Connection) -> list[JobRow]:
+async def _fetch_jobs(connection: Connection) -> list[JobRow]:
     cursor = await connection.execute(ROWS.encode())
     return [JobRow(*row) for row in await cursor.fetchall()]
 
 
-async def _value(connection: Connection, query: str, *parameters: str) -> str:
+async def _fetch_value(connection: Connection, query: str, *parameters: str) -> str:
     cursor = await connection.execute(query.encode(), parameters or None)
     row = await cursor.fetchone()
     return str(row[0]) if row else ""

@@ -1,4 +1,4 @@
-"""The demo's application: changes orders, and inserts a job in the same transaction."""
+"""The demo's producer: a shop that updates orders and inserts a job in the same transaction."""
 
 import asyncio
 import json
@@ -32,7 +32,7 @@ RESET ROLE;
 
 
 class RolledBackError(Exception):
-    """Rolls back a transaction on purpose: neither the order's change nor its job may be seen."""
+    """Raised to roll back a transaction on purpose. Neither the order update nor its job may become visible."""
 
 
 async def create_shop(dsn: str) -> None:
@@ -42,18 +42,18 @@ async def create_shop(dsn: str) -> None:
 
 
 class Producer:
-    """Changes orders until `deadline_s` on the monotonic clock, and counts the committed events in `tally`."""
+    """Updates orders until `deadline_s` (monotonic time), and records the committed events in `counters`."""
 
-    def __init__(self, dsn: str, tally: Counters, deadline_s: float) -> None:
+    def __init__(self, dsn: str, counters: Counters, deadline_s: float) -> None:
         self._dsn = dsn
-        self._tally = tally
+        self._counters = counters
         self._deadline_s = deadline_s
         self._rng = random.Random()
 
     async def run(self) -> None:
-        """Inserts the poisoned job, then runs several writers at once, which compete for the same orders."""
+        """Inserts the poison job, which always fails, then runs concurrent writers that compete for the same orders."""
         async with await self._connect() as connection:
-            await self._change(connection, POISONED_ORDER)
+            await self._change_order(connection, POISONED_ORDER)
         async with asyncio.TaskGroup() as writers:
             for _ in range(WRITERS):
                 writers.create_task(self._write())
@@ -63,28 +63,28 @@ class Producer:
             due_s = time.monotonic()
             while due_s < self._deadline_s:
                 poisoned = self._rng.random() < POISONED_FRACTION
-                await self._change(connection, POISONED_ORDER if poisoned else self._rng.randint(1, ORDERS))
+                await self._change_order(connection, POISONED_ORDER if poisoned else self._rng.randint(1, ORDERS))
                 due_s += self._rng.expovariate(EVENTS_PER_S / WRITERS)
                 await asyncio.sleep(due_s - time.monotonic())
 
     async def _connect(self) -> Connection:
         return await psycopg.AsyncConnection.connect(self._dsn, user="shop", autocommit=True)
 
-    async def _change(self, connection: Connection, order: int) -> None:
+    async def _change_order(self, connection: Connection, order: int) -> None:
         key = uuid.uuid4().hex
         try:
             async with connection.transaction():
-                topic, poisoned = await self._advance(connection, order, key)
+                topic, poisoned = await self._advance_order(connection, order, key)
                 if not poisoned and self._rng.random() < ROLLBACK_FRACTION:
                     raise RolledBackError
                 event = Event(key, topic, time.time(), poisoned)
         except RolledBackError:
-            self._tally.rolled_back += 1
+            self._counters.rolled_back += 1
         else:
-            self._tally.record_commit(event)
+            self._counters.record_commit(event)
 
-    async def _advance(self, connection: Connection, order: int, key: str) -> tuple[str, bool]:
-        """Changes an order's status and inserts its job. The row lock makes ids follow the order of commits."""
+    async def _advance_order(self, connection: Connection, order: int, key: str) -> tuple[str, bool]:
+        """Advances an order's status and inserts its job. The row lock keeps each order's job ids in commit order."""
         cursor = await connection.execute("SELECT version FROM shop.orders WHERE id = %s FOR UPDATE", [order])
         row = await cursor.fetchone()
         version = int(row[0]) if row else 0

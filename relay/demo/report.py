@@ -1,4 +1,7 @@
-"""Compares what the receiver got with what the producer committed."""
+"""Checks the requests that the receiver recorded against the events that the producer committed.
+
+A *lane* is the ordered sequence of jobs for one destination and entity.
+"""
 
 import json
 from collections import Counter, defaultdict
@@ -10,18 +13,18 @@ from typing import Self
 
 SUBSCRIPTIONS = {"audit": ("*",), "billing": ("order.*",), "warehouse": ("order.paid",)}
 POISONED_DESTINATION = "billing"
-POISON = '"poison": true'  # the receiver refuses payloads with this text
+POISON = '"poison": true'  # the receiver rejects payloads that contain this text
 
-Lane = tuple[str, str]
+Lane = tuple[str, str]  # destination and entity key
 Delivery = tuple[str, str]  # destination and idempotency key
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One insert of the producer.
+    """One event that the producer committed.
 
-    `committed_s` is the time just before COMMIT was sent, in seconds since 1970. A `poisoned` event goes only to
-    POISONED_DESTINATION, which refuses it until its job is dead.
+    `committed_s` is the Unix time just before COMMIT was sent. A `poisoned` event goes only to POISONED_DESTINATION,
+    which always rejects it, so its job becomes a dead letter.
     """
 
     key: str
@@ -32,9 +35,9 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class ReceivedRequest:
-    """One request at the receiver, with the times of its start and its response in seconds since 1970.
+    """One request recorded by the receiver. `started_s` and `ended_s` are Unix times.
 
-    A request is `abandoned` if its replica was killed, or reached its deadline, before the response.
+    A request is `abandoned` if its replica timed out or was killed before the response was sent.
     """
 
     destination: str
@@ -78,7 +81,7 @@ class JobRow:
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """Percentiles of the milliseconds from commit to first request; None without any request."""
+    """Percentiles of the time from commit to first request, in milliseconds. None if there were no requests."""
 
     p50: float | None
     p99: float | None
@@ -88,10 +91,12 @@ class Latency:
 class Summary:
     """The result of the demo. A job is one event for one destination.
 
-    Jobs: `lost` were neither accepted nor are in the table; `unfinished` are in the table, but should have been
-    delivered; `waiting_behind_dead` are blocked by a dead letter. Requests: `inversions` came out of order or at the
-    same time as another one of their lane; `duplicates` came after an accepted one; `unverified` had a wrong signature.
-    `phantoms` are deliveries of events that were never committed.
+    Job counts: `lost` jobs were never accepted, and are either missing from the table or marked as done. `unfinished`
+    jobs are still waiting, but should have been delivered. `waiting_behind_dead` jobs are blocked by a dead letter.
+    `phantoms` were sent although their event was never committed.
+
+    Request counts: `inversions` arrived out of order or overlapped another request in their lane. `duplicates` repeated
+    an accepted request. `unverified` requests had an invalid signature.
     """
 
     committed: int
@@ -113,9 +118,9 @@ class Summary:
 
     @property
     def passed(self) -> bool:
-        """Whether every promise was kept and only the poisoned jobs are dead."""
-        broken = self.lost + self.unfinished + self.inversions + self.phantoms + self.unverified
-        return broken == 0 and self.dead == self.poisoned and self.committed > 0
+        """Whether jobs were committed, all guarantees held, and only the poison jobs are dead."""
+        violations = self.lost + self.unfinished + self.inversions + self.phantoms + self.unverified
+        return violations == 0 and self.dead == self.poisoned and self.committed > 0
 
     def as_json(self) -> dict[str, object]:
         """Returns the fields by name, for `json.dumps`."""
@@ -124,7 +129,7 @@ class Summary:
 
 @dataclass(slots=True)
 class _LastRequest:
-    """The last request of a lane. `free_s` says when the lane became free for each sequence number."""
+    """The last request in a lane. `free_s` maps each sequence number to the time when the preceding request ended."""
 
     sequence: int = 0
     ended_s: float = 0.0
@@ -134,7 +139,7 @@ class _LastRequest:
 
 @dataclass(slots=True)
 class Counters:
-    """Counts events and requests; requests are added in the order of their responses."""
+    """Counts events and requests. Requests must be recorded in the order of their responses."""
 
     events: dict[str, Event] = field(default_factory=dict)
     rolled_back: int = 0
@@ -150,54 +155,57 @@ class Counters:
     _lanes: dict[Lane, _LastRequest] = field(default_factory=lambda: defaultdict(_LastRequest))
 
     def record_commit(self, event: Event) -> None:
-        """Counts a committed event: each destination that subscribes to its topic must get it."""
+        """Records a committed event, and expects a delivery to each destination that subscribes to its topic."""
         self.events[event.key] = event
         for destination, topics in SUBSCRIPTIONS.items():
             subscribed = any(fnmatchcase(event.topic, topic) for topic in topics)
             if destination == POISONED_DESTINATION if event.poisoned else subscribed:
                 self.expected.add((destination, event.key))
 
-    def record_request(self, arrival: ReceivedRequest) -> None:
+    def record_request(self, request: ReceivedRequest) -> None:
         """Counts a request."""
-        delivery = (arrival.destination, arrival.key)
-        self.requests[arrival.destination] += 1
-        self.accepted[arrival.destination] += arrival.accepted
-        self.unverified += not arrival.verified
+        delivery = (request.destination, request.key)
+        self.requests[request.destination] += 1
+        self.accepted[request.destination] += request.accepted
+        self.unverified += not request.verified
         self.duplicates += delivery in self.delivered
         self.retries += delivery in self.first_s and delivery not in self.delivered
-        self.first_s.setdefault(delivery, arrival.started_s)
-        self.inversions += self._out_of_order(arrival)
-        if arrival.accepted:
+        self.first_s.setdefault(delivery, request.started_s)
+        self.inversions += self._out_of_order(request)
+        if request.accepted:
             self.delivered.add(delivery)
 
-    def _out_of_order(self, arrival: ReceivedRequest) -> bool:
-        """Whether the lane went back to an earlier job, started one too early, or had two requests at once.
+    def _out_of_order(self, request: ReceivedRequest) -> bool:
+        """Whether the request repeats an older job, precedes the previous job's acceptance, or overlaps a request.
 
-        A receiver may work on an abandoned request for any length of time, so such a request can only be too early.
+        The receiver can log an abandoned request arbitrarily late. If the lane has already reached that job, the
+        request is out of order only if it started before the lane was free.
         """
-        last = self._lanes[arrival.destination, arrival.entity]
-        free_s = last.free_s.setdefault(arrival.sequence, last.ended_s)
-        if arrival.abandoned and arrival.sequence <= last.sequence:
-            return arrival.started_s < free_s
-        same = arrival.sequence == last.sequence
-        wrong = arrival.sequence < last.sequence or arrival.started_s < last.ended_s or (not same and not last.accepted)
-        last.accepted = arrival.accepted or (same and last.accepted)
-        last.sequence = arrival.sequence
-        if not arrival.abandoned:
-            last.ended_s = max(arrival.ended_s, last.ended_s)
-        return wrong
+        last = self._lanes[request.destination, request.entity]
+        free_s = last.free_s.setdefault(request.sequence, last.ended_s)
+        if request.abandoned and request.sequence <= last.sequence:
+            return request.started_s < free_s
+        same_job = request.sequence == last.sequence
+        out_of_order = (
+            request.sequence < last.sequence or request.started_s < last.ended_s or (not same_job and not last.accepted)
+        )
+        last.accepted = request.accepted or (same_job and last.accepted)
+        last.sequence = request.sequence
+        if not request.abandoned:
+            last.ended_s = max(request.ended_s, last.ended_s)
+        return out_of_order
 
     def latency_ms(self) -> Latency:
         """Returns the latency from commit to first request, over all deliveries so far."""
-        waits = sorted(
+        latencies_ms = sorted(
             (started - self.events[key].committed_s) * 1000
             for (_, key), started in self.first_s.items()
             if key in self.events
         )
-        return Latency(percentile(waits, 0.50), percentile(waits, 0.99))
+        return Latency(percentile(latencies_ms, 0.50), percentile(latencies_ms, 0.99))
 
     def summary(self, rows: Iterable[JobRow], *, killed_replicas: int, postgres: str) -> Summary:
-        """Returns the result, given every row of `outbox.job` at the end."""
+        """Returns the demo's summary. `rows` is the final content of `outbox.job`."""
         states = job_states(rows)
         missing = Counter(states.get(delivery, "lost") for delivery in self.expected - self.delivered)
         return Summary(
@@ -231,9 +239,9 @@ def job_states(rows: Iterable[JobRow]) -> dict[Delivery, str]:
             first_dead[lane] = min(row.id, first_dead.get(lane, row.id))
     states = {}
     for row in rows:
-        behind = first_dead.get((row.destination or "", row.entity), row.id) < row.id
+        behind_dead = first_dead.get((row.destination or "", row.entity), row.id) < row.id
         state = row.status if row.status in {"done", "dead"} else "unfinished"
-        if behind and row.status in {"pending", "blocked"}:
+        if behind_dead and row.status in {"pending", "blocked"}:
             state = "waiting_behind_dead"
         states[row.destination or "", row.key] = state
     return states

@@ -1,4 +1,4 @@
-"""`python -m relay.demo.stand` is another name for `python -m relay.local.devenv`."""
+"""`python -m relay.demo.stand` is an alias of `python -m relay.local.devenv`."""
 
 from relay.local.devenv import main
 

@@ -1,1 +1,1 @@
-"""The tools for local development: a receiver, a private PostgreSQL, and the processes around them."""
+"""Local development tools: a webhook receiver, a temporary PostgreSQL server and child process management."""

@@ -1,4 +1,4 @@
-"""Runs relay commands with the configuration of a sandbox."""
+"""Runs relay commands as subprocesses, using the configuration file in a sandbox."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from relay.local.sandbox import Sandbox
 
 
 def relay_environment(sandbox: Sandbox, **variables: str) -> dict[str, str]:
-    """Returns the environment of relay processes whose configuration is `relay.yaml` in the sandbox."""
+    """Returns the environment variables for a relay process that uses the sandbox's `relay.yaml`."""
     return {
         **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_")},
         "RELAY_CONFIG": str(sandbox.path / "relay.yaml"),
@@ -22,9 +22,9 @@ def relay_environment(sandbox: Sandbox, **variables: str) -> dict[str, str]:
 
 
 def run_command(sandbox: Sandbox, environment: Mapping[str, str], *arguments: str) -> None:
-    """Runs a relay command to its end. Raises RelayError with its output if it fails."""
-    # A session of its own keeps Ctrl-C from the command: the caller handles it.
-    done = subprocess.run(
+    """Runs a relay command to completion. Raises RelayError with its output if it fails."""
+    # Start a new session so that Ctrl-C reaches only the caller, which handles it.
+    result = subprocess.run(
         [sys.executable, "-m", "relay", *arguments],
         env=environment,
         cwd=sandbox.path,
@@ -33,5 +33,5 @@ def run_command(sandbox: Sandbox, environment: Mapping[str, str], *arguments: st
         text=True,
         check=False,
     )
-    if done.returncode != 0:
-        raise RelayError(f"relay {' '.join(arguments)} failed: {(done.stderr or done.stdout).strip()}")
+    if result.returncode != 0:
+        raise RelayError(f"relay {' '.join(arguments)} failed: {(result.stderr or result.stdout).strip()}")

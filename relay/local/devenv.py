@@ -1,8 +1,8 @@
-"""`make stand`: runs a PostgreSQL and a receiver at fixed addresses until Ctrl-C, to try the relay with.
+"""`make dev`: a local development environment that runs PostgreSQL and a receiver on fixed ports until Ctrl-C.
 
-A second database has a replica and a dashboard of its own, which show an incident; see `devenv_incident.py`.
+A second database, with its own replica and dashboard, shows an example incident; see `devenv_incident.py`.
 
-`python -m relay.local.devenv psql [ARGUMENT...]` (`make psql`) runs psql with that PostgreSQL.
+`python -m relay.local.devenv psql [ARGUMENT...]` (`make psql`) connects psql to the running server.
 """
 
 import os
@@ -20,9 +20,9 @@ from relay.local.listen import Behavior, Listener
 from relay.local.postgres import Postgres, find_binaries, unset_libpq_variables
 from relay.local.sandbox import Sandbox
 
-#: Below 32768, since the system may give any higher port to an outgoing connection.
+#: Below 32768, to avoid the ephemeral ports that the system assigns to outgoing connections.
 POSTGRES_PORT = 24320
-#: Users' scripts may still name this port, so it also leads to PostgreSQL if it is free.
+#: Forwarded to POSTGRES_PORT if it is free, because users' scripts may still connect to this port.
 LEGACY_PORT = 54320
 RECEIVER_PORT = 8099
 DATABASE = "shop"
@@ -31,9 +31,9 @@ DSN = f"postgresql://postgres@127.0.0.1:{POSTGRES_PORT}/{DATABASE}"
 
 
 def run_devenv() -> int:
-    """Runs both until SIGINT or SIGTERM, and returns the exit code."""
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.default_int_handler)
+    """Runs PostgreSQL and the receiver until SIGINT or SIGTERM, and returns the exit code."""
+    for signum in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(signum, signal.default_int_handler)
     try:
         _require_free(POSTGRES_PORT)
         _require_free(RECEIVER_PORT)
@@ -49,7 +49,7 @@ def run_devenv() -> int:
                 print(f"port {LEGACY_PORT} is in use, so PostgreSQL is available only on port {POSTGRES_PORT}")
             postgres.create_database(DATABASE)
             print(f"PostgreSQL {DSN}\nreceiver   {receiver.url}\npress Ctrl-C to stop both", flush=True)
-            with _serving(receiver):
+            with _serve_in_background(receiver):
                 print(_start_incident(sandbox, postgres, optional), flush=True)
             receiver.run()
     except KeyboardInterrupt:
@@ -60,8 +60,8 @@ def run_devenv() -> int:
 
 
 @contextmanager
-def _serving(receiver: Listener) -> Iterator[None]:
-    """Answers requests in a thread, so that the user need not wait for what the main thread does meanwhile."""
+def _serve_in_background(receiver: Listener) -> Iterator[None]:
+    """Runs the receiver in a background thread, so that it can respond while the main thread is busy."""
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
     try:
         yield
@@ -70,12 +70,12 @@ def _serving(receiver: Listener) -> Iterator[None]:
 
 
 def _start_incident(sandbox: Sandbox, postgres: Postgres, stack: ExitStack) -> str:
-    """Returns where to look at it, or why it is missing."""
+    """Starts the example incident. Returns a message with its dashboard URL, or with the reason why it was skipped."""
     try:
-        shown = stack.enter_context(run_incident(sandbox, postgres.create_database(INCIDENT_DATABASE)))
+        dashboard = stack.enter_context(run_incident(sandbox, postgres.create_database(INCIDENT_DATABASE)))
     except RelayError as error:
         return f"skipped the example incident: {error}"
-    return f"example    {shown.url}\n           log in with the token {shown.token}"
+    return f"example    {dashboard.url}\n           log in with the token {dashboard.token}"
 
 
 def _require_free(port: int) -> None:
@@ -89,13 +89,13 @@ def _require_free(port: int) -> None:
 
 
 def psql(*arguments: str) -> None:
-    """Replaces this process with psql, connected to the database of `make stand`."""
+    """Replaces this process with psql, connected to the database of `make dev`."""
     program = str(find_binaries() / "psql")
-    os.execv(program, [program, DSN, *arguments])  # noqa: S606 - no shell, and no arguments from outside
+    os.execv(program, [program, DSN, *arguments])  # noqa: S606 - runs no shell, and the arguments are the user's own
 
 
 def main() -> None:
-    """Runs the stand, or psql, as the arguments say."""
+    """Runs psql if the first argument is `psql`, and the development environment otherwise."""
     unset_libpq_variables()
     if sys.argv[1:2] == ["psql"]:
         psql(*sys.argv[2:])

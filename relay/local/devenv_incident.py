@@ -1,6 +1,6 @@
-"""A small incident to look at: billing fails `order.paid` for a while, and the tickets of those orders wait.
+"""An example incident for the dashboard: billing temporarily fails `order.paid`, which blocks those orders' tickets.
 
-It really happens, in a database of its own: a shop inserts the jobs, and a replica with the default retries sends them.
+The incident runs live in its own database: a shop inserts jobs, and a replica with default retry settings sends them.
 """
 
 import base64
@@ -23,40 +23,40 @@ from relay.errors import RelayError
 from relay.local.commands import relay_environment, run_command
 from relay.local.sandbox import Sandbox, log_tail
 
-#: For how long billing fails, from the first payment on.
+#: How long the billing receiver fails, starting from the first `order.paid` request.
 OUTAGE_S = 90.0
 ENTITY = "order-42"
-_START_S = 60.0
+_START_TIMEOUT_S = 60.0
 _TOPICS = {"billing": ["order.*", "ticket.*"], "search": ["order.*"], "shipping": ["order.paid"]}
-_ERROR = b'{"error": "the table of payments is locked"}'
-# Each order has these events, so many seconds after its first. A new order comes every few seconds.
+_ERROR_BODY = b'{"error": "the table of payments is locked"}'
+# The events of each order, as (seconds after the order's creation, topic).
 _EVENTS = ((0, "order.created"), (2, "order.paid"), (6, "ticket.issued"), (45, "order.shipped"))
-_ORDERS, _ORDER_EVERY_S = 20, 5
+_ORDERS, _ORDER_INTERVAL_S = 20, 5
 _INSERT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s::json)"
 _REMINDER = "SELECT outbox.schedule('order.reminder', %(key)s, now() + interval '2 d', '{}', entity_key => %(key)s)"
 
 
 class DashboardAccess(NamedTuple):
-    """The address of the entity's page, and the dashboard's admin token."""
+    """The dashboard URL of the example entity, and the admin token for logging in."""
 
     url: str
     token: str
 
 
 class _Receivers(ThreadingHTTPServer):
-    """All three destinations."""
+    """One HTTP server that acts as the receiver of all three destinations."""
 
-    repaired_s: float | None = None
+    outage_ends_s: float | None = None
 
     def server_bind(self) -> None:
-        """Binds without HTTPServer's look-up of the address's name, which is slow on some machines."""
+        """Skips HTTPServer's reverse DNS lookup, which is slow on some machines."""
         TCPServer.server_bind(self)
 
     def fails(self, path: str, topic: str | None) -> bool:
         if (path, topic) != ("/billing", "order.paid"):
             return False
-        self.repaired_s = self.repaired_s or time.monotonic() + OUTAGE_S
-        return time.monotonic() < self.repaired_s
+        self.outage_ends_s = self.outage_ends_s or time.monotonic() + OUTAGE_S
+        return time.monotonic() < self.outage_ends_s
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -64,19 +64,19 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", "0")))
-        body = _ERROR if self.server.fails(self.path, self.headers.get("Relay-Topic")) else b""
+        body = _ERROR_BODY if self.server.fails(self.path, self.headers.get("Relay-Topic")) else b""
         self.send_response(500 if body else 200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
     def log_message(self, *_: object, **__: object) -> None:
-        """The terminal belongs to the requests of the user's own jobs."""
+        """Suppresses the access log, so that the terminal shows only the requests for the user's own jobs."""
 
 
 @contextmanager
 def run_incident(sandbox: Sandbox, dsn: str) -> Iterator[DashboardAccess]:
-    """Plays the incident in an empty database, and serves its dashboard. Raises RelayError if that cannot start."""
+    """Runs the incident in the empty database `dsn`, and serves its dashboard. Raises RelayError if startup fails."""
     token, stop = secrets.token_hex(12), threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
@@ -93,13 +93,13 @@ def run_incident(sandbox: Sandbox, dsn: str) -> Iterator[DashboardAccess]:
         replica = sandbox.start([sys.executable, "-m", "relay", "run"], log=log, env=variables)
         threading.Thread(target=receivers.serve_forever, daemon=True).start()
         try:
-            if not _listens(replica, port):
+            if not _wait_until_listening(replica, port):
                 raise RelayError(f"its replica did not start: {log_tail(log)}")
-            threading.Thread(target=_shop, args=(dsn, stop), daemon=True).start()
+            threading.Thread(target=_run_shop, args=(dsn, stop), daemon=True).start()
             yield DashboardAccess(f"http://127.0.0.1:{port}/admin/entity?key={ENTITY}", token)
         finally:
             stop.set()
-            replica.kill()  # its database is deleted anyway
+            replica.kill()  # no graceful shutdown is needed, because the database is about to be deleted
             replica.wait()
             sandbox.untrack(replica)
             receivers.shutdown()
@@ -116,18 +116,18 @@ def _configuration(dsn: str, receivers_port: int, web_port: int) -> dict[str, ob
     }
 
 
-def _listens(replica: subprocess.Popen[bytes], port: int) -> bool:
-    give_up_s = time.monotonic() + _START_S
-    while replica.poll() is None and time.monotonic() < give_up_s:
+def _wait_until_listening(replica: subprocess.Popen[bytes], port: int) -> bool:
+    deadline_s = time.monotonic() + _START_TIMEOUT_S
+    while replica.poll() is None and time.monotonic() < deadline_s:
         with suppress(OSError), socket.create_connection(("127.0.0.1", port)):
             return True
         time.sleep(0.05)
     return False
 
 
-def _shop(dsn: str, stop: threading.Event) -> None:
-    """Inserts the events of all orders, each at its time. The first order is the one to look at."""
-    events = sorted((n * _ORDER_EVERY_S + at_s, 42 + n, topic) for n in range(_ORDERS) for at_s, topic in _EVENTS)
+def _run_shop(dsn: str, stop: threading.Event) -> None:
+    """Inserts the events of all orders on schedule. The first order is ENTITY, which the dashboard link shows."""
+    events = sorted((n * _ORDER_INTERVAL_S + at_s, 42 + n, topic) for n in range(_ORDERS) for at_s, topic in _EVENTS)
     began_s = time.monotonic()
     # Ctrl-C may stop PostgreSQL first.
     with suppress(psycopg.OperationalError), psycopg.connect(dsn, autocommit=True) as connection:

@@ -1,4 +1,4 @@
-"""Gives a server on 127.0.0.1 a second port."""
+"""A TCP port forwarder that makes a server on 127.0.0.1 reachable on a second port."""
 
 import socket
 import socketserver
@@ -15,7 +15,7 @@ class _Server(socketserver.ThreadingTCPServer):
 
 @contextmanager
 def forward_port(port: int, *, to: int) -> Iterator[None]:
-    """Passes each connection to `port` on to the port `to`. Raises OSError if `port` is taken."""
+    """Forwards connections from `port` to the port `to`. Raises OSError if `port` is in use."""
 
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -36,6 +36,6 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(65536):
             target.sendall(data)
-    # Also after a reset, or the target would keep its session and its locks.
+    # Propagate the close even after a connection reset. Otherwise PostgreSQL would keep the session and its locks.
     with suppress(OSError):
         target.shutdown(socket.SHUT_WR)

@@ -1,7 +1,7 @@
-"""Cleans up when its owner exits, even after SIGKILL: ends the owner's children and removes its folder.
+"""A watchdog that stops a sandbox's child processes and removes its folder when the parent exits, even by SIGKILL.
 
-Run as a script. Each line on standard input replaces the list of children: `pid:signal`, separated by spaces. The end
-of standard input means that the owner has exited.
+Runs as a script. Each line on standard input replaces the list of children, as space-separated `pid:signal` pairs. EOF
+on standard input means that the parent has exited.
 """
 
 import contextlib
@@ -18,22 +18,22 @@ POLL_S = 0.01
 def main() -> None:
     """Waits for the end of standard input, then signals the listed children and removes the folder `argv[1]`."""
     line = ""
-    for line in sys.stdin:  # noqa: B007 - only the last list counts
+    for line in sys.stdin:  # noqa: B007 - only the last line is used
         pass
-    children = {int(pid): int(number) for pid, number in (child.split(":") for child in line.split())}
-    for pid, number in children.items():
-        _signal(pid, number)
-    give_up = time.monotonic() + TIMEOUT_S
-    while any(_alive(pid) for pid in children) and time.monotonic() < give_up:
+    children = {int(pid): int(signum) for pid, signum in (child.split(":") for child in line.split())}
+    for pid, signum in children.items():
+        _signal(pid, signum)
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while any(_alive(pid) for pid in children) and time.monotonic() < deadline_s:
         time.sleep(POLL_S)
     for pid in filter(_alive, children):
         _signal(pid, 9)
-    _remove(Path(sys.argv[1]), give_up=time.monotonic() + TIMEOUT_S)
+    _remove(Path(sys.argv[1]), deadline_s=time.monotonic() + TIMEOUT_S)
 
 
-def _signal(pid: int, number: int) -> None:
+def _signal(pid: int, signum: int) -> None:
     with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, number)
+        os.kill(pid, signum)
 
 
 def _alive(pid: int) -> bool:
@@ -48,9 +48,9 @@ def _alive(pid: int) -> bool:
         return not Path("/proc/self").exists()
 
 
-def _remove(folder: Path, *, give_up: float) -> None:
-    """Removes the folder; tries again because a grandchild that is still exiting may write another file."""
-    while folder.exists() and time.monotonic() < give_up:
+def _remove(folder: Path, *, deadline_s: float) -> None:
+    """Removes the folder, retrying because a grandchild process that is still exiting may create more files."""
+    while folder.exists() and time.monotonic() < deadline_s:
         shutil.rmtree(folder, ignore_errors=True)
         time.sleep(POLL_S)
 

@@ -1,6 +1,6 @@
-"""`relay listen`: a receiver on 127.0.0.1 that verifies and prints deliveries, forwards them, and injects faults.
+"""`relay listen`: a receiver on 127.0.0.1 that verifies, prints and forwards deliveries, and can inject failures.
 
-It is also the receiver of the demo and of `make stand`. `relay run` imports nothing of it.
+The demo and `make dev` also use this receiver. `relay run` never imports this module.
 """
 
 import os
@@ -28,8 +28,8 @@ from relay.model.delivery import Response
 FORWARD_TIMEOUT_S = 60.0
 RESPONSE_CHARACTERS = 500
 
-# These headers belong to one connection, or are written anew for the forwarded request.
-# Without Accept-Encoding, http.client requests an uncompressed response, which the listener can print.
+# Hop-by-hop headers, and headers that http.client sets itself on the forwarded request. Without Accept-Encoding,
+# http.client requests an uncompressed response, which the listener can print.
 _NOT_FORWARDED = frozenset(
     {
         "connection",
@@ -47,7 +47,7 @@ _NOT_FORWARDED = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Behavior:
-    """How the receiver answers. `fail` and `duplicate` are shares from 0 to 1."""
+    """How the receiver responds, as set by the options of `relay listen`. `fail` and `duplicate` are probabilities."""
 
     secrets: tuple[bytes, ...] = ()
     forward: SplitResult | None = None
@@ -57,7 +57,7 @@ class Behavior:
     delay_s: float = 0.0
 
     def respond(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Response:
-        """Returns the answer to a request. Its body says why the receiver refused it."""
+        """Returns the response to a request. The body of a rejection contains the reason."""
         if self.secrets and signature != VALID:
             return error_response(401, f"signature {signature}")
         if self.refuse and self.refuse in body:
@@ -67,9 +67,9 @@ class Behavior:
         if self.forward is None:
             return Response(204, {}, b"")
         request = self.forward, method, self.forward_path(self.forward, path), headers, body
-        answer = _forward(*request)
-        # As after a lost response: the program gets the same request again, and the relay sees the second answer.
-        return _forward(*request) if random.random() < self.duplicate else answer
+        response = _forward(*request)
+        # Simulate a retry after a lost response: forward the request again, and return the second response.
+        return _forward(*request) if random.random() < self.duplicate else response
 
     def forward_path(self, url: SplitResult, path: str) -> str:
         """Returns the path and query with which a request for `path` is forwarded to `url`."""
@@ -77,9 +77,9 @@ class Behavior:
 
 
 class Listener(ThreadingHTTPServer):
-    """The server, with what it remembers of earlier requests. `show` turns a request into what is printed.
+    """The HTTP server. It prints each request using `format_request`, and flags duplicate and out-of-order requests.
 
-    Port 0 lets the system choose one. Raises ConfigError if it cannot listen.
+    Port 0 lets the system choose a port. Raises ConfigError if it cannot listen.
     """
 
     request_queue_size = 128
@@ -90,45 +90,45 @@ class Listener(ThreadingHTTPServer):
         try:
             super().__init__(("127.0.0.1", port), _Handler)
         except OSError as error:
-            why = os.strerror(error.errno or 0)
-            raise ConfigError(f"cannot listen on 127.0.0.1:{port}: {why}; choose another --port") from error
+            reason = os.strerror(error.errno or 0)
+            raise ConfigError(f"cannot listen on 127.0.0.1:{port}: {reason}; choose another --port") from error
         self.behavior = behavior
-        self._show = format_request
+        self._format_request = format_request
         self._lock = threading.Lock()
         self._accepted: set[tuple[str, str | None]] = set()
-        self._newest: dict[tuple[str, str | None, str | None], int] = {}
+        self._highest_sequence: dict[tuple[str, str | None, str | None], int] = {}
         self._error: RelayError | None = None
 
     def server_bind(self) -> None:
-        """Binds without HTTPServer's look-up of the address's name, which takes half a minute on some machines."""
+        """Skips HTTPServer's reverse DNS lookup, which takes half a minute on some machines."""
         TCPServer.server_bind(self)
 
     @property
     def url(self) -> str:
-        """The URL for a destination."""
+        """The URL to configure as a destination's `url`."""
         return f"http://127.0.0.1:{self.server_address[1]}"
 
     def run(self) -> None:
-        """Serves until a signal handler raises an exception. Raises OutputError if nothing can be printed any more."""
+        """Serves until a signal handler raises an exception. Raises OutputError if writing to standard output fails."""
         try:
             self.serve_forever()
         finally:
-            # The interpreter aborts if a thread holds the lock of standard output when it exits.
+            # Stop handler threads from printing: Python aborts if a thread holds the stdout lock at interpreter exit.
             self._lock.acquire(timeout=1)
         if self._error is not None:
             raise self._error
 
-    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Response) -> Received:
-        """Prints and returns a request before it is answered, and remembers it to recognise duplicates and order."""
+    def record(self, handler: "_Handler", body: bytes, signature: str, response: Response) -> Received:
+        """Prints and returns a request before the response is sent, and tracks it for duplicate and order checks."""
         path, headers = handler.path, handler.headers
         entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
         sequence = parse_int_header(headers.get("Relay-Sequence"))
         lane = path, headers.get("Relay-Database"), entity_key
         text, encoded = text_or_base64(body)
         with self._lock:
-            # The wait for the lock can outlast the client's deadline.
+            # Check for a closed connection only here, because the client can time out while we wait for the lock.
             duration_s, closed = time.monotonic() - handler.started_s, handler.closed()
-            newest = self._newest.get(lane, 0)
+            highest_sequence = self._highest_sequence.get(lane, 0)
             received = Received(
                 received_at=handler.received_at,
                 duration_s=duration_s,
@@ -140,9 +140,9 @@ class Listener(ThreadingHTTPServer):
                 attempt=parse_int_header(headers.get("Relay-Attempt")),
                 signature=signature,
                 duplicate=(path, key) in self._accepted,
-                out_of_order=sequence is not None and sequence < newest,
-                status=None if closed else answer.status,
-                response=answer.body.decode(errors="replace")[:RESPONSE_CHARACTERS],
+                out_of_order=sequence is not None and sequence < highest_sequence,
+                status=None if closed else response.status,
+                response=response.body.decode(errors="replace")[:RESPONSE_CHARACTERS],
                 headers=dict(headers.items()),
                 body=text,
                 body_base64=encoded,
@@ -150,20 +150,20 @@ class Listener(ThreadingHTTPServer):
                 method=handler.command,
             )
             if entity_key and sequence is not None:
-                self._newest[lane] = max(sequence, newest)
-            if key is not None and not closed and 200 <= answer.status <= 299:
+                self._highest_sequence[lane] = max(sequence, highest_sequence)
+            if key is not None and not closed and 200 <= response.status <= 299:
                 self._accepted.add((path, key))
-            print(self._show(received), flush=True)
+            print(self._format_request(received), flush=True)
         return received
 
     def reset(self) -> None:
-        """Forgets earlier requests, so that no later one counts as their duplicate or as out of order."""
+        """Clears the request history that is used to detect duplicate and out-of-order requests."""
         with self._lock:
             self._accepted.clear()
-            self._newest.clear()
+            self._highest_sequence.clear()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ends `run` if nothing can be printed any more, and ignores a broken connection."""
+        """Stops the server if writing to standard output fails, and ignores broken connections."""
         error = sys.exception()
         if isinstance(error, RelayError):
             self._error = error
@@ -173,7 +173,7 @@ class Listener(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    """Answers the requests of one connection."""
+    """Handles the requests of one connection."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -181,7 +181,7 @@ class _Handler(BaseHTTPRequestHandler):
     connection: socket.socket
 
     def do_POST(self) -> None:
-        """Answers a delivery."""
+        """Handles a delivery."""
         self.received_at, self.started_s = datetime.now(UTC), time.monotonic()
         has_no_body = self.command in {"DELETE", "OPTIONS"} and "Transfer-Encoding" not in self.headers
         length = parse_int_header(self.headers.get("Content-Length", "0" if has_no_body else None))
@@ -189,17 +189,17 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_error(411)
             return
         body = self.rfile.read(length)
-        behaviour = self.server.behavior
-        signature = check_signature(self.headers, body, behaviour.secrets, time.time())
-        answer = behaviour.respond(self.command, self.path, self.headers, body, signature)
-        time.sleep(behaviour.delay_s)
-        if self.server.record(self, body, signature, answer).status is not None:
-            self._send(answer)
+        behavior = self.server.behavior
+        signature = check_signature(self.headers, body, behavior.secrets, time.time())
+        response = behavior.respond(self.command, self.path, self.headers, body, signature)
+        time.sleep(behavior.delay_s)
+        if self.server.record(self, body, signature, response).status is not None:
+            self._send(response)
 
-    do_PUT = do_PATCH = do_DELETE = do_OPTIONS = do_POST  # noqa: N815 - the base class looks for these names
+    do_PUT = do_PATCH = do_DELETE = do_OPTIONS = do_POST  # noqa: N815 - the base class dispatches on these names
 
     def closed(self) -> bool:
-        """Whether the client has closed the connection, as a replica does at its deadline or when it is killed."""
+        """Whether the client has closed the connection, as happens when a replica times out or is killed."""
         try:
             return self.connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) == b""
         except BlockingIOError:
@@ -207,22 +207,22 @@ class _Handler(BaseHTTPRequestHandler):
         except ConnectionError:
             return True
 
-    def _send(self, answer: Response) -> None:
-        self.send_response_only(answer.status)
-        for name, value in answer.headers.items():
+    def _send(self, response: Response) -> None:
+        self.send_response_only(response.status)
+        for name, value in response.headers.items():
             self.send_header(name, value)
-        if answer.status not in {204, 304}:
-            self.send_header("Content-Length", str(len(answer.body)))
+        if response.status not in {204, 304}:
+            self.send_header("Content-Length", str(len(response.body)))
         self.end_headers()
-        self.wfile.write(answer.body)
+        self.wfile.write(response.body)
 
     def log_message(self, *_: object) -> None:
         """Suppresses the default log line."""
 
 
-def error_response(status: int, why: str) -> Response:
-    """Returns an answer that says why the request failed."""
-    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, why.encode())
+def error_response(status: int, reason: str) -> Response:
+    """Returns a plain-text error response with `reason` as its body."""
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, reason.encode())
 
 
 def _connection(url: SplitResult) -> HTTPConnection:
@@ -233,15 +233,15 @@ def _connection(url: SplitResult) -> HTTPConnection:
 
 
 def _forward(url: SplitResult, method: str, target: str, headers: Message, body: bytes) -> Response:
-    """Sends the request to the program under development, and returns its answer, or 502 if there is none."""
+    """Forwards the request to the application under development. Returns its response, or 502 if there is none."""
     connection = _connection(url)
     try:
         connection.request(method, target, body, _end_to_end(headers))
         response = connection.getresponse()
         return Response(response.status, _end_to_end(response.headers), response.read())
     except (OSError, HTTPException, UnicodeError) as error:
-        why = getattr(error, "strerror", None) or str(error) or type(error).__name__
-        return error_response(502, f"no response from {url.scheme}://{url.netloc.rpartition('@')[2]}: {why}")
+        reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
+        return error_response(502, f"no response from {url.scheme}://{url.netloc.rpartition('@')[2]}: {reason}")
     finally:
         connection.close()
 

@@ -1,4 +1,4 @@
-"""What `relay listen` prints about a request: its signature, its position in the order, and its answer."""
+"""The record of a request that `relay listen` received, with its output formats and signature verification."""
 
 import base64
 import hmac
@@ -13,8 +13,8 @@ from typing import Any
 from relay.rules.requests.signing import signature
 from relay.text.escaping import printable, printable_json
 
-# Deep nesting would make a payload a thousand times as long.
-_MOST_INDENTED = 8 << 20
+# Limits the size of pretty-printed JSON, because indentation can make a deeply nested payload 1,000 times larger.
+_MAX_INDENTED_CHARS = 8 << 20
 
 TOLERANCE_S = 300
 VALID = "valid"
@@ -22,12 +22,12 @@ VALID = "valid"
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """A request and its answer; the fields are the keys of `relay listen --json`.
+    """A request and its response. The fields are the keys of `relay listen --json`.
 
-    `signature` is `valid`, or says why not. A `duplicate` came after a copy that was answered 2xx; a request is
-    `out_of_order` if a later job of its entity and database came before it. `status` is None if the client closed the
-    connection before the answer; `response` is the start of the answer's body. The body is in `body_base64` if it is
-    not UTF-8.
+    `signature` is `valid`, or the reason why it is not. `duplicate` means that a request with the same key already
+    received a 2xx response. `out_of_order` means that a later job of the same entity and database arrived first.
+    `status` is None if the client closed the connection before the response. `response` is the start of the response
+    body. A request body that is not UTF-8 is in `body_base64` instead of `body`.
     """
 
     received_at: datetime
@@ -59,32 +59,32 @@ class Received:
         return printable_json(json.dumps(asdict(self), default=datetime.isoformat, ensure_ascii=False))
 
     def as_text(self) -> str:
-        """Returns the request for people: its headers and payload, the findings, and the answer."""
+        """Returns the request in human-readable form: headers, payload, check results and response."""
         lines = [f"{self.received_at.astimezone():%H:%M:%S} {self.method} {self.path}"]
         lines += [f"  {name}: {value}" for name, value in self.headers.items()]
-        lines += ["", *(f"  {line}" for line in self._payload()), "", f"signature {self.signature}"]
+        lines += ["", *(f"  {line}" for line in self._payload_lines()), "", f"signature {self.signature}"]
         if self.duplicate:
             lines.append("duplicate: a request with this key already received a 2xx response")
         if self.out_of_order:
             lines.append("out of order: a job for this entity with a higher Relay-Sequence arrived earlier")
-        answer = f"returned {self.status}" if self.status else "no response sent: the client closed the connection"
-        lines.append(f"{answer}, after {self.duration_s:.3f} s{self.response and ': '}{self.response}")
+        outcome = f"returned {self.status}" if self.status else "no response sent: the client closed the connection"
+        lines.append(f"{outcome}, after {self.duration_s:.3f} s{self.response and ': '}{self.response}")
         return "\n".join(map(printable, lines)) + "\n"
 
-    def _payload(self) -> Iterator[str]:
+    def _payload_lines(self) -> Iterator[str]:
         if self.body is None:
             yield f"{self.body_base64} (base64)"
             return
-        yield from _indented(self.body).splitlines()
+        yield from _indent_json(self.body).splitlines()
 
 
-def _indented(text: str) -> str:
-    """Returns JSON with indentation. Any other text stays as it is, and so does JSON that would grow too much."""
+def _indent_json(text: str) -> str:
+    """Pretty-prints JSON. Returns `text` unchanged if it is not JSON or if the result would be too large."""
     pieces, size = [], 0
     try:
         for piece in json.JSONEncoder(indent=2, ensure_ascii=False).iterencode(json.loads(text)):
             pieces.append(piece)
-            if (size := size + len(piece)) > _MOST_INDENTED:
+            if (size := size + len(piece)) > _MAX_INDENTED_CHARS:
                 return text
     except (ValueError, RecursionError):
         return text
@@ -92,12 +92,12 @@ def _indented(text: str) -> str:
 
 
 def parse_int_header(text: str | None) -> int | None:
-    """Returns the value of a header that is a whole number, else None."""
+    """Parses a header value as a nonnegative integer. Returns None if it is missing or malformed."""
     return int(text) if text and re.fullmatch(r"[0-9]{1,19}", text) else None
 
 
 def text_or_base64(body: bytes) -> tuple[str | None, str | None]:
-    """Returns the body as text, or in base64 if it is not UTF-8."""
+    """Returns `(text, None)` for a UTF-8 body, and `(None, base64)` for any other body."""
     try:
         return body.decode(), None
     except UnicodeDecodeError:
@@ -105,7 +105,7 @@ def text_or_base64(body: bytes) -> tuple[str | None, str | None]:
 
 
 def check_signature(headers: Message, body: bytes, secrets: Sequence[bytes], now_epoch_s: float) -> str:
-    """Returns `valid`, or why the signature is not."""
+    """Verifies a request's webhook signature. Returns `valid`, or the reason why it could not be verified."""
     if not secrets:
         return "not checked; --secret names a secret to check it with"
     if not (signatures := headers.get("webhook-signature", "").encode().split()):
@@ -116,6 +116,6 @@ def check_signature(headers: Message, body: bytes, secrets: Sequence[bytes], now
         return f"invalid: webhook-timestamp is {age_s:.0f} s old, and receivers accept {TOLERANCE_S} s"
     key = headers.get("webhook-id", "")
     expected = [signature([secret], key, signed_s, body).encode() for secret in secrets]
-    if any(hmac.compare_digest(each, one) for each in expected for one in signatures):
+    if any(hmac.compare_digest(digest, presented) for digest in expected for presented in signatures):
         return VALID
     return "invalid: the destination signs with another secret, or the body was changed on the way"

@@ -1,4 +1,4 @@
-"""A temporary folder with child processes; both are removed when the process that created them exits."""
+"""A temporary folder and its child processes, which are all cleaned up when the creating process exits."""
 
 import contextlib
 import os
@@ -17,12 +17,12 @@ from relay.local import guard
 
 NOBODY = 65534
 STOP_TIMEOUT_S = 15.0
-# macOS allows the path of a Unix socket 103 bytes, and Linux 107.
-_MOST_FOLDER_BYTES = 103 - len("/outbox-relay-12345678/postgres/.s.PGSQL.65535")
+# Leaves room for PostgreSQL's Unix socket, whose path is limited to 103 bytes on macOS and 107 on Linux.
+_MAX_TEMP_DIR_BYTES = 103 - len("/outbox-relay-12345678/postgres/.s.PGSQL.65535")
 
 
 def is_root() -> bool:
-    """Whether this process runs as root, which PostgreSQL refuses."""
+    """Whether this process runs as root. PostgreSQL cannot be started as root."""
     return os.geteuid() == 0
 
 
@@ -39,16 +39,17 @@ def log_tail(log: Path) -> str:
 class Sandbox:
     """Starts child processes in a temporary folder.
 
-    When the context ends or this process exits, even after SIGKILL, a `guard` process ends the children and removes the
-    folder.
+    When the context ends or this process exits, the children are stopped and the folder is removed. A separate watchdog
+    process (`guard.py`) ensures this even after SIGKILL.
     """
 
     def __init__(self) -> None:
         self._children: dict[subprocess.Popen[bytes], signal.Signals] = {}
         with contextlib.ExitStack() as undo:
-            with _uninterrupted():
+            with _defer_sigint():
                 self.path = Path(tempfile.mkdtemp(prefix="outbox-relay-", dir=_temporary_folder()))
-                # A Ctrl-C that arrives before the guard has its own session ends the guard too.
+                # Remove the folder here on error: a Ctrl-C kills the guard too if it has not yet started its own
+                # session.
                 undo.callback(shutil.rmtree, self.path, ignore_errors=True)
                 self.path.chmod(0o711)
                 self._guard = subprocess.Popen(
@@ -68,13 +69,14 @@ class Sandbox:
         as_nobody: bool = False,
         stop_signal: signal.Signals | None = None,
     ) -> subprocess.Popen[bytes]:
-        """Starts a child whose output is appended to `log`.
+        """Starts a child process whose output is appended to `log`.
 
-        With `nobody`, it runs as the user `nobody` if this process is root. `end` is the signal that ends it with the
-        sandbox, by default SIGKILL. It has a session of its own, so that Ctrl-C reaches only this process.
+        If `as_nobody` is true and this process is root, the child runs as the user `nobody`. `stop_signal` (SIGKILL by
+        default) is sent to the child when the sandbox closes. The child runs in its own session, so that Ctrl-C reaches
+        only this process.
         """
-        drop = as_nobody and is_root()
-        with log.open("ab") as output, _uninterrupted():
+        drop_privileges = as_nobody and is_root()
+        with log.open("ab") as output, _defer_sigint():
             child = subprocess.Popen(
                 argv,
                 stdin=subprocess.DEVNULL,
@@ -83,18 +85,19 @@ class Sandbox:
                 start_new_session=True,
                 cwd=self.path,
                 env=env,
-                user=NOBODY if drop else None,
-                group=NOBODY if drop else None,
-                extra_groups=[] if drop else None,
+                user=NOBODY if drop_privileges else None,
+                group=NOBODY if drop_privileges else None,
+                extra_groups=[] if drop_privileges else None,
             )
-            # Windows lacks the name, and the pytest plugin imports this module there too.
+            # SIGKILL cannot be the parameter's default: Windows lacks it, and the pytest plugin imports this module
+            # there too.
             self._children[child] = stop_signal or signal.SIGKILL
             self._update_guard()
         return child
 
-    def stop(self, child: subprocess.Popen[bytes], number: signal.Signals, *, fallback: signal.Signals) -> int:
-        """Sends a signal to a child, after 15 s also the signal `then`, and returns the exit code."""
-        child.send_signal(number)
+    def stop(self, child: subprocess.Popen[bytes], signum: signal.Signals, *, fallback: signal.Signals) -> int:
+        """Sends `signum` to a child, then `fallback` if it is still running after 15 s. Returns the exit code."""
+        child.send_signal(signum)
         try:
             code = child.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
@@ -104,21 +107,21 @@ class Sandbox:
         return code
 
     def untrack(self, child: subprocess.Popen[bytes]) -> None:
-        """Removes an exited child from the list, so that another process with its id is never signalled."""
+        """Stops tracking an exited child, so that a process that reuses its PID is never signaled."""
         if self._children.pop(child, None) is not None:
             self._update_guard()
 
     def close(self) -> None:
-        """Ends every child and removes the folder. May be called twice."""
-        with _uninterrupted():
-            for child, end in list(self._children.items()):
-                self.stop(child, end, fallback=signal.SIGKILL)
+        """Stops all children and removes the folder. Idempotent."""
+        with _defer_sigint():
+            for child, stop_signal in list(self._children.items()):
+                self.stop(child, stop_signal, fallback=signal.SIGKILL)
             if self._guard.stdin is not None:
                 self._guard.stdin.close()
             self._guard.wait()
 
     def _update_guard(self) -> None:
-        children = " ".join(f"{child.pid}:{end.value}" for child, end in self._children.items())
+        children = " ".join(f"{child.pid}:{stop_signal.value}" for child, stop_signal in self._children.items())
         if self._guard.stdin is not None:
             self._guard.stdin.write(f"{children}\n".encode())
             self._guard.stdin.flush()
@@ -133,25 +136,25 @@ class Sandbox:
 
 
 @contextlib.contextmanager
-def _uninterrupted() -> Iterator[None]:
-    """Defers Ctrl-C, so that no child is started without being listed, and no cleanup is cut short."""
-    before = signal.getsignal(signal.SIGINT)
+def _defer_sigint() -> Iterator[None]:
+    """Defers Ctrl-C until the context ends, so that it cannot leave a child untracked or interrupt the cleanup."""
+    previous_handler = signal.getsignal(signal.SIGINT)
     # Only the main thread receives signals and may set handlers.
-    if threading.current_thread() is not threading.main_thread() or before is None:
+    if threading.current_thread() is not threading.main_thread() or previous_handler is None:
         yield
         return
     received: list[int] = []
-    signal.signal(signal.SIGINT, lambda number, _: received.append(number))
+    signal.signal(signal.SIGINT, lambda signum, _: received.append(signum))
     try:
         yield
     finally:
-        signal.signal(signal.SIGINT, before)
-        for number in received[:1]:
-            signal.raise_signal(number)
+        signal.signal(signal.SIGINT, previous_handler)
+        for signum in received[:1]:
+            signal.raise_signal(signum)
 
 
 def _temporary_folder() -> Path:
-    """Returns the default one, or /tmp if PostgreSQL cannot use it: it is too long, or hidden from `nobody`."""
+    """Returns the system's temporary folder, or /tmp if that path is too long or inaccessible to the user `nobody`."""
     default = Path(tempfile.gettempdir()).resolve()
-    is_usable = len(bytes(default)) <= _MOST_FOLDER_BYTES and (not is_root() or nobody_user_can_access(default))
-    return default if is_usable else Path("/tmp")  # noqa: S108 - only for mkdtemp
+    is_usable = len(bytes(default)) <= _MAX_TEMP_DIR_BYTES and (not is_root() or nobody_user_can_access(default))
+    return default if is_usable else Path("/tmp")  # noqa: S108 - used only as the parent folder for mkdtemp

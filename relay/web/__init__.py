@@ -1,1 +1,1 @@
-"""The HTTP servers: health, metrics, wake requests, the dashboard with its API, and the customers' portal."""
+"""The HTTP servers: health probes, metrics, wake requests, the dashboard and its API, and the customer portal."""

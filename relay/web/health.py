@@ -1,7 +1,8 @@
-"""The health probes `/startupz`, `/readyz` and `/livez`. Each lists the reasons for a failure, one on each line.
+"""The health probes `/startupz`, `/readyz` and `/livez`. A failing probe lists its reasons, one per line.
 
-An unreachable receiver fails none of them: backoff, circuit breakers and dead letters deal with that. Nor does one of
-several databases that cannot be used, since a restart or a failed rollout would harm the others.
+An unreachable receiver does not fail a probe, because backoff, circuit breakers and dead letters handle that case. In
+multi-database mode, an unusable database does not fail a probe either, because a restart or a failed rollout would
+disrupt the other databases.
 """
 
 import time
@@ -15,8 +16,8 @@ from starlette.routing import Route
 from relay.database.schema.migration import SchemaComparison
 from relay.model.loop import LoopName
 
-# These loops need no statement to succeed, so their progress does not show that the database answers.
-_WITHOUT_DATABASE = {
+# These loops can succeed without running a statement, so their progress does not prove that the database is reachable.
+_DATABASE_INDEPENDENT_LOOPS = {
     LoopName.RELOAD,
     LoopName.DATABASES,
     LoopName.REGISTRY,
@@ -27,7 +28,7 @@ _WITHOUT_DATABASE = {
     LoopName.SCAN,
 }
 
-_FAULTS: Mapping[str, str] = {
+_DATABASE_ERROR_MESSAGES: Mapping[str, str] = {
     "database_away": "the database is unreachable",
     "login_refused": "the database refuses the login: correct database.password, database.identity or database.dsn",
     "schema_missing": "part of the database schema is missing: run `relay check --schema`, then `relay migrate`",
@@ -36,7 +37,7 @@ _FAULTS: Mapping[str, str] = {
 
 
 class LoopState(Protocol):
-    """The part of `relay.engine.loops.Loop` that health reads."""
+    """The attributes of `relay.engine.loops.Loop` that the health probes read."""
 
     name: str
     last_success_s: float
@@ -50,7 +51,7 @@ class LoopState(Protocol):
 
 
 class ReplicaState(Protocol):
-    """The part of `relay.runtime.replica.Replica` that health reads."""
+    """The attributes of `relay.runtime.replica.Replica` that the health probes read."""
 
     started: bool
 
@@ -74,9 +75,9 @@ class ReplicaState(Protocol):
 
 
 class Health:
-    """Lists what is wrong with a replica.
+    """Evaluates the health probes of a replica. Each method returns failure messages, or an empty list if healthy.
 
-    `stall_s` is the longest time that a step of a loop may take, including its statements and a new connection.
+    `stall_s` is the maximum expected duration of one loop iteration, including its statements and a reconnect.
     """
 
     def __init__(self, replica: ReplicaState, *, stall_s: float) -> None:
@@ -84,58 +85,60 @@ class Health:
         self._stall_s = stall_s
 
     def startup_failures(self) -> list[str]:
-        """Why the replica has not started. Empty for good once the database has answered with a usable schema."""
+        """Returns a failure until the replica has first connected to a database with a usable schema."""
         return [] if self._replica.started else ["starting: waiting for the database"]
 
     def readiness_failures(self) -> list[str]:
-        """Why the replica cannot work: it is starting or stopping, has no usable database, or has a stalled loop."""
-        found = self.startup_failures()
+        """Returns why the replica is not ready: e.g. it is stopping, has no usable database, or has a stalled loop."""
+        failures = self.startup_failures()
         if self._replica.stopping:
-            found.append("stopping: finishing the requests in flight")
+            failures.append("stopping: finishing the requests in flight")
         if not self._replica.has_receivers:
-            found.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
+            failures.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
         schema = self._replica.schema
         if schema is not None and not schema.usable:
-            found.append(schema.message)
-        if fault := self._replica.error:
-            found.append(fault)
+            failures.append(schema.message)
+        if error := self._replica.error:
+            failures.append(error)
         loops = self._replica.loops
-        found += [
-            f"{sentence} (reported by {', '.join(names)})"
-            for fault, sentence in _FAULTS.items()
-            if (names := [each.name for each in loops if each.database_error == fault])
+        failures += [
+            f"{message} (reported by {', '.join(names)})"
+            for error_code, message in _DATABASE_ERROR_MESSAGES.items()
+            if (names := [loop.name for loop in loops if loop.database_error == error_code])
         ]
-        found += [
-            f"loop {each.name} has made no progress for {each.success_overdue_s:.0f} s"
-            for each in loops
-            if self._replica.started and each.success_overdue_s > self._stall_s
+        failures += [
+            f"loop {loop.name} has made no progress for {loop.success_overdue_s:.0f} s"
+            for loop in loops
+            if self._replica.started and loop.success_overdue_s > self._stall_s
         ]
-        return found
+        return failures
 
     def liveness_failures(self) -> list[str]:
-        """Why the process must be restarted: a loop is stuck although the database answers other loops.
+        """Returns the reasons to restart the process: loops that are stuck while other loops can reach the database.
 
-        If all loops are stuck, the database does not answer. A restart would not help, and would lose the outcomes that
-        are not written yet.
+        If all loops are stuck, the database is not responding. A restart would not help, and would lose the delivery
+        outcomes that have not been written yet.
         """
-        return self._stuck(self._replica.loops) + [
-            f"{sentence} in database {name}"
+        return self._stuck_loop_messages(self._replica.loops) + [
+            f"{message} in database {name}"
             for name, loops in self._replica.loops_by_database.items()
-            for sentence in self._stuck(loops)
+            for message in self._stuck_loop_messages(loops)
         ]
 
-    def _stuck(self, loops: Sequence[LoopState]) -> list[str]:
+    def _stuck_loop_messages(self, loops: Sequence[LoopState]) -> list[str]:
         since_s = time.monotonic() - self._stall_s
-        database_answers = any(each.last_success_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
+        database_responds = any(
+            loop.last_success_s > since_s for loop in loops if loop.name not in _DATABASE_INDEPENDENT_LOOPS
+        )
         return [
-            f"loop {each.name} has been stuck for {each.step_overdue_s:.0f} s"
-            for each in loops
-            if self._replica.started and database_answers and each.step_overdue_s > 2 * self._stall_s
+            f"loop {loop.name} has been stuck for {loop.step_overdue_s:.0f} s"
+            for loop in loops
+            if self._replica.started and database_responds and loop.step_overdue_s > 2 * self._stall_s
         ]
 
 
 def routes(health: Health) -> Sequence[Route]:
-    """Returns the routes of the probes, which answer 200, or 503 with the reasons."""
+    """Returns the probe routes. Each responds with 200, or with 503 and the failure messages."""
     return [
         Route("/startupz", _probe(health.startup_failures)),
         Route("/readyz", _probe(health.readiness_failures)),
@@ -143,9 +146,9 @@ def routes(health: Health) -> Sequence[Route]:
     ]
 
 
-def _probe(failures: Callable[[], list[str]]) -> Callable[[Request], object]:
-    async def answer(_request: Request) -> PlainTextResponse:
-        sentences = failures()
-        return PlainTextResponse("\n".join(sentences or ["ok"]) + "\n", status_code=503 if sentences else 200)
+def _probe(list_failures: Callable[[], list[str]]) -> Callable[[Request], object]:
+    async def respond(_request: Request) -> PlainTextResponse:
+        messages = list_failures()
+        return PlainTextResponse("\n".join(messages or ["ok"]) + "\n", status_code=503 if messages else 200)
 
-    return answer
+    return respond

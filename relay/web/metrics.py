@@ -9,10 +9,10 @@ from starlette.routing import Route
 from relay.telemetry.prometheus import CONTENT_TYPE
 
 
-def routes(text: Callable[[], bytes]) -> Sequence[Route]:
-    """Returns the route `/metrics`. `text` runs in a thread, so that it delays no delivery. It uses no database."""
+def routes(render: Callable[[], bytes]) -> Sequence[Route]:
+    """Returns the `/metrics` route. `render` uses no database, and runs in a thread so as not to delay deliveries."""
 
     def scrape(_request: Request) -> Response:
-        return Response(text(), media_type=CONTENT_TYPE)
+        return Response(render(), media_type=CONTENT_TYPE)
 
     return [Route("/metrics", scrape)]

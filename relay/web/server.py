@@ -1,6 +1,6 @@
-"""The HTTP servers. `relay.runtime.web` lists the routes of the replica's server; the portal has its own.
+"""Runs the replica's HTTP server, whose routes are listed in `relay.runtime.web`, and the portal's separate server.
 
-They share the event loop with deliveries, so a handler must never compute for long.
+Both servers share the event loop with deliveries, so handlers must avoid long CPU-bound work.
 """
 
 import asyncio
@@ -18,10 +18,10 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from relay.errors import ConfigError
 
 # How long clients may take to finish reading their responses when the replica stops.
-_SHUTDOWN_S = 1
-# A load balancer answers 502 if the server closes a connection that it is about to reuse, so the load balancer must
-# close first. Google Cloud's load balancers keep an idle connection for 600 s, which cannot be changed.
-_IDLE_S = 620
+_SHUTDOWN_TIMEOUT_S = 1
+# Must exceed the load balancer's idle timeout: a load balancer returns 502 if the server closes a connection that is
+# about to be reused. Google Cloud's load balancers have a fixed idle timeout of 600 s.
+_KEEP_ALIVE_S = 620
 
 
 @contextlib.asynccontextmanager
@@ -30,28 +30,29 @@ async def serve(routes: Sequence[BaseRoute], *, host: str, port: int) -> AsyncIt
 
     Installs no signal handlers. Raises ConfigError if it cannot listen on `host` and `port`.
     """
-    async with _serve(Starlette(routes=routes), _listen(host, port, "web"), H11Protocol) as chosen:
-        yield chosen
+    async with _serve(Starlette(routes=routes), _listen(host, port, "web"), H11Protocol) as bound_port:
+        yield bound_port
 
 
 @contextlib.asynccontextmanager
 async def serve_portal(
     application: ASGIApp, *, host: str, port: int, connections: int, request_s: float
 ) -> AsyncIterator[int]:
-    """Like `serve`, but it keeps at most `connections`, and closes one whose request takes `request_s`.
+    """Like `serve`, but with a limit of `connections` open connections and a timeout of `request_s` per request.
 
-    At the limit, a new connection replaces the one that has been idle for longest. If none is idle, it is closed.
+    At the limit, a new connection evicts the connection that has been idle longest. If no connection is idle, the new
+    connection is closed.
     """
 
     class Protocol(_BoundedProtocol):
-        most, limit_s = connections, request_s
+        max_connections, request_timeout_s = connections, request_s
 
-    async with _serve(application, _listen(host, port, "portal"), Protocol) as chosen:
-        yield chosen
+    async with _serve(application, _listen(host, port, "portal"), Protocol) as bound_port:
+        yield bound_port
 
 
 @contextlib.asynccontextmanager
-async def _serve(application: ASGIApp, listening: socket.socket, protocol: type[H11Protocol]) -> AsyncIterator[int]:
+async def _serve(application: ASGIApp, listener: socket.socket, protocol: type[H11Protocol]) -> AsyncIterator[int]:
     config = uvicorn.Config(
         application,
         lifespan="off",
@@ -60,15 +61,15 @@ async def _serve(application: ASGIApp, listening: socket.socket, protocol: type[
         access_log=False,
         http=protocol,  # httptools, the default if installed, does not limit the size of headers
         server_header=False,
-        # Clients can forge X-Forwarded-For; the login limits need the address of the connection.
+        # Clients can forge X-Forwarded-For, so the limit on failed logins needs the real peer address.
         proxy_headers=False,
-        timeout_keep_alive=_IDLE_S,
-        timeout_graceful_shutdown=_SHUTDOWN_S,
+        timeout_keep_alive=_KEEP_ALIVE_S,
+        timeout_graceful_shutdown=_SHUTDOWN_TIMEOUT_S,
     )
     server = _Server(config)
-    task = asyncio.create_task(server.serve([listening]), name="web")
+    task = asyncio.create_task(server.serve([listener]), name="web")
     try:
-        yield listening.getsockname()[1]
+        yield listener.getsockname()[1]
     finally:
         server.should_exit = True
         await task
@@ -78,47 +79,47 @@ def _listen(host: str, port: int, section: str) -> socket.socket:
     try:
         [(family, _, _, _, address), *_] = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         # `::` also accepts IPv4, as dual-stack clusters expect.
-        both = family == socket.AF_INET6 and address[0] == "::" and socket.has_dualstack_ipv6()
-        return socket.create_server(address[:2], family=family, dualstack_ipv6=both)
+        dual_stack = family == socket.AF_INET6 and address[0] == "::" and socket.has_dualstack_ipv6()
+        return socket.create_server(address[:2], family=family, dualstack_ipv6=dual_stack)
     except OSError as error:
         # create_server would repeat the address in the error text.
-        why = error.strerror if isinstance(error, socket.gaierror) else os.strerror(error.errno or 0)
+        reason = error.strerror if isinstance(error, socket.gaierror) else os.strerror(error.errno or 0)
         raise ConfigError(
-            f"{section}.host, {section}.port: cannot listen on {host}:{port}: {why}; "
+            f"{section}.host, {section}.port: cannot listen on {host}:{port}: {reason}; "
             "choose another port, or 0 for no server"
         ) from error
 
 
 class _BoundedProtocol(H11Protocol):
-    """uvicorn alone accepts any number of connections, and waits for ever for the end of a request.
+    """Adds a connection limit and a request timeout, both of which uvicorn's HTTP protocol lacks.
 
-    uvicorn does not document the members of its protocol; see docs/design/libraries.md.
+    This relies on undocumented members of uvicorn's protocol class; see docs/design/libraries.md.
     """
 
-    most: int
-    limit_s: float
+    max_connections: int
+    request_timeout_s: float
     _deadline: asyncio.TimerHandle
     idle_since: float | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._deadline = self.loop.call_later(self.limit_s, transport.abort)
-        if len(self.connections) > self.most:
-            self._close_one()
+        self._deadline = self.loop.call_later(self.request_timeout_s, transport.abort)
+        if len(self.connections) > self.max_connections:
+            self._evict_connection()
 
     def data_received(self, data: bytes) -> None:
         if self.idle_since is not None:
             self.idle_since = None
-            self._abort_in(self.limit_s)
+            self._abort_in(self.request_timeout_s)
         super().data_received(data)
 
     def on_response_complete(self) -> None:
         super().on_response_complete()
-        # uvicorn has no such timer if the connection is closing, or if the next request has already arrived.
+        # uvicorn starts no keep-alive timer if the connection is closing or the next request has already arrived.
         is_idle = self.timeout_keep_alive_task is not None
         self.idle_since = self.loop.time() if is_idle else None
-        # When it closes an idle connection, uvicorn waits for ever for a client that does not read the response.
-        self._abort_in(self.limit_s + (_IDLE_S if is_idle else 0))
+        # Idle connections need a deadline too: uvicorn's graceful close hangs if the client never reads the response.
+        self._abort_in(self.request_timeout_s + (_KEEP_ALIVE_S if is_idle else 0))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
@@ -128,21 +129,21 @@ class _BoundedProtocol(H11Protocol):
         self._deadline.cancel()
         self._deadline = self.loop.call_later(seconds, self.transport.abort)
 
-    def _close_one(self) -> None:
-        """Closes the connection that has been idle for longest, or else this one."""
+    def _evict_connection(self) -> None:
+        """Aborts the connection that has been idle longest, or this new connection if none is idle."""
         idle = {
-            each: each.idle_since
-            for each in self.connections
-            if isinstance(each, _BoundedProtocol) and each.idle_since is not None
+            connection: connection.idle_since
+            for connection in self.connections
+            if isinstance(connection, _BoundedProtocol) and connection.idle_since is not None
         }
-        closed = min(idle, key=idle.__getitem__, default=self)
-        closed.transport.abort()
-        # Further connections can arrive before its connection_lost is called.
-        self.connections.discard(closed)
+        evicted = min(idle, key=idle.__getitem__, default=self)
+        evicted.transport.abort()
+        # Remove it immediately, because more connections can arrive before its `connection_lost` is called.
+        self.connections.discard(evicted)
 
 
 class _Server(uvicorn.Server):
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Leaves signals to the replica, which stops this server last."""
+        """Installs no signal handlers. The replica handles signals itself, and stops this server last."""
         yield

@@ -1,1 +1,1 @@
-"""`relay demo --tenants`: customers with endpoints of their own, one of which has an outage."""
+"""`relay demo --tenants`: delivers to the endpoints of several customers, one of which has an outage."""

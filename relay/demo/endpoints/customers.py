@@ -16,28 +16,32 @@ DOWN = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
 
 
 @contextlib.asynccontextmanager
-async def serve_receivers(secrets: Mapping[str, str], tally: Counters) -> AsyncIterator[str]:
-    """Runs the customers' receiver, and yields the URL to which a customer's name is added.
+async def serve_receivers(secrets: Mapping[str, str], counters: Counters) -> AsyncIterator[str]:
+    """Runs the customers' receiver and yields its base URL. Append a customer's name to get their endpoint URL.
 
-    `tally` counts each request, and decides whether it is accepted.
+    `counters` records each request and decides whether to accept it.
     """
 
-    async def answer(reader: asyncio.StreamReader) -> bytes:
+    async def respond(reader: asyncio.StreamReader) -> bytes:
         line, _, head = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")
         customer, headers = line.split()[1].decode().removeprefix("/"), parse_headers(io.BytesIO(head))
         body = await reader.readexactly(int(headers["Content-Length"]))
         verified = check_signature(headers, body, [secret_bytes(secrets[customer])], time.time()) == VALID
-        sent = {name.lower(): value for name, value in headers.items()}
-        if "relay-test" in sent:  # from the portal, so the shop has not committed it
-            return DOWN if tally.outage else ACCEPTED
-        return ACCEPTED if tally.record_request(customer, sent, verified=verified, now_s=time.time()) else DOWN
+        lowercase_headers = {name.lower(): value for name, value in headers.items()}
+        if "relay-test" in lowercase_headers:  # a test event from the portal, which is not counted
+            return DOWN if counters.outage else ACCEPTED
+        return (
+            ACCEPTED
+            if counters.record_request(customer, lowercase_headers, verified=verified, now_s=time.time())
+            else DOWN
+        )
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        # Python 3.11 logs a traceback for a handler that ends as cancelled, as this one does at Ctrl-C.
+        # Suppress CancelledError, because Python 3.11 logs a traceback when Ctrl-C cancels a connection handler.
         with contextlib.closing(writer), contextlib.suppress(EOFError, ConnectionError, asyncio.CancelledError):
             while True:
-                writer.write(await answer(reader))
+                writer.write(await respond(reader))
 
-    # Not `async with`, which would wait for the connections of replicas that still run after an error.
+    # `async with` would wait for open connections, and so hang if replicas are still running after an error.
     with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
         yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"

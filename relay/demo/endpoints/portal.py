@@ -17,12 +17,15 @@ from relay.web.server import serve_portal
 
 @contextlib.asynccontextmanager
 async def serve_demo_portal(config: Path, variables: dict[str, str], tenant: str) -> AsyncIterator[str]:
-    """Yields a link for `tenant`. `variables` are those to which the section `endpoints` of `config` refers."""
+    """Serves the portal and yields a login link for `tenant`.
+
+    `variables` contains the environment variables that the `endpoints` section of `config` refers to.
+    """
 
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
         await portal.application(scope, receive, send)
 
-    # The portal needs its address, so it is made after the server has a port.
+    # The portal needs its own URL, so it is created after the server has bound a port.
     async with serve_portal(application, host="127.0.0.1", port=0, connections=100, request_s=60) as port:
         section = {"URL": f"http://127.0.0.1:{port}", "NAME": "Demo shop", "LINK_S": "1h"}
         settings = load(config, variables | {f"RELAY_PORTAL_{key}": value for key, value in section.items()})
@@ -31,10 +34,10 @@ async def serve_demo_portal(config: Path, variables: dict[str, str], tenant: str
             raise RelayError("the demo's configuration has no endpoints section")
         async with Database(settings.database.current_dsn, name="relay portal", pool_size=2) as database:
 
-            async def pool_of(_: str) -> Database:
+            async def get_pool(_: str) -> Database:
                 return database
 
-            portal = Portal(pool_of, policy, endpoints)
+            portal = Portal(get_pool, policy, endpoints)
             await database.wait_until_connected(60)
             sessions = PortalSessions(database, policy, PortalKeys(endpoints.keys))
             yield (await sessions.create_link(tenant, label=tenant)).url

@@ -1,4 +1,4 @@
-"""Compares what each customer got with what the shop committed for it."""
+"""Checks the requests that each customer received against the jobs that the shop committed for that customer."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -10,15 +10,15 @@ CUSTOMERS = ("acme", "globex", "initech", "umbrella")
 #: The customer whose receiver has an outage.
 OUTAGE_CUSTOMER = "initech"
 CATALOG = ("order.created", "order.paid", "order.shipped")
-#: The shop also writes this topic with a tenant. It is not in the catalogue, so no customer may get it.
+#: The shop inserts jobs with this topic for tenants too. It is not in the catalog, so no customer may receive them.
 INTERNAL_TOPIC = "order.scored"
-#: The headers that no customer may get, since they would tell it about the shop.
+#: Headers that must never be sent to a customer, because they expose the shop's internal data.
 PRIVATE_HEADERS = frozenset({"relay-sequence", "relay-tenant", "traceparent"})
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One job for a customer. `version` counts the jobs of its order from 1; `committed_s` is seconds since 1970."""
+    """One job for a customer. `version` numbers the jobs of each order from 1. `committed_s` is a Unix time."""
 
     tenant: str
     order: int
@@ -28,12 +28,14 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The result of the demo.
+    """The result of the tenants demo.
 
-    `leaked` requests had another customer's job, an internal topic or a private header. `unverified` ones were not
-    signed with the customer's own secret. `inversions` came before an earlier job of their order was accepted.
-    `held_up` jobs of the other customers did not arrive while the outage lasted, and `caught_up` jobs waited for its
-    end. The latency is that of the other customers.
+    Request counts: `leaked` requests contained another customer's job, an internal topic or a private header.
+    `unverified` requests were not signed with the customer's own secret. `inversions` arrived out of order. `refused`
+    requests were rejected during the outage.
+
+    `caught_up` is the number of jobs that were queued for the failing customer when its outage ended, and `held_up` is
+    the same number for all other customers. The latencies exclude the failing customer.
     """
 
     customers: int
@@ -52,9 +54,9 @@ class Summary:
 
     @property
     def passed(self) -> bool:
-        """Whether every promise was kept, through an outage that the relay has noticed."""
-        broken = self.lost + self.leaked + self.unverified + self.inversions + self.held_up
-        return broken == 0 and self.refused > 0 and self.caught_up > 0
+        """Whether all guarantees held, and the outage actually rejected requests and delayed jobs."""
+        violations = self.lost + self.leaked + self.unverified + self.inversions + self.held_up
+        return violations == 0 and self.refused > 0 and self.caught_up > 0
 
     def as_json(self) -> dict[str, object]:
         """Returns the fields by name, for `json.dumps`."""
@@ -63,7 +65,7 @@ class Summary:
 
 @dataclass(slots=True)
 class Counters:
-    """Counts jobs and requests. `waiting` has the jobs that were not accepted yet, by their idempotency keys."""
+    """Counts jobs and requests. `waiting` contains the jobs that have not been accepted yet, by idempotency key."""
 
     events: dict[str, Event] = field(default_factory=dict)
     waiting: dict[str, Event] = field(default_factory=dict)
@@ -77,14 +79,14 @@ class Counters:
     held_up: int = 0
     caught_up: int = 0
     _versions: Counter[tuple[str, int]] = field(default_factory=Counter)
-    _waits_ms: dict[bool, list[float]] = field(default_factory=lambda: {False: [], True: []})
+    _latencies_ms: dict[bool, list[float]] = field(default_factory=lambda: {False: [], True: []})
 
     def record_commit(self, key: str, event: Event) -> None:
-        """Counts a job that its customer must get."""
+        """Records a committed job, which its customer is expected to receive."""
         self.events[key] = self.waiting[key] = event
 
     def record_request(self, customer: str, headers: Mapping[str, str], *, verified: bool, now_s: float) -> bool:
-        """Counts a request, whose header names are in lower case. Returns whether the customer accepts it."""
+        """Records a request and returns whether the customer accepts it. Header names must be lowercase."""
         key = headers.get("idempotency-key", "")
         event = self.events.get(key)
         self.unverified += not verified
@@ -104,20 +106,20 @@ class Counters:
         self.inversions += event.version != self._versions[event.tenant, event.order] + 1
         self._versions[event.tenant, event.order] = event.version
         if event.tenant != OUTAGE_CUSTOMER:
-            self._waits_ms[self.outage].append((now_s - event.committed_s) * 1000)
+            self._latencies_ms[self.outage].append((now_s - event.committed_s) * 1000)
 
     def backlog(self) -> Counter[str]:
         """Returns the number of waiting jobs of each customer."""
         return Counter(event.tenant for event in self.waiting.values())
 
     def end_outage(self) -> None:
-        """Lets the unlucky customer accept again, and notes what waits at this moment."""
+        """Ends the outage, and records how many jobs are queued for the failing customer and for the others."""
         self.outage = False
         self.caught_up = self.backlog()[OUTAGE_CUSTOMER]
         self.held_up = len(self.waiting) - self.caught_up
 
     def summary(self) -> Summary:
-        usual, in_outage = (sorted(self._waits_ms[outage]) for outage in (False, True))
+        normal, in_outage = (sorted(self._latencies_ms[outage]) for outage in (False, True))
         return Summary(
             customers=len(CUSTOMERS),
             committed=len(self.events),
@@ -130,6 +132,6 @@ class Counters:
             refused=self.rejected.total(),
             held_up=self.held_up,
             caught_up=self.caught_up,
-            latency_ms=Latency(percentile(usual, 0.50), percentile(usual, 0.99)),
+            latency_ms=Latency(percentile(normal, 0.50), percentile(normal, 0.99)),
             latency_ms_in_outage=Latency(percentile(in_outage, 0.50), percentile(in_outage, 0.99)),
         )

@@ -1,4 +1,4 @@
-"""One run of the demo with tenants, from the first migration to the summary."""
+"""Runs the scenario of `relay demo --tenants`, from the migration to the summary."""
 
 import asyncio
 import secrets
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import psycopg
 
 from relay.demo.endpoints import portal
-from relay.demo.endpoints import view as drawing
+from relay.demo.endpoints import view as tenants_view
 from relay.demo.endpoints.customers import serve_receivers
 from relay.demo.endpoints.report import CATALOG, CUSTOMERS, OUTAGE_CUSTOMER, Counters, Summary
 from relay.demo.endpoints.shop import Shop
@@ -22,15 +22,15 @@ from relay.text.counts import pluralize
 KEY_VARIABLE = "DEMO_ENDPOINT_KEY"
 GRACE_S = 60.0
 ROUND_S = 0.05
-# The shares of the time before, during and after the outage.
+# The fractions of the demo's duration spent before, during and after the outage.
 BEFORE, DURING, AFTER = 0.25, 0.4, 0.35
 
 
 @dataclass
 class TenantsDemo:
-    """The demo's three parts: before, during and after the outage.
+    """Runs the demo in three phases: before, during and after one customer's outage.
 
-    Each part begins when the one before it has had its effect, so a slow machine only makes the demo longer.
+    The outage lasts until its effects are observed, so a slow machine only makes the demo take longer.
     """
 
     sandbox: Sandbox
@@ -58,51 +58,56 @@ class TenantsDemo:
             shop = Shop(connection, self.tally)
             await shop.set_up(url, signing_secrets)
             self.view.note(f"{pluralize(len(CUSTOMERS), 'customer')} have an endpoint, each with its own secret")
-            # A live table would redraw the link, which could then not be selected.
+            # Print the link outside the live table, whose redraws would make it impossible to select.
             print(
                 f"customer portal for {OUTAGE_CUSTOMER}, available until the demo ends (use --seconds 600 for more "
                 f"time):\n{link}",
                 flush=True,
             )
-            await self._play(fleet, shop)
+            await self._run_phases(fleet, shop)
             await fleet.stop_replicas()
         return self.tally.summary()
 
-    async def _play(self, fleet: Fleet, shop: Shop) -> None:
-        tally, self.start_s = self.tally, time.monotonic()
-        await self._trade(fleet, shop, BEFORE)
-        tally.outage = True
+    async def _run_phases(self, fleet: Fleet, shop: Shop) -> None:
+        counters, self.start_s = self.tally, time.monotonic()
+        await self._produce(fleet, shop, BEFORE)
+        counters.outage = True
         self.view.note(f"{OUTAGE_CUSTOMER}'s receiver is down")
-        await self._trade(fleet, shop, DURING)
-        await self._wait(fleet, lambda: tally.rejected.total() > 0 and tally.backlog().keys() == {OUTAGE_CUSTOMER})
-        tally.end_outage()
-        self.view.note(
-            f"{OUTAGE_CUSTOMER} is back; {pluralize(tally.caught_up, 'job')} queued for it, {tally.held_up} for others"
+        await self._produce(fleet, shop, DURING)
+        await self._wait_until(
+            fleet, lambda: counters.rejected.total() > 0 and counters.backlog().keys() == {OUTAGE_CUSTOMER}
         )
-        await self._trade(fleet, shop, AFTER)
-        await self._wait(fleet, lambda: not tally.waiting)
+        counters.end_outage()
+        self.view.note(
+            f"{OUTAGE_CUSTOMER} is back; {pluralize(counters.caught_up, 'job')} queued for it, "
+            f"{counters.held_up} for others"
+        )
+        await self._produce(fleet, shop, AFTER)
+        await self._wait_until(fleet, lambda: not counters.waiting)
 
-    async def _trade(self, fleet: Fleet, shop: Shop, share: float) -> None:
+    async def _produce(self, fleet: Fleet, shop: Shop, fraction: float) -> None:
         due_s = time.monotonic()
-        for _ in range(round(share * self.seconds / ROUND_S)):
+        for _ in range(round(fraction * self.seconds / ROUND_S)):
             await shop.change_orders()
             self._show(fleet)
             due_s += ROUND_S
             await asyncio.sleep(due_s - time.monotonic())
 
-    async def _wait(self, fleet: Fleet, done: Callable[[], bool]) -> None:
-        give_up = time.monotonic() + GRACE_S
-        while not done() and time.monotonic() < give_up:
+    async def _wait_until(self, fleet: Fleet, condition: Callable[[], bool]) -> None:
+        deadline_s = time.monotonic() + GRACE_S
+        while not condition() and time.monotonic() < deadline_s:
             await asyncio.sleep(ROUND_S)
             self._show(fleet)
 
     def _show(self, fleet: Fleet) -> None:
         fleet.check_running()
-        self.view.draw(time.monotonic() - self.start_s, drawing.headline(self.tally), drawing.table(self.tally))
+        self.view.draw(
+            time.monotonic() - self.start_s, tenants_view.headline(self.tally), tenants_view.table(self.tally)
+        )
 
 
 def configuration(dsn: str, receiver: str) -> dict[str, object]:
-    """Returns a configuration in which retries and probes take a second. The shop's own receiver gets every job."""
+    """Returns a configuration that caps retry and probe delays at 1 s. The `audit` destination receives every job."""
     return {
         "database": {"dsn": dsn},
         "destinations": {

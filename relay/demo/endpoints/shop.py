@@ -1,4 +1,4 @@
-"""The demo's application: adds its customers' endpoints, and inserts jobs with a tenant."""
+"""The producer of the tenants demo: adds an endpoint for each customer, and inserts jobs for those tenants."""
 
 import json
 import random
@@ -9,7 +9,7 @@ from collections import Counter
 from relay.demo.endpoints.report import CATALOG, CUSTOMERS, INTERNAL_TOPIC, Counters, Event
 from relay.demo.producer import Connection
 
-# All customers use the same entity keys.
+# The number of orders per customer. All customers use the same entity keys.
 ORDERS = 10
 INTERNAL_FRACTION = 0.1
 
@@ -19,28 +19,28 @@ INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, pa
 
 
 class Shop:
-    """Writes through one connection, so the ids of its jobs are in the order of commits."""
+    """The demo's application. It uses a single connection, so its job ids are in commit order."""
 
-    def __init__(self, connection: Connection, tally: Counters) -> None:
+    def __init__(self, connection: Connection, counters: Counters) -> None:
         self._connection = connection
-        self._tally = tally
+        self._counters = counters
         self._rng = random.Random()
         self._versions = Counter[tuple[str, int]]()
 
     async def set_up(self, url: str, secrets: dict[str, str]) -> None:
-        """Takes a role that may only insert jobs and manage endpoints, and adds an endpoint for each customer."""
+        """Switches to a role that can only insert jobs and manage endpoints, then adds an endpoint per customer."""
         await self._connection.execute(ROLE.encode())
         for customer, secret in secrets.items():
             await self._connection.execute(ADD.encode(), [customer, url + customer, secret])
 
     async def change_orders(self) -> None:
-        """Commits a job for each customer, and sometimes an internal one that no customer may get."""
+        """Commits a job for each customer, and occasionally an internal job that no customer may receive."""
         for customer in CUSTOMERS:
             order, key = self._rng.randint(1, ORDERS), uuid.uuid4().hex
             self._versions[customer, order] += 1
             version = self._versions[customer, order]
-            # Counted first, because the request can arrive before the answer to the INSERT.
-            self._tally.record_commit(key, Event(customer, order, version, time.time()))
+            # Record the job first, because its request can arrive before the INSERT returns.
+            self._counters.record_commit(key, Event(customer, order, version, time.time()))
             await self._insert(customer, CATALOG[(version - 1) % len(CATALOG)], order, key)
             if self._rng.random() < INTERNAL_FRACTION:
                 await self._insert(customer, INTERNAL_TOPIC, order, uuid.uuid4().hex)

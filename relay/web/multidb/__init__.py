@@ -1,1 +1,1 @@
-"""What the web server needs for several databases and for sleep: paths that name a database, and the wake request."""
+"""Web support for multi-database mode and sleeping databases: per-database URL paths and the wake request."""

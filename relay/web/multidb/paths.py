@@ -1,23 +1,24 @@
-"""Where a path names its database: after /v1 in the API, and after the dashboard's own path for a page."""
+"""Builds per-database URL paths: `/databases/NAME` follows `/v1` in API paths, and starts dashboard page paths."""
 
 import re
 from collections.abc import Iterable
 
 from starlette.routing import Route
 
-#: The path parameter.
+#: The name of the path parameter that contains the database name.
 DATABASE_PARAM = "database"
-_API = re.compile(r"(/api)?/v1(?=/)")
+_API_PREFIX = re.compile(r"(/api)?/v1(?=/)")
 
 
 def database_path(path: str, name: str) -> str:
-    """Returns a path below the dashboard's or the API's own for this database. The name "" changes nothing."""
-    at = found.end() if (found := _API.match(path)) else 0
-    return f"{path[:at]}/databases/{name}{path[at:]}" if name else path
+    """Inserts `/databases/NAME` into a relative dashboard or API path. An empty `name` leaves the path unchanged."""
+    prefix_end = match.end() if (match := _API_PREFIX.match(path)) else 0
+    return f"{path[:prefix_end]}/databases/{name}{path[prefix_end:]}" if name else path
 
 
 def per_database_routes(routes: Iterable[Route]) -> list[Route]:
-    """Returns routes with the same handlers, whose paths name a database."""
+    """Returns copies of `routes` with a database name parameter in their paths."""
     return [
-        Route(database_path(each.path, f"{{{DATABASE_PARAM}}}"), each.endpoint, methods=each.methods) for each in routes
+        Route(database_path(route.path, f"{{{DATABASE_PARAM}}}"), route.endpoint, methods=route.methods)
+        for route in routes
     ]

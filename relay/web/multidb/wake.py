@@ -1,4 +1,4 @@
-"""The wake request, with which an application says that it has committed a job to a sleeping database."""
+"""The wake endpoint, which an application calls after committing a job to a sleeping database."""
 
 import hmac
 from collections.abc import Callable, Sequence
@@ -13,20 +13,22 @@ from relay.model.multidb import UNKNOWN_DATABASE, WAKE_HEADER
 def routes(
     token: str | None, wake: Callable[[str], bool], stopping: Callable[[], bool] = lambda: False
 ) -> Sequence[Route]:
-    """Returns `POST /wake` and `POST /wake/{database}`; none without a token. They read no body and use no database.
+    """Returns the routes `POST /wake` and `POST /wake/{database}`, or no routes if `token` is None.
 
-    `wake` gets the name, which is empty for a single database. It must return at once, with False for an unknown name.
-    While the replica is `stopping`, it gets only the requests of applications, and must pass them on.
+    The handler reads no body and uses no database. It calls `wake` with the database name ("" in single-database mode).
+    `wake` must not block, and returns False for an unknown name. While the replica is stopping, wake requests from
+    other replicas are rejected, and `wake` must forward requests from applications.
     """
     if token is None:
         return []
-    known = token.encode()
+    expected = token.encode()
 
-    async def answer(request: Request) -> PlainTextResponse:
-        scheme, _, offered = request.headers.get("authorization", "").partition(" ")
-        # Wrong tokens block no address, unlike in the dashboard: one misconfigured application would delay the jobs of
-        # all others behind the same proxy. The token is checked first, so that nobody else learns which names exist.
-        if scheme.lower() != "bearer" or not hmac.compare_digest(offered.strip().encode(), known):
+    async def respond(request: Request) -> PlainTextResponse:
+        scheme, _, presented = request.headers.get("authorization", "").partition(" ")
+        # Unlike the dashboard, this does not block an address after wrong tokens: one misconfigured application would
+        # delay the jobs of all applications behind the same proxy. The token is checked before the database name, so
+        # that unauthenticated clients cannot discover which names exist.
+        if scheme.lower() != "bearer" or not hmac.compare_digest(presented.strip().encode(), expected):
             text = "send Authorization: Bearer TOKEN, with the value of web.wake_token\n"
             return PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
         if WAKE_HEADER in request.headers and stopping():
@@ -36,4 +38,4 @@ def routes(
             return PlainTextResponse(text, 404)
         return PlainTextResponse("", 202)
 
-    return [Route(path, answer, methods=["POST"]) for path in ("/wake", "/wake/{database}")]
+    return [Route(path, respond, methods=["POST"]) for path in ("/wake", "/wake/{database}")]

@@ -1,1 +1,1 @@
-"""The portal: the pages on which the customers of an application look after their endpoints."""
+"""The customer portal: web pages on which an application's customers manage their webhook endpoints."""

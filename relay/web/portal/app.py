@@ -1,4 +1,4 @@
-"""Combines the portal's routes into an application that serves nothing else."""
+"""Builds the portal's standalone ASGI application from its routes."""
 
 from typing import cast
 
@@ -22,16 +22,16 @@ from relay.web.portal.settings import SettingsPages
 from relay.web.portal.templating import Templating
 from relay.web.ui.environment import static_files
 
-#: How many connections the portal's server keeps open. In a replica, the portal's clients must not take the file
-#: descriptors of deliveries.
+#: The maximum number of open connections to the portal's server. Inside a replica, this stops portal clients from
+#: exhausting the file descriptors that deliveries need.
 MAX_CONNECTIONS = 256
 
 
 class Portal:
-    """The portal as an ASGI `application`. `pages` are its routes that need a session."""
+    """The customer portal. `application` is its ASGI application, and `pages` lists the routes that need a session."""
 
     def __init__(
-        self, pool_of: PoolGetter, policy: PortalPolicy, endpoints: EndpointPolicy, wake: Wake | None = None
+        self, get_pool: PoolGetter, policy: PortalPolicy, endpoints: EndpointPolicy, wake: Wake | None = None
     ) -> None:
         keys = PortalKeys(endpoints.keys)
         templating = Templating(policy, keys)
@@ -40,19 +40,19 @@ class Portal:
             *EndpointPages(endpoints, keys, templating).pages(),
             *EventPages(endpoints, keys, templating).pages(),
         ]
-        guard = Guard(policy, pool_of, ConnectionLimiter(MAX_CONNECTIONS), keys, templating, wake)
+        guard = Guard(policy, get_pool, ConnectionLimiter(MAX_CONNECTIONS), keys, templating, wake)
 
-        async def refused(request: Request, refusal: Exception) -> Response:
-            return guard.error_response(request, cast("HTTPException", refusal))
+        async def handle_http_error(request: Request, error: Exception) -> Response:
+            return guard.error_response(request, cast("HTTPException", error))
 
-        routed = Starlette(
+        app = Starlette(
             routes=[
                 Mount("/static", static_files("relay.web.portal")),
                 *login.routes(policy, guard, templating),
                 *map(guard.route, self.pages),
             ],
-            exception_handlers={HTTPException: refused},
+            exception_handlers={HTTPException: handle_http_error},
         )
-        # Such a redirect would name the host that the proxy has asked for.
-        routed.router.redirect_slashes = False
-        self.application: ASGIApp = PortalMiddleware(routed, policy)
+        # Behind a proxy, a trailing-slash redirect would point to the internal host name.
+        app.router.redirect_slashes = False
+        self.application: ASGIApp = PortalMiddleware(app, policy)

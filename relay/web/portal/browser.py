@@ -1,4 +1,4 @@
-"""What the portal tells a browser and believes of it: security headers, cookies, and the origin of forms."""
+"""Browser security for the portal: response headers, cookies and the origin check for forms."""
 
 import re
 from urllib.parse import parse_qsl
@@ -12,12 +12,12 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from relay.model.portal import Appearance, PortalPolicy
 from relay.web.admin.guard import read_body
 
-_MOST_FIELDS = 200
-_SESSION = re.compile("/s/([^/]+)")
+_MAX_FORM_FIELDS = 200
+_SESSION_PATH = re.compile("/s/([^/]+)")
 
 
 class PortalMiddleware:
-    """Adds the security headers to every response, and accepts each path with and without the portal's own."""
+    """Adds security headers to every response, and strips the portal's base path from request paths that include it."""
 
     def __init__(self, app: ASGIApp, policy: PortalPolicy) -> None:
         self._app = app
@@ -38,10 +38,10 @@ class PortalMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
 
-        async def sent(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
-                if "etag" in headers:  # a static file, which may be kept until a release changes it
+                if "etag" in headers:  # a static file, which browsers may cache if they revalidate it
                     headers["Cache-Control"] = "no-cache"
                 for name, value in self._headers.items():
                     headers.setdefault(name, value)
@@ -50,37 +50,40 @@ class PortalMiddleware:
         path = scope["path"]
         if f"{path}/".startswith(f"{self._base}/"):
             path = path.removeprefix(self._base) or "/"
-        await self._app({**scope, "path": path}, receive, sent)
+        await self._app({**scope, "path": path}, receive, send_with_headers)
 
 
 def appearance(request: Request) -> Appearance:
-    """Returns the theme and header options from a session's path or a link's query, so they need no session."""
-    session = _SESSION.match(request.scope["path"])
+    """Returns the theme and header options. They come from the URL path or query, so no session lookup is needed."""
+    session = _SESSION_PATH.match(request.scope["path"])
     return Appearance.parse(session[1] if session else request.query_params.get("look", ""))
 
 
 def set_cookie(response: Response, policy: PortalPolicy, name: str, value: str, *, path: str, max_age_s: float) -> None:
-    """Sets a cookie that scripts cannot read.
+    """Sets an HttpOnly cookie.
 
-    A frame on another site gets only cookies with SameSite=None. If third-party cookies are blocked, it gets only
-    partitioned ones, which the browser keeps apart for each site that embeds the portal.
+    A cross-site iframe receives only cookies with SameSite=None. If third-party cookies are blocked, they must also be
+    Partitioned, which makes the browser store them separately for each site that embeds the portal.
     """
     if policy.frame_ancestors:
-        scope = "SameSite=None; Secure; Partitioned"
+        attributes = "SameSite=None; Secure; Partitioned"
     else:
-        scope = "SameSite=Lax; Secure" if policy.url.startswith("https:") else "SameSite=Lax"
-    # starlette writes Partitioned only from Python 3.14 on.
-    response.headers.append("Set-Cookie", f"{name}={value}; Path={path}; Max-Age={max_age_s:.0f}; HttpOnly; {scope}")
+        attributes = "SameSite=Lax; Secure" if policy.url.startswith("https:") else "SameSite=Lax"
+    # Built manually, because Starlette supports the Partitioned attribute only on Python 3.14 and later.
+    response.headers.append(
+        "Set-Cookie", f"{name}={value}; Path={path}; Max-Age={max_age_s:.0f}; HttpOnly; {attributes}"
+    )
 
 
 async def read_form(request: Request, policy: PortalPolicy) -> QueryParams:
-    """Returns the fields of a form. Raises HTTPException unless a page of the portal's origin has sent it."""
-    # A proxy that sets `Referrer-Policy: no-referrer` makes Origin null. No page can set Sec-Fetch-Site.
+    """Returns the fields of a submitted form. Raises HTTPException if the request is cross-origin or too large."""
+    # Origin is null if a proxy sets `Referrer-Policy: no-referrer`, so also accept Sec-Fetch-Site, which a page cannot
+    # forge.
     if request.headers.get("origin") != policy.origin and request.headers.get("sec-fetch-site") != "same-origin":
         raise HTTPException(403, "This form was sent from another site.")
-    sent = (await read_body(request)).decode("utf-8", "replace")
+    body = (await read_body(request)).decode("utf-8", "replace")
     try:
-        fields = parse_qsl(sent, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
+        fields = parse_qsl(body, keep_blank_values=True, max_num_fields=_MAX_FORM_FIELDS)
     except ValueError:
-        raise HTTPException(400, f"This form has more than {_MOST_FIELDS} fields.") from None
+        raise HTTPException(400, f"This form has more than {_MAX_FORM_FIELDS} fields.") from None
     return QueryParams([(name, value.replace("\0", "").strip()) for name, value in fields])

@@ -1,4 +1,4 @@
-"""Limits how many of the portal's connections the requests for one of several databases can hold."""
+"""In multi-database mode, stops the requests for one database from using up the portal's HTTP connections."""
 
 import contextlib
 from collections import Counter
@@ -6,14 +6,15 @@ from collections.abc import Iterator
 
 from starlette.exceptions import HTTPException
 
-# A fixed limit for each database would not do, since the databases of a server fail together.
-_FREE_FOR_EACH_HELD = 4
+# A database's limit shrinks with the number of free connections. A fixed limit per database would not be enough,
+# because all databases on a server can hang at the same time.
+_FREE_TO_HELD_RATIO = 4
 
 
 class ConnectionLimiter:
-    """Counts the requests of each database. One may hold at most a quarter as many `connections` as are free.
+    """Limits each database's concurrent requests to about a quarter of the number of free connections.
 
-    A single database, named "", may hold all.
+    In single-database mode, where the database name is "", there is no limit.
     """
 
     def __init__(self, connections: int) -> None:
@@ -22,8 +23,8 @@ class ConnectionLimiter:
 
     @contextlib.contextmanager
     def acquire(self, database: str) -> Iterator[None]:
-        """A context that counts a request as open. Raises HTTPException 503 if the database has used up its share."""
-        if database and self._held[database] * _FREE_FOR_EACH_HELD > max(self._free, 0):
+        """Counts a request while the context is open. Raises HTTPException 503 if the database is at its limit."""
+        if database and self._held[database] * _FREE_TO_HELD_RATIO > max(self._free, 0):
             raise HTTPException(503, "Try again in a minute.")
         self._held[database] += 1
         self._free -= 1

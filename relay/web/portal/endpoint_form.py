@@ -14,7 +14,7 @@ from relay.web.portal.request import PortalRequest
 
 @dataclass(frozen=True, slots=True)
 class EndpointForm:
-    """The fields as they are typed. `key` lets a form that is sent twice add one endpoint."""
+    """The raw input of the form. `key` is an idempotency key, so that submitting twice adds only one endpoint."""
 
     url: str = field(default="", repr=False)
     description: str = ""
@@ -27,9 +27,9 @@ class EndpointForm:
 
     @classmethod
     def from_endpoint(cls, endpoint: Endpoint) -> Self:
-        """Returns the form for an endpoint. The values of its headers are never shown."""
-        written = endpoint.filter_text or ""
-        return cls(endpoint.url or "", endpoint.description, tuple(endpoint.topics), written, endpoint.on_dead)
+        """Returns the form prefilled from an endpoint. Header values are secret, so they are left out."""
+        filter_text = endpoint.filter_text or ""
+        return cls(endpoint.url or "", endpoint.description, tuple(endpoint.topics), filter_text, endpoint.on_dead)
 
     @classmethod
     def from_request(cls, request: PortalRequest) -> Self:
@@ -47,7 +47,7 @@ class EndpointForm:
         )
 
     def to_fields(self) -> EndpointFields:
-        """Returns the change that the form asks for. Raises InvalidFieldError."""
+        """Converts the input to endpoint fields. Raises InvalidFieldError if the topics or headers are invalid."""
         if not self.topics:
             raise InvalidFieldError("topics", "choose at least one")
         return EndpointFields(
@@ -55,16 +55,22 @@ class EndpointForm:
         )
 
     def to_update(self, endpoint: Endpoint) -> EndpointFields:
-        """Returns `fields` without a valid filter that is unchanged. As it is shown, it may not fit the database."""
+        """Like `to_fields`, but omits the filter if it is valid and unchanged.
+
+        The form shows a reformatted copy of the stored filter, which the database might not be able to store.
+        """
         if self.filter != endpoint.filter_text:
             return self.to_fields()
         validate_filter(self.filter, stored=endpoint.fault is None)
         return replace(self.to_fields(), filter=None)
 
     def check_keeps_headers(self, endpoint: Endpoint, policy: EndpointPolicy) -> None:
-        """Raises InvalidFieldError if saving would remove headers unasked, whose values nobody can look up."""
-        left_alone = endpoint.header_names and self._headers() is None
-        if left_alone and url_origin(validate_url(self.url, policy)) != endpoint.origin:
+        """Raises InvalidFieldError if a change of the URL's origin would silently drop the saved headers.
+
+        Header values are never displayed, so the customer could not look them up to enter them again.
+        """
+        keeps_headers = endpoint.header_names and self._headers() is None
+        if keeps_headers and url_origin(validate_url(self.url, policy)) != endpoint.origin:
             raise InvalidFieldError(
                 "headers",
                 "the URL's scheme, host or port changed, so the saved headers cannot be reused; "
@@ -72,7 +78,7 @@ class EndpointForm:
             )
 
     def with_new_key(self) -> Self:
-        """Returns the same input as a form that has added nothing yet."""
+        """Returns a copy with a new idempotency key, so that submitting it adds another endpoint."""
         return replace(self, key=secrets.token_hex(16))
 
     def _headers(self) -> dict[str, str] | None:

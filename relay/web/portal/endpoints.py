@@ -1,4 +1,4 @@
-"""The pages for a customer's endpoints, and the catalogue."""
+"""The portal pages for a customer's endpoints and for the topic catalog."""
 
 from starlette.responses import Response
 
@@ -9,26 +9,26 @@ from relay.web.portal.guard import PageRoute
 from relay.web.portal.pages import CHANGE_FAILED_MESSAGE, Pages, conflict_on_error
 from relay.web.portal.request import PortalRequest
 
-_RECENT = 10
+_RECENT_JOBS_LIMIT = 10
 
 
 class EndpointPages(Pages):
     """Lists, tests, pauses and deletes endpoints, and rotates their secrets."""
 
     def pages(self) -> list[PageRoute]:
-        one = "/endpoints/{endpoint}"
+        endpoint_path = "/endpoints/{endpoint}"
         return [
             PageRoute("GET", "/", self._list),
             PageRoute("GET", "/topics", self._topics),
-            PageRoute("GET", one, self._show),
-            PageRoute("GET", f"{one}/secret", self._secret, requires_write=True),
-            PageRoute("POST", f"{one}/secret", self._rotate),
-            PageRoute("GET", f"{one}/test", self._test_form, requires_write=True),
-            PageRoute("POST", f"{one}/test", self._test),
-            PageRoute("POST", f"{one}/pause", self._pause),
-            PageRoute("POST", f"{one}/enable", self._enable),
-            PageRoute("GET", f"{one}/delete", self._confirm_deletion, requires_write=True),
-            PageRoute("POST", f"{one}/delete", self._delete),
+            PageRoute("GET", endpoint_path, self._show),
+            PageRoute("GET", f"{endpoint_path}/secret", self._secret, requires_write=True),
+            PageRoute("POST", f"{endpoint_path}/secret", self._rotate),
+            PageRoute("GET", f"{endpoint_path}/test", self._test_form, requires_write=True),
+            PageRoute("POST", f"{endpoint_path}/test", self._test),
+            PageRoute("POST", f"{endpoint_path}/pause", self._pause),
+            PageRoute("POST", f"{endpoint_path}/enable", self._enable),
+            PageRoute("GET", f"{endpoint_path}/delete", self._confirm_deletion, requires_write=True),
+            PageRoute("POST", f"{endpoint_path}/delete", self._delete),
         ]
 
     async def _list(self, request: PortalRequest) -> Response:
@@ -41,7 +41,7 @@ class EndpointPages(Pages):
         )
 
     async def _outcomes(self, request: PortalRequest) -> dict[str, outcomes.RecentOutcomes]:
-        return {each.endpoint: each for each in (await outcomes.recent_outcomes(self.scope(request))).outcomes}
+        return {recent.endpoint: recent for recent in (await outcomes.recent_outcomes(self.scope(request))).outcomes}
 
     async def _topics(self, request: PortalRequest) -> Response:
         return self.templating.page(request, "topics.html", topics=await catalog.list_topics(request.pool))
@@ -56,7 +56,7 @@ class EndpointPages(Pages):
             outcomes=await self._outcomes(request),
             waits=await retrying.find_waits(scope, endpoint.name),
             blocked_entities=await waiting.blocked_entities(scope, endpoint),
-            recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), limit=_RECENT),
+            recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), limit=_RECENT_JOBS_LIMIT),
             policy=self.policy,
         )
 
@@ -68,7 +68,7 @@ class EndpointPages(Pages):
     async def _rotate(self, request: PortalRequest) -> Response:
         scope, name = self.scope(request), request.path_params["endpoint"]
         current = (await secret_rotation.show_secret(scope, name)).secret
-        # A form that is sent again would replace a secret that the customer may just have put into their code.
+        # Ignore a resubmitted form, which would replace a new secret that the customer may already have deployed.
         if request.field("replacing") not in {"", request.fingerprint(current)}:
             return request.redirect(f"/endpoints/{name}/secret", done="outdated")
         with conflict_on_error(CHANGE_FAILED_MESSAGE):
@@ -79,7 +79,9 @@ class EndpointPages(Pages):
 
     async def _test_form(self, request: PortalRequest) -> Response:
         endpoint = await self.endpoint(request)
-        topics = [each.name for each in await catalog.list_topics(request.pool) if matches(endpoint.topics, each.name)]
+        topics = [
+            topic.name for topic in await catalog.list_topics(request.pool) if matches(endpoint.topics, topic.name)
+        ]
         result = result_token.decode(self.keys, request, request.field("result"))
         return self.templating.page(request, "test.html", endpoint=endpoint, topics=topics, result=result)
 

@@ -1,4 +1,4 @@
-"""The pages on which a customer finds, retries, resends and skips events. An event is a job of one of its endpoints."""
+"""The portal pages that list, retry, resend and skip events. "Event" is the portal's term for an endpoint's job."""
 
 import re
 from datetime import UTC, datetime, timedelta
@@ -18,29 +18,29 @@ from relay.web.portal.pages import Pages, conflict_on_error, parse_time_field
 from relay.web.portal.request import PortalRequest
 
 _FILTERS = ("endpoint", "topic", "entity", "key", "since", "until", "status")
-_PER_PAGE = 25
+_PAGE_SIZE = 25
 _TIME_OF_DAY = re.compile(r"[T ]\d\d:\d\d(?P<seconds>:\d\d)?$")
 
 
-def _until(request: PortalRequest) -> datetime | timedelta | None:
-    """Returns the end of the range. A browser's field names a minute or a second, and all of it is meant."""
-    until, named = parse_time_field(request, "until"), _TIME_OF_DAY.search(request.field("until"))
-    if not (named and isinstance(until, datetime)):
+def _parse_until(request: PortalRequest) -> datetime | timedelta | None:
+    """Parses the `until` field. The bound is inclusive, so it extends to the end of the given minute or second."""
+    until, time_of_day = parse_time_field(request, "until"), _TIME_OF_DAY.search(request.field("until"))
+    if not (time_of_day and isinstance(until, datetime)):
         return until
-    return until.replace(second=until.second if named["seconds"] else 59, microsecond=999_999)
+    return until.replace(second=until.second if time_of_day["seconds"] else 59, microsecond=999_999)
 
 
-async def _requests(database: Database, job_id: int) -> Story:
-    """Returns a job's story with only its requests. Its waits would show the operator's reasons and other jobs' ids."""
-    found = await load_records(database, [job_id])
-    if not found:
+async def _load_request_timeline(database: Database, job_id: int) -> Story:
+    """Returns a job's timeline without its waiting periods, which would expose operator notes and other jobs' ids."""
+    records = await load_records(database, [job_id])
+    if not records:
         return Story()
-    requests = number_requests(found[0])
-    return Story(requests=requests, forgotten_requests=count_pruned_requests(found[0], requests))
+    requests = number_requests(records[0])
+    return Story(requests=requests, forgotten_requests=count_pruned_requests(records[0], requests))
 
 
 class EventPages(Pages):
-    """The portal's pages for events. No page and no URL has a job's id; see `PortalKeys.hide`."""
+    """The event pages. Job ids appear in pages and URLs only in encrypted form; see `PortalKeys.encrypt_text`."""
 
     def pages(self) -> list[PageRoute]:
         return [
@@ -56,25 +56,25 @@ class EventPages(Pages):
         ]
 
     async def _list(self, request: PortalRequest) -> Response:
-        wanted = history.JobFilter(
+        job_filter = history.JobFilter(
             endpoint=request.field("endpoint") or None,
             topic=request.field("topic") or None,
             entity_key=request.field("entity") or None,
             idempotency_key=request.field("key") or None,
             status=STATUSES.get(request.field("status")),
             since=parse_time_field(request, "since"),
-            until=_until(request),
+            until=_parse_until(request),
         )
-        found = await history.list_jobs(self.scope(request), wanted, limit=_PER_PAGE, cursor=self.cursor(request))
+        page = await history.list_jobs(self.scope(request), job_filter, limit=_PAGE_SIZE, cursor=self.cursor(request))
         return self.templating.page(
             request,
             "events.html",
-            jobs=found.jobs,
-            open_jobs=found.open_jobs,
-            after=found.cursor and self.keys.encrypt_text(request.tenant_key, found.cursor),
+            jobs=page.jobs,
+            open_jobs=page.open_jobs,
+            after=page.cursor and self.keys.encrypt_text(request.tenant_key, page.cursor),
             query={name: request.field(name) for name in _FILTERS},
-            endpoints={each.name: each for each in await self.endpoints(request)},
-            topics=[each.name for each in await catalog.list_topics(request.pool)],
+            endpoints={endpoint.name: endpoint for endpoint in await self.endpoints(request)},
+            topics=[topic.name for topic in await catalog.list_topics(request.pool)],
         )
 
     def _job_id(self, request: PortalRequest) -> int:
@@ -93,7 +93,7 @@ class EventPages(Pages):
             "event.html",
             details=details,
             job=details.job,
-            story=await _requests(scope.database, details.job.id),
+            story=await _load_request_timeline(scope.database, details.job.id),
             endpoint=endpoint,
             waits=await retrying.find_waits(scope, details.job.endpoint),
             lane_front=lane_front,
@@ -114,8 +114,8 @@ class EventPages(Pages):
         name = request.path_params["endpoint"]
         with conflict_on_error("Deliveries to this endpoint are suspended. Reopen it to see why."):
             retried = await retrying.retry_endpoint(self.scope(request), name)
-        ended_a_wait = retried.retried or retried.more or retried.probe
-        return request.redirect(f"/endpoints/{name}", done="retried" if ended_a_wait else "due")
+        expedited = retried.retried or retried.more or retried.probe
+        return request.redirect(f"/endpoints/{name}", done="retried" if expedited else "due")
 
     async def _confirm_skip(self, request: PortalRequest) -> Response:
         job = await history.find_job(self.scope(request), self._job_id(request))
@@ -130,8 +130,8 @@ class EventPages(Pages):
 
     async def _resend_form(self, request: PortalRequest) -> Response:
         yesterday = request.session.now - timedelta(days=1)
-        first = await resending.earliest_dead_at(self.scope(request), (await self.endpoint(request)).name)
-        since = min(first or yesterday, yesterday).astimezone(UTC)
+        earliest_dead_at = await resending.earliest_dead_at(self.scope(request), (await self.endpoint(request)).name)
+        since = min(earliest_dead_at or yesterday, yesterday).astimezone(UTC)
         return await self._resend_page(request, f"{since:%Y-%m-%dT%H:%M}", None)
 
     async def _resend_failed(self, request: PortalRequest) -> Response:

@@ -1,7 +1,8 @@
-"""Stands before every page: finds the session, limits rates, checks forms, and turns errors into pages.
+"""Wraps every portal page with session lookup, rate limits, CSRF checks and error handling.
 
-Each session has a path of its own, /s/NAME, and a cookie for that path. So two tenants can be open in one browser, and
-a form never acts for another tenant than the one whose page showed it. Only a token says which database is meant.
+Each session has its own path, /s/NAME, and a cookie scoped to that path. One browser can therefore have several tenants
+open, and a form always applies to the tenant whose page displayed it. The database is determined only by the token,
+never by the URL.
 """
 
 import contextlib
@@ -35,17 +36,17 @@ from relay.web.portal.request import FORM_TOKEN, PortalRequest
 from relay.web.portal.templating import Templating
 
 COOKIE = "portal_session"
-_TYPED = {"url": "URL", "description": "Description", "filter": "Filter"}
+_UNSAVED_FIELD_LABELS = {"url": "URL", "description": "Description", "filter": "Filter"}
 
 Handler = Callable[[Request], Awaitable[Response]]
-#: Returns the pool of the database with a name. Raises NotFoundError.
+#: Returns the connection pool of the named database. Raises NotFoundError if the name is unknown.
 PoolGetter = Callable[[str], Awaitable[Database]]
-#: Tells the replica that the database with a name, which may sleep, has changed.
+#: Wakes the named database after a change, in case the replica has put it to sleep.
 Wake = Callable[[str], object]
 
 
 class TokenDatabase(NamedTuple):
-    """The database that a token names."""
+    """The database that a token belongs to, with its connection pool and session store."""
 
     database: str
     pool: Database
@@ -53,7 +54,7 @@ class TokenDatabase(NamedTuple):
 
 
 class PageRoute(NamedTuple):
-    """A route below a session's path. A read-only session gets no POST, and no page that is `requires_write`."""
+    """A route under a session's path. Read-only sessions are denied all POST and `requires_write` routes."""
 
     method: str
     path: str
@@ -62,71 +63,83 @@ class PageRoute(NamedTuple):
 
 
 def derive_form_token(token: str) -> str:
-    """Returns what the forms of a session must send. Another site can neither read nor compute it."""
+    """Derives the CSRF token from a session token. Another site can neither read nor compute it."""
     return hmac.digest(token.encode(), b"form", "sha256").hex()
 
 
 class Guard:
-    """Wraps handlers. A request without a token that the relay has issued costs no query."""
+    """Authenticates and rate-limits portal requests. A missing or forged token is rejected without a database query."""
 
     def __init__(
         self,
         policy: PortalPolicy,
-        pool_of: PoolGetter,
-        shares: ConnectionLimiter,
+        get_pool: PoolGetter,
+        connection_limiter: ConnectionLimiter,
         keys: PortalKeys,
         templating: Templating,
         wake: Wake | None,
     ) -> None:
         self._wake = wake
         self._policy = policy
-        self._pool_of = pool_of
-        self._shares = shares
+        self._get_pool = get_pool
+        self._connection_limiter = connection_limiter
         self._keys = keys
         self._templating = templating
-        self._tokens = RateLimiter(policy.requests_per_minute)
-        self._tenants = RateLimiter(policy.requests_per_minute)
+        self._token_limiter = RateLimiter(policy.requests_per_minute)
+        self._tenant_limiter = RateLimiter(policy.requests_per_minute)
 
     @contextlib.asynccontextmanager
     async def admit(self, token: str) -> AsyncIterator[TokenDatabase | None]:
-        """Yields the database to ask about a token; None for an invented token, and for a database that is not known.
+        """Yields the database in which to look up `token`, or None if the token is forged or its database is unknown.
 
-        Raises HTTPException 429 if the token is offered too often, and 503 if too many requests wait for its database.
+        Raises HTTPException 429 if the token exceeds its rate limit, and 503 if its database has too many open
+        requests.
         """
         name, pool = self._keys.token_database(token), None
         if name is not None:
             with contextlib.suppress(NotFoundError):
-                pool = await self._pool_of(name)
+                pool = await self._get_pool(name)
         if name is None or pool is None:
             yield None
             return
         CURRENT_DATABASE.set(name)
-        self._tokens.take(token, time.monotonic())
-        with self._shares.acquire(name):
+        self._token_limiter.take(token, time.monotonic())
+        with self._connection_limiter.acquire(name):
             yield TokenDatabase(name, pool, PortalSessions(pool, self._policy, self._keys, name))
 
     def route(self, page: PageRoute) -> Route:
         """Returns the route of a page that needs a session."""
 
-        async def answer(request: Request) -> Response:
+        async def respond(request: Request) -> Response:
             token = request.cookies.get(COOKIE, "")
-            async with self.admit(token) as found:
-                return self.session_ended(request) if found is None else await self._answer(page, request, token, found)
+            async with self.admit(token) as target:
+                return (
+                    self.session_ended(request)
+                    if target is None
+                    else await self._serve_page(page, request, token, target)
+                )
 
-        return Route("/s/{session}" + page.path, self.handle_errors(answer), methods=[page.method])
+        return Route("/s/{session}" + page.path, self.handle_errors(respond), methods=[page.method])
 
-    async def _answer(self, page: PageRoute, request: Request, token: str, found: TokenDatabase) -> Response:
-        session, appearance = await found.sessions.find(token), browser.appearance(request)
+    async def _serve_page(self, page: PageRoute, request: Request, token: str, target: TokenDatabase) -> Response:
+        session, appearance = await target.sessions.find(token), browser.appearance(request)
         if session is None or appearance.path_segment(session.name) != request.path_params["session"]:
             return self.session_ended(request)
         if session.expired:
-            return self.session_ended(request, session.return_url, await self._typed(request, token))
+            return self.session_ended(request, session.return_url, await self._unsaved_input(request, token))
         form_token = derive_form_token(token)
         fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
         portal_request = PortalRequest(
-            found.database, found.pool, session, request.path_params, fields, form_token, self._policy.base, appearance
+            target.database,
+            target.pool,
+            session,
+            request.path_params,
+            fields,
+            form_token,
+            self._policy.base,
+            appearance,
         )
-        self._tenants.take(portal_request.tenant_key, time.monotonic())
+        self._tenant_limiter.take(portal_request.tenant_key, time.monotonic())
         request.state.portal_request = portal_request
         if session.read_only and (page.requires_write or page.method == "POST"):
             raise HTTPException(403, "Your access is read-only. You cannot make changes or view secrets.")
@@ -138,23 +151,27 @@ class Guard:
             with translate_text_errors(portal_request.inputs):
                 return await page.handler(portal_request)
         finally:
-            # A change that fails may have committed a part.
+            # Wake the database even after an error, because part of the change may have been committed.
             if self._wake and page.method == "POST":
-                self._wake(found.database)
+                self._wake(target.database)
 
-    async def _typed(self, request: Request, token: str) -> dict[str, str]:
-        """Returns by label what was typed into a form of an expired session. Headers are never shown again."""
+    async def _unsaved_input(self, request: Request, token: str) -> dict[str, str]:
+        """Returns the input of a form submitted after its session expired, by field label. Omits the secret headers."""
         fields = await browser.read_form(request, self._policy) if request.method == "POST" else QueryParams()
         if not hmac.compare_digest(fields.get(FORM_TOKEN, "").encode(), derive_form_token(token).encode()):
             return {}
-        return {label: fields[name] for name, label in _TYPED.items() if fields.get(name)}
+        return {label: fields[name] for name, label in _UNSAVED_FIELD_LABELS.items() if fields.get(name)}
 
     def session_ended(
         self, request: Request, return_url: str | None = None, typed: dict[str, str] | None = None
     ) -> Response:
-        """Leads a browser without a session back to the application. It shows `typed`, so that nothing is lost."""
+        """Responds to a request without a valid session, by redirecting or linking back to the application.
+
+        `typed` is unsaved form input, which the page displays so that the customer can copy it.
+        """
         return_url = return_url or self._policy.return_url
-        # A redirect would load the application into its own frame, and `form-action` forbids it after a form.
+        # Redirect only top-level GET requests. In an iframe, a redirect would nest the application inside itself, and
+        # after a form submission, the CSP's `form-action` would block it.
         if return_url and request.method == "GET" and request.headers.get("sec-fetch-dest") == "document":
             return RedirectResponse(return_url, 303)
         appearance, unsaved = browser.appearance(request), request.method == "POST"
@@ -163,38 +180,40 @@ class Guard:
         )
 
     def handle_errors(self, handler: Handler) -> Handler:
-        """Wraps a handler, so that a customer sees neither a traceback nor the text of an operator's error."""
+        """Turns a handler's exceptions into error pages, which hide tracebacks and messages meant for operators."""
 
-        async def answer(request: Request) -> Response:
-            CURRENT_DATABASE.set("")  # a request can inherit the context of an earlier one on its connection
+        async def wrapper(request: Request) -> Response:
+            CURRENT_DATABASE.set("")  # clear a value inherited from an earlier request on the same connection
             try:
                 return await handler(request)
-            except HTTPException as refusal:
-                return self.error_response(request, refusal)
+            except HTTPException as http_error:
+                return self.error_response(request, http_error)
             except (NotFoundError, InvalidFieldError) as error:
                 is_invalid = isinstance(error, InvalidFieldError)
                 return self.error_response(
                     request, HTTPException(400, str(error)) if is_invalid else HTTPException(404)
                 )
             except QuotaExceededError as error:
-                sentence = f"You have reached the hourly limit. Try again in {format_duration(error.retry_after_s)}."
-                wait = {"Retry-After": str(math.ceil(error.retry_after_s))}
-                return self.error_response(request, HTTPException(429, sentence, wait))
+                message = f"You have reached the hourly limit. Try again in {format_duration(error.retry_after_s)}."
+                headers = {"Retry-After": str(math.ceil(error.retry_after_s))}
+                return self.error_response(request, HTTPException(429, message, headers))
             except (RelayError, *DATABASE_ERRORS) as error:
-                why = f"endpoints.proxy does not work: {error.why}" if isinstance(error, ProxyDownError) else str(error)
-                event(logging.WARNING, "portal_unavailable", why=why.partition("\n")[0])
+                reason = (
+                    f"endpoints.proxy does not work: {error.why}" if isinstance(error, ProxyDownError) else str(error)
+                )
+                event(logging.WARNING, "portal_unavailable", why=reason.partition("\n")[0])
                 return self.error_response(request, HTTPException(503, "Try again in a minute."))
-            except Exception as bug:  # noqa: BLE001 - a bug fails one response, not the process
+            except Exception as bug:  # noqa: BLE001 - log any unexpected error and show a generic error page
                 event(logging.ERROR, "page_crashed", path=request.url.path, exc_info=bug)
                 return self.error_response(request, HTTPException(500, "An internal error occurred. Try again later."))
 
-        return answer
+        return wrapper
 
-    def error_response(self, request: Request, refusal: HTTPException) -> Response:
+    def error_response(self, request: Request, http_error: HTTPException) -> Response:
         """Returns the page for an HTTPException."""
         portal_request = getattr(request.state, "portal_request", None)
-        answer = self._templating.error(
-            portal_request, refusal.status_code, refusal.detail, browser.appearance(request)
+        response = self._templating.error(
+            portal_request, http_error.status_code, http_error.detail, browser.appearance(request)
         )
-        answer.headers.update(refusal.headers or {})
-        return answer
+        response.headers.update(http_error.headers or {})
+        return response

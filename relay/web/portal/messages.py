@@ -1,4 +1,4 @@
-"""The customer's words for states and failures. No text that was written for the operator reaches a page."""
+"""Customer-facing text for states and failures. Messages written for operators must never appear in the portal."""
 
 import itertools
 import json
@@ -20,13 +20,13 @@ from relay.model.timeline import SentRequest, Story
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
-from relay.operator.timeline import wording as story_wording
+from relay.operator.timeline import wording as timeline_wording
 from relay.rules.diagnosis import destination_condition
 from relay.rules.state_labels import RETRYING, Label, state_label
 from relay.text.counts import format_topics, pluralize
 from relay.text.times import exact_duration
 
-#: The statuses of jobs by the word that a URL has for them.
+#: Maps the values of the `status` query parameter to job statuses.
 STATUSES = {
     "delivered": "done",
     "failed": "dead",
@@ -36,7 +36,7 @@ STATUSES = {
 }
 # "Dead" is the operator's term. Customers see the same label as operators for every other state.
 _FAILED = Label("Failed", "bad")
-_WORDS: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
+_ERROR_MESSAGES: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
     FailureCode.STATUS: "{detail}",
     FailureCode.TIMED_OUT: "{detail}",
     FailureCode.UNRESOLVED: "{detail}",
@@ -55,10 +55,10 @@ _WORDS: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
     FieldErrorCode.INVALID: "Correct the highlighted field.",
     FieldErrorCode.LIMIT_REACHED: "You have reached the endpoint limit. Delete an endpoint first.",
 }
-# Indenting takes time in proportion to the size, and so does a browser.
-_INDENTED_CHARACTERS = 65_536
+# Longer JSON is not indented, because the time to indent and to render it grows with its size.
+_MAX_JSON_CHARS = 65_536
 _JSON_PART = re.compile(r'"(?:[^"\\]|\\.)*"|[{\[]\s*[}\]]|[{}\[\],:]|[^\s{}\[\],:"]+')
-_DEEPEST_INDENT = 16
+_MAX_INDENT_DEPTH = 16
 
 
 def status_label(status: str, attempts: int = 0) -> Label:
@@ -88,49 +88,52 @@ def endpoint_label(endpoint: Endpoint) -> Label:
 
 
 def describe_retrying(endpoint: Endpoint) -> str:
-    """Returns which events have failed and are tried again."""
+    """Describes the events that are being retried, by their topics."""
     return f"events with {format_topics(endpoint.retried_topics)}"
 
 
 def describe_throttle(endpoint: Endpoint) -> str | None:
-    """Returns how much is sent to an endpoint that is at its capacity."""
+    """Describes the adaptive limit of a throttled endpoint. Returns None if the endpoint is not throttled."""
     return destination_condition.format_learned_limit(endpoint.learned) if endpoint.learned else None
 
 
 def outcome_labels(recent: RecentOutcomes) -> list[Label]:
-    """Returns a badge for each outcome that the recent events of an endpoint had, or else one for those that wait."""
+    """Returns a count badge per outcome of an endpoint's recent events, or a "waiting" badge if none has an outcome."""
     counts = ((recent.delivered, status_label("done")), (recent.dead, _FAILED), (recent.retrying, RETRYING))
     labels = [Label(f"{count} {label.text.lower()}", label.tone) for count, label in counts if count]
     return labels if labels or not recent.waiting else [Label(f"{recent.waiting} waiting", "info")]
 
 
 def format_attempt(number: int, job: EndpointJob) -> str:
-    """Returns a text such as `4 of 12`. The limit may have been higher, and an interrupted last attempt is repeated."""
+    """Formats an attempt number, such as `4 of 12`.
+
+    `number` can exceed `max_attempts` if the limit was lowered, or if an interrupted last attempt was repeated.
+    """
     return f"{number} of {max(number, job.max_attempts)}"
 
 
 def attempts_left(job: EndpointJob) -> str:
     """Returns a text such as `8 of 12` for a waiting event."""
-    return story_wording.attempts_left(job.attempts, job.max_attempts)
+    return timeline_wording.attempts_left(job.attempts, job.max_attempts)
 
 
 def find_request(story: Story, ended_at: datetime, attempt_number: int) -> SentRequest | None:
-    """Returns the numbered request that ended then; None if it was deleted while the page was read."""
-    return next((each for each in story.requests if (each.ended_at, each.attempt) == (ended_at, attempt_number)), None)
+    """Finds an attempt's request in the timeline. Returns None if it was pruned while the page was loading."""
+    return next((sent for sent in story.requests if (sent.ended_at, sent.attempt) == (ended_at, attempt_number)), None)
 
 
 def pruned_note(story: Story) -> str:
-    """Says that some requests are no longer kept, if that is so."""
-    return (story_wording.pruned_note(story) or "").capitalize()
+    """Returns a note that some of the event's requests have been pruned, or "" if none were."""
+    return (timeline_wording.pruned_note(story) or "").capitalize()
 
 
 def delivery_history(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierDelivery]:
-    """Returns the failed attempts and the earlier deliveries of an event in one list."""
+    """Returns an event's failed attempts and earlier deliveries in one list, newest first."""
     timed: list[tuple[datetime, EndpointAttempt | EarlierDelivery]] = [
-        *((each.failed_at, each) for each in details.attempts),
-        *((each.delivered_at, each) for each in details.earlier_deliveries),
+        *((attempt.failed_at, attempt) for attempt in details.attempts),
+        *((delivery.delivered_at, delivery) for delivery in details.earlier_deliveries),
     ]
-    return [each for _, each in sorted(timed, key=lambda pair: pair[0])][::-1]
+    return [entry for _, entry in sorted(timed, key=lambda pair: pair[0])][::-1]
 
 
 def latest_failure(details: EndpointJobDetails) -> EndpointAttempt | None:
@@ -141,52 +144,52 @@ def latest_failure(details: EndpointJobDetails) -> EndpointAttempt | None:
 
 def format_schedule(delays_s: Sequence[float]) -> str:
     """Returns the waits between attempts, such as `5 s, 20 s, 6 h (4 times)`."""
-    texts = (exact_duration(round(each, 3)) for each in delays_s)  # computed delays can have many digits
-    runs = [(text, len(list(same))) for text, same in itertools.groupby(texts)]
+    texts = (exact_duration(round(delay_s, 3)) for delay_s in delays_s)  # computed delays can have many digits
+    runs = [(text, len(list(group))) for text, group in itertools.groupby(texts)]
     return ", ".join(text if times == 1 else f"{text} ({times} times)" for text, times in runs)
 
 
 def error_message(code: FailureCode | DisabledCode | FieldErrorCode, detail: str = "") -> str:
-    """Returns the words for the code of an error."""
-    return _WORDS[code].format(detail=detail)
+    """Returns the customer-facing message for an error code."""
+    return _ERROR_MESSAGES[code].format(detail=detail)
 
 
 def failure_message(error: str) -> str:
-    """Returns why an attempt failed. `error` is its class and its detail, as in `status: 503 Service Unavailable`."""
+    """Returns the customer-facing message for a stored attempt error, such as `status: 503 Service Unavailable`."""
     return error_message(*parse_error(error))
 
 
 def last_failure_message(endpoint: Endpoint) -> str:
-    """Returns why the last attempt at an endpoint failed. Its row has the detail without the class."""
+    """Returns the message for an endpoint's last failure. `failing_why` contains the detail, but no error class."""
     return error_message(*parse_detail(endpoint.failing_why or ""))
 
 
 def disabled_reason(endpoint: Endpoint) -> str | None:
-    """Returns why an endpoint was disabled, unless a person did it."""
+    """Returns why the relay automatically disabled an endpoint, or None if a person disabled it."""
     code = parse_disabled_code(endpoint.state_why or "") if endpoint.state_by == "relay" else None
     return None if code is None else error_message(code)
 
 
 def customer_error(endpoint: Endpoint) -> str | None:
-    """Returns the endpoint's fault if its customer can correct it."""
+    """Returns the endpoint's configuration error if the customer can fix it, or else None."""
     return endpoint.fault if parse_invalid_field(endpoint.fault or "") else None
 
 
 def format_period(seconds: float) -> str:
-    """Returns a setting such as `24 hours` or `2 h 30 min`, without rounding."""
+    """Formats a configured duration without rounding, such as `24 hours` or `2 h 30 min`."""
     units = ((86_400, "day"), (3_600, "hour"), (60, "minute"))
-    unit_s, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "second"))
+    unit_s, unit = next((candidate for candidate in units if seconds >= 2 * candidate[0]), (1, "second"))
     return exact_duration(seconds) if seconds % unit_s else pluralize(int(seconds // unit_s), unit)
 
 
 def indent_json(text: str) -> str:
-    """Returns JSON with one value on a line, and any other text as it is. Numbers keep their digits."""
-    if len(text) > _INDENTED_CHARACTERS or not _is_json(text):
+    """Pretty-prints JSON without reformatting its numbers. Returns invalid or very long JSON unchanged."""
+    if len(text) > _MAX_JSON_CHARS or not _is_json(text):
         return text
     parts, depth = [], 0
     for part in _JSON_PART.findall(text):
         depth += (part in {"{", "["}) - (part in {"}", "]"})
-        new_line = "\n" + "  " * min(depth, _DEEPEST_INDENT)
+        new_line = "\n" + "  " * min(depth, _MAX_INDENT_DEPTH)
         if part in {"{", "[", ","}:
             parts.append(part + new_line)
         elif part in {"}", "]"}:

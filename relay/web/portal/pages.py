@@ -1,4 +1,4 @@
-"""What the handlers of all pages share."""
+"""The base class and helpers shared by the portal's page handlers."""
 
 import contextlib
 from collections.abc import Iterator
@@ -21,18 +21,21 @@ CHANGE_FAILED_MESSAGE = "The endpoint could not be changed. Reopen it to see its
 
 @dataclass(frozen=True)
 class Pages:
-    """The base of all handlers. They reach a tenant's rows only through `scope`, whose tenant is the session's."""
+    """Base class of the page handlers. For tenant isolation, they must access tenant data only through `scope`."""
 
     policy: EndpointPolicy
     keys: PortalKeys
     templating: Templating
 
     def scope(self, request: PortalRequest) -> TenantScope:
-        """Returns the tenant of the session."""
+        """Returns a scope that restricts operations to the session's tenant."""
         return TenantScope(request.pool, self.policy, request.tenant, request.session.actor)
 
     async def endpoint(self, request: PortalRequest) -> viewing.Endpoint:
-        """Returns the endpoint in the path. A URL's path is a credential, so a read-only session gets the origin."""
+        """Returns the endpoint named in the request path.
+
+        A read-only session sees only the origin of the endpoint's URL, because the rest can contain a credential.
+        """
         return await viewing.show(
             self.scope(request), request.path_params["endpoint"], with_url=not request.session.read_only
         )
@@ -41,20 +44,20 @@ class Pages:
         """Returns all endpoints of the tenant."""
         return await viewing.list_endpoints(self.scope(request), with_url=not request.session.read_only)
 
-    def reveal(self, request: PortalRequest, hidden: str) -> str:
-        """Returns the job's id or the cursor that a page has hidden. Raises HTTPException 404 for any other text."""
-        text = self.keys.decrypt_text(request.tenant_key, hidden)
+    def reveal(self, request: PortalRequest, encrypted: str) -> str:
+        """Decrypts a job id or cursor. Raises HTTPException 404 unless it was encrypted for this tenant."""
+        text = self.keys.decrypt_text(request.tenant_key, encrypted)
         if text is None:
             raise HTTPException(404)
         return text
 
     def cursor(self, request: PortalRequest) -> str | None:
-        """Returns the position from which a list or a resend continues, if any."""
+        """Returns the decrypted pagination cursor of an event list or a bulk resend, or None on the first page."""
         return self.reveal(request, request.field("after")) if request.field("after") else None
 
 
 def parse_time_field(request: PortalRequest, name: str) -> datetime | timedelta | None:
-    """Returns the time or the age in a field. Raises HTTPException 400."""
+    """Parses a field as a timestamp or an age. Returns None if it is empty, and raises HTTPException 400 if invalid."""
     try:
         return parse_time(request.field(name), end=name == "until") if request.field(name) else None
     except ValueError:
@@ -62,11 +65,11 @@ def parse_time_field(request: PortalRequest, name: str) -> datetime | timedelta 
 
 
 @contextlib.contextmanager
-def conflict_on_error(sentence: str) -> Iterator[None]:
-    """Replaces the text of an operation's refusal, which speaks to the operator."""
+def conflict_on_error(message: str) -> Iterator[None]:
+    """Turns a rejected operation into HTTP 409 with `message`, because the original text is meant for operators."""
     try:
         yield
     except RelayError as error:
         if type(error) not in {RelayError, InvalidFieldError}:
             raise
-        raise HTTPException(409, sentence) from error
+        raise HTTPException(409, message) from error

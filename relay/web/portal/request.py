@@ -1,4 +1,4 @@
-"""One request of a customer, after the guard has checked it."""
+"""The authenticated request that the portal's page handlers receive."""
 
 import hmac
 from collections.abc import Mapping
@@ -13,13 +13,14 @@ from relay.database.connection.pool import Database
 from relay.model.portal import Appearance
 from relay.operator.endpoints.portal_links import Session
 
-FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
+FORM_TOKEN = "form_token"  # noqa: S105 - the name of the CSRF token's form field, not a secret
 
 
 class PortalRequest(NamedTuple):
-    """One checked request. `named` has the parameters of its path, and `fields` those of its query or form.
+    """A request with a valid session. `fields` contains the query parameters, or the form fields of a POST.
 
-    None of them names the tenant or the database. `database` is its name, or "" for a single one.
+    The tenant and the database come from the session, never from `path_params` or `fields`. `database` is the database
+    name, or "" in single-database mode.
     """
 
     database: str
@@ -38,9 +39,9 @@ class PortalRequest(NamedTuple):
 
     @property
     def tenant_key(self) -> str:
-        """A key for the tenant that also tells it from a tenant of the same name in another database.
+        """A key that identifies the tenant across databases.
 
-        Its separator is NUL, which no tenant contains.
+        The separator is NUL, which cannot occur in a tenant name.
         """
         return f"{self.database}\0{self.tenant}" if self.database else self.tenant
 
@@ -49,17 +50,17 @@ class PortalRequest(NamedTuple):
         return self.fields.get(name, "")
 
     def inputs(self) -> InputFields:
-        """Returns all text of the request, by name."""
+        """Returns all fields and path parameters as (name, value) pairs."""
         return [*self.fields.multi_items(), *self.path_params.items()]
 
     def fingerprint(self, text: str) -> str:
-        """Returns what a form can carry in the place of a text, to tell whether that has changed since."""
+        """Returns an HMAC of `text`, which a form can include to detect a change without exposing the text itself."""
         return hmac.digest(self.form_token.encode(), text.encode(), "sha256").hex()
 
     def url(self, path: str, **query: object) -> str:
-        """Returns the link to a page of this session, without the parameters that are empty."""
-        given = urlencode({name: value for name, value in query.items() if value not in ("", None)})
-        return f"{self.base}/s/{self.appearance.path_segment(self.session.name)}{path}?{given}".removesuffix("?")
+        """Returns the URL of a page in this session. Empty query parameters are omitted."""
+        query_string = urlencode({name: value for name, value in query.items() if value not in ("", None)})
+        return f"{self.base}/s/{self.appearance.path_segment(self.session.name)}{path}?{query_string}".removesuffix("?")
 
     def redirect(self, path: str, **query: object) -> Response:
         """Returns a redirect to a page of this session."""

@@ -1,6 +1,6 @@
-"""Carries the result of a test event in the URL of its page, so that reloading the page sends no further test.
+"""Passes a test event's result in a redirect URL, so that reloading the result page does not send another test.
 
-No process and no table keeps the result. It is encrypted for one endpoint in one session.
+The result is not stored on the server. It is encrypted, and bound to one endpoint and one session.
 """
 
 import dataclasses
@@ -11,13 +11,16 @@ from relay.config.portal_keys import PortalKeys
 from relay.operator.endpoints.trial import Trial
 from relay.web.portal.request import PortalRequest
 
-# The query stays below 2,048 characters, so the redirect fits into the buffers and limits of proxies.
-_MOST_BYTES = 1_450
+# Keeps the query string below 2,048 characters, so that the redirect fits the header size limits of proxies.
+_MAX_COMPRESSED_BYTES = 1_450
 
 
 def encode(keys: PortalKeys, request: PortalRequest, result: Trial) -> str:
-    """Returns the result as text for a URL. A response that does not fit is cut, and ends in an ellipsis."""
-    while len(data := zlib.compress(json.dumps(dataclasses.asdict(result), ensure_ascii=False).encode())) > _MOST_BYTES:
+    """Returns the result as an encrypted URL-safe token. To fit, it truncates the response, then drops headers."""
+    while (
+        len(data := zlib.compress(json.dumps(dataclasses.asdict(result), ensure_ascii=False).encode()))
+        > _MAX_COMPRESSED_BYTES
+    ):
         if len(result.response) > 1:
             result = dataclasses.replace(result, response=result.response[: (len(result.response) - 1) * 7 // 8] + "…")
         elif result.request_headers:
@@ -28,14 +31,15 @@ def encode(keys: PortalKeys, request: PortalRequest, result: Trial) -> str:
 
 
 def decode(keys: PortalKeys, request: PortalRequest, text: str) -> Trial | None:
-    """Returns the result that `packed` was given for this endpoint and session; None for any other text."""
+    """Reverses `encode`. Returns None if `text` is not a token for this endpoint and session."""
     data = keys.decrypt(_context(request), text)
     return None if data is None else Trial(**json.loads(zlib.decompress(data)))
 
 
 def _context(request: PortalRequest) -> str:
-    """Returns the text that binds an encrypted result to one endpoint in one session.
+    """Returns the encryption context that binds a result to one endpoint and one session.
 
-    It has two NULs, which no `PortalRequest.owner` has. So no page can mistake a result for a job's id or a cursor.
+    Job ids and cursors use `PortalRequest.tenant_key` as their context. That key contains at most one NUL and this
+    context contains two, so a result can never be decrypted as a job id or a cursor.
     """
     return f"test\0{request.session.name}\0{request.path_params['endpoint']}"

@@ -17,10 +17,10 @@ from relay.web.portal.request import PortalRequest
 
 
 class SettingsPages(Pages):
-    """The pages that add and change an endpoint. A refused form is shown again, with its input and why."""
+    """The pages that add and edit an endpoint. An invalid form is shown again with its input and the error."""
 
     def pages(self) -> list[PageRoute]:
-        """Returns the routes. They must precede `/endpoints/{endpoint}`."""
+        """Returns the routes. Register them before `/endpoints/{endpoint}`, which would also match `/endpoints/new`."""
         return [
             PageRoute("GET", "/endpoints/new", self._new, requires_write=True),
             PageRoute("POST", "/endpoints/new", self._add),
@@ -29,7 +29,7 @@ class SettingsPages(Pages):
         ]
 
     @cached_property
-    def _saving(self) -> EndpointEditor:
+    def _editor(self) -> EndpointEditor:
         return EndpointEditor()
 
     async def _new(self, request: PortalRequest) -> Response:
@@ -40,14 +40,15 @@ class SettingsPages(Pages):
         with conflict_on_error("Endpoints cannot be added right now. Try again later."):
             try:
                 with translate_text_errors(request.inputs):
-                    added = await self._saving.add(scope, form.to_fields(), idempotency_key=f"portal-{form.key}")
+                    added = await self._editor.add(scope, form.to_fields(), idempotency_key=f"portal-{form.key}")
             except InvalidFieldError as error:
                 return await self._form(request, None, form, error)
-        # After Back, a browser restores the used key. Only the customer knows if this is a correction or a second URL.
+        # The idempotency key was already used with different input, as happens after the Back button. Ask the customer
+        # whether they meant to correct the earlier endpoint or to add another.
         if added.differs:
             return await self._form(request, None, form.with_new_key(), earlier=added.endpoint)
         return request.redirect(
-            f"/endpoints/{added.endpoint.name}/secret", done="added", warnings=_codes(added.warnings)
+            f"/endpoints/{added.endpoint.name}/secret", done="added", warnings=_warning_codes(added.warnings)
         )
 
     async def _settings(self, request: PortalRequest) -> Response:
@@ -60,10 +61,10 @@ class SettingsPages(Pages):
             try:
                 form.check_keeps_headers(endpoint, self.policy)
                 with translate_text_errors(request.inputs):
-                    changed = await self._saving.change(self.scope(request), endpoint.name, form.to_update(endpoint))
+                    changed = await self._editor.change(self.scope(request), endpoint.name, form.to_update(endpoint))
             except InvalidFieldError as error:
                 return await self._form(request, endpoint, form, error)
-        return request.redirect(f"/endpoints/{endpoint.name}", done="saved", warnings=_codes(changed.warnings))
+        return request.redirect(f"/endpoints/{endpoint.name}", done="saved", warnings=_warning_codes(changed.warnings))
 
     async def _form(
         self,
@@ -73,10 +74,10 @@ class SettingsPages(Pages):
         error: InvalidFieldError | None = None,
         earlier: Endpoint | None = None,
     ) -> Response:
-        """Renders the form. `earlier` is the endpoint that this form has added before, with other fields."""
-        topics = {each.name: each.description for each in await catalog.list_topics(request.pool)}
-        # The application may have subscribed the endpoint to a pattern, which saving must not lose.
-        patterns = {each: "All topics with this prefix." for each in form.topics if each.endswith(".*")}
+        """Renders the form. `earlier` is the endpoint that a previous submission of the same form added, if any."""
+        topics = {topic.name: topic.description for topic in await catalog.list_topics(request.pool)}
+        # The application may have subscribed the endpoint to wildcard patterns. List them so that saving keeps them.
+        patterns = {pattern: "All topics with this prefix." for pattern in form.topics if pattern.endswith(".*")}
         return self.templating.page(
             request,
             "settings.html",
@@ -90,5 +91,5 @@ class SettingsPages(Pages):
         )
 
 
-def _codes(warnings: list[EndpointWarning]) -> str:
-    return " ".join(each.code for each in warnings)
+def _warning_codes(warnings: list[EndpointWarning]) -> str:
+    return " ".join(warning.code for warning in warnings)

@@ -1,4 +1,4 @@
-"""Renders the portal's templates with jinja2, which escapes every value."""
+"""Renders the portal's Jinja templates, with autoescaping."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ _TITLES = {
 
 
 class Templating:
-    """Gives every template the portal's settings as `portal`, and the customer's words as `words`."""
+    """Renders portal pages. Every template can use `portal` (the settings) and `messages` (customer-facing text)."""
 
     def __init__(self, policy: PortalPolicy, keys: PortalKeys) -> None:
         def event_url(request: PortalRequest, job: EndpointJob, action: str = "") -> str:
@@ -42,7 +42,7 @@ class Templating:
         )
 
     def page(self, request: PortalRequest | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
-        """Returns a page. Only a session that `may_change` sees buttons that change something."""
+        """Renders a page. Templates use `may_change` to hide editing controls from read-only sessions."""
         may_change = request is not None and not request.session.read_only
         values.setdefault("appearance", request.appearance if request else Appearance())
         return HTMLResponse(

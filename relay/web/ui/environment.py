@@ -1,4 +1,4 @@
-"""Combines a package's own `templates` and `static` folders with the shared ones."""
+"""Sets up Jinja templates and static files from a package's own folders plus the shared folders in `relay.web.ui`."""
 
 from jinja2 import ChoiceLoader, Environment, PackageLoader, PrefixLoader, StrictUndefined
 from starlette.staticfiles import StaticFiles
@@ -9,10 +9,10 @@ _SHARED = "relay.web.ui"
 
 
 def environment(package: str) -> Environment:
-    """Returns an environment that escapes every value, and spells out its control characters.
+    """Returns a Jinja environment that HTML-escapes every value and shows control characters as escape sequences.
 
-    The shared templates are `ui/frame.html` and `ui/macros.html`. The frame needs the variable `base`, the path below
-    which `static_files` is mounted as /static, or else `root` if that path differs from the one of the links.
+    The shared templates are `ui/frame.html` and `ui/macros.html`. `ui/frame.html` requires the variable `base`, the
+    path prefix of links. It loads stylesheets from `{base}/static`, or from `{root}/static` if `root` is defined.
     """
     templates = Environment(
         loader=ChoiceLoader([PrefixLoader({"ui": PackageLoader(_SHARED)}), PackageLoader(package)]),

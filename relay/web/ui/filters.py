@@ -1,4 +1,4 @@
-"""How pages show texts, times, durations and counts. A missing value is a dash."""
+"""Jinja filters that format text, times, durations and counts. A missing value is shown as a dash."""
 
 import re
 from collections.abc import Callable
@@ -12,29 +12,29 @@ from relay.text.escaping import escape_control_chars
 
 _MISSING = "–"
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
-# The clocks of the database and of this process may differ by a few seconds.
+# Times this close to now are shown as "just now", to allow for clock skew between the database and this process.
 _JUST_NOW_S = 5
-_LONGEST_PART = 30
-# A carriage return is spelled out unless it is part of a line break.
-_BETWEEN_BREAKS = re.compile(r"(?:[^\t\r\n]+|\r(?!\n))+")
+_MAX_SEGMENT_LENGTH = 30
+# Matches the text between tabs and line breaks. A lone carriage return counts as text, so it gets escaped.
+_TEXT_BETWEEN_BREAKS = re.compile(r"(?:[^\t\r\n]+|\r(?!\n))+")
 
 
 def display_text(value: object) -> str:
-    """Returns any value that a template prints, with its control characters spelled out. Markup stays as it is."""
+    """Converts a template value to text, showing control characters as escape sequences. Markup is unchanged."""
     return value if isinstance(value, Markup) else escape_control_chars(str(value))
 
 
 def multiline(text: str) -> Markup:
-    """Like `shown`, for a <pre> element: keeps line breaks and tabs."""
+    """Like `display_text`, but keeps line breaks and tabs, for use in a <pre> element."""
     return (
         text
         if isinstance(text, Markup)
-        else escape(_BETWEEN_BREAKS.sub(lambda found: escape_control_chars(found[0]), text))
+        else escape(_TEXT_BETWEEN_BREAKS.sub(lambda match: escape_control_chars(match[0]), text))
     )
 
 
 def verbatim(value: object) -> Markup:
-    """Returns the value of a form's field with nothing spelled out, because the browser sends it back."""
+    """HTML-escapes a form field's value but keeps its control characters, because the browser submits it again."""
     return escape(value)
 
 
@@ -54,11 +54,11 @@ def relative(at: datetime | None, now: datetime | None = None) -> str:
     """Returns a <time> element such as `5 min ago` or `in 2 h`, with the time in UTC as its tooltip."""
     if at is None or at in {times.EARLIEST, times.LATEST}:
         return utc_time(at)
-    distance = _distance(((now or datetime.now(UTC)) - at).total_seconds())
-    return Markup('<time datetime="{}" title="{}">{}</time>').format(at.isoformat(), utc_time(at), distance)
+    age = _format_age(((now or datetime.now(UTC)) - at).total_seconds())
+    return Markup('<time datetime="{}" title="{}">{}</time>').format(at.isoformat(), utc_time(at), age)
 
 
-def _distance(age_s: float) -> str:
+def _format_age(age_s: float) -> str:
     if abs(age_s) < _JUST_NOW_S:
         return "just now"
     amount = next(f"{int(abs(age_s) // unit_s):,} {unit}" for unit_s, unit in _UNITS if abs(age_s) >= unit_s)
@@ -66,22 +66,25 @@ def _distance(age_s: float) -> str:
 
 
 def duration(seconds: float | None) -> str:
-    """Returns a duration in its two largest units; below a second, in milliseconds."""
+    """Formats a duration in its two largest units, or in milliseconds if it is shorter than a second."""
     if seconds is None:
         return _MISSING
     return f"{seconds * 1000:.0f} ms" if 0 < seconds < 1 else times.format_duration(seconds)
 
 
 def count(number: int | None, cap: int | None = None) -> str:
-    """Returns a number with separators, and with a plus sign if counting stopped at `cap`."""
+    """Formats a count with thousands separators. Appends "+" if the count reached `cap` and so is a lower bound."""
     if number is None:
         return _MISSING
     return f"{number:,}+" if cap is not None and number >= cap else f"{number:,}"
 
 
 def abbreviate(key: str) -> str:
-    """Returns a key without the middle of each long part between slashes, such as a UUID."""
-    return "/".join(part if len(part) <= _LONGEST_PART else f"{part[:6]}…{part[-4:]}" for part in key.split("/"))
+    """Shortens each long slash-separated segment of a key, such as a UUID, by replacing its middle with an ellipsis."""
+    return "/".join(
+        segment if len(segment) <= _MAX_SEGMENT_LENGTH else f"{segment[:6]}…{segment[-4:]}"
+        for segment in key.split("/")
+    )
 
 
 FILTERS: dict[str, Callable[..., str]] = {

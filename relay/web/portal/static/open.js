@@ -1,4 +1,4 @@
-// Sends the token in the link's fragment to the server, which answers with a session.
+// Exchanges the token in the link's URL fragment for a session cookie.
 const opening = document.getElementById("opening");
 
 function show(id) {
@@ -10,7 +10,8 @@ async function use() {
   show("waiting");
   const body = new URLSearchParams({ token: location.hash.slice(1) });
   const answer = await (await fetch(location.pathname + location.search, { method: "POST", body })).json();
-  // The same browser may load a used link again, as when the application renders its iframe twice.
+  // A used link still works if this browser already has its session, e.g. when the application renders its iframe
+  // twice.
   if (answer.outcome === "opened" || (answer.home && (await fetch(answer.home)).ok)) {
     location.replace(answer.home);
     return;
@@ -27,7 +28,7 @@ async function use() {
 const start = () => use().catch(() => show("failed"));
 
 for (const button of document.querySelectorAll("button")) button.addEventListener("click", start);
-// Another link differs only in its fragment, so it loads no page.
+// Portal links differ only in their fragment, so opening a second link does not reload the page automatically.
 addEventListener("hashchange", () => location.hash === "#main" || location.reload());
 if (!("atOnce" in opening.dataset)) show("opening");
 else if (document.prerendering) document.addEventListener("prerenderingchange", start);

@@ -1,7 +1,7 @@
-// Conveniences. Every page works without them.
+// Progressive enhancements. Every page also works without this script.
 import "./times.js";
 
-// The application is already around a frame.
+// Inside an iframe, the link back to the application is redundant.
 if (window.top !== window) document.querySelector(".back")?.remove();
 
 for (const button of document.querySelectorAll("button[data-copy]")) {
@@ -13,24 +13,25 @@ for (const button of document.querySelectorAll("button[data-copy]")) {
       await navigator.clipboard.writeText(source.textContent);
       button.textContent = "Copied";
     } catch {
-      button.textContent = "Selected; copy it now"; // in a frame without allow="clipboard-write"
+      button.textContent = "Selected; copy it now"; // e.g. an iframe without allow="clipboard-write"
     }
   });
 }
 
-// A double click would send a form twice, and show only what the second request did.
+// Ignore double clicks, which would submit a form twice and show only the result of the second request.
 addEventListener("click", (event) => {
   if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
 });
 
-// An outcome is reported once. After this, Reload and Back ask for the plain page, and send no form again.
+// Show a flash message only once. Replacing the history entry makes Reload and Back fetch the page without the message,
+// and without resubmitting a form.
 if (document.querySelector("[role=status]") || new URLSearchParams(location.search).has("done")) {
   const plain = new URL(location);
   for (const name of ["done", "warnings"]) plain.searchParams.delete(name);
   history.replaceState(null, "", plain);
 }
 
-// The back/forward cache would show a secret that has been rotated since.
+// Reload a page restored from the back/forward cache, because the secret on it may have been rotated since.
 addEventListener("pageshow", (event) => {
   if (event.persisted && document.getElementById("secret")) location.reload();
 });

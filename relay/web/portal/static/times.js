@@ -1,4 +1,4 @@
-// Shows and reads times in the browser's zone. The server and the URLs know only UTC.
+// Displays times and interprets time inputs in the browser's time zone. The server and URLs use only UTC.
 
 const MINUTE = 60_000;
 const DAY = 24 * 60 * MINUTE;
@@ -9,13 +9,14 @@ const offset = (ms) => -new Date(ms).getTimezoneOffset() * MINUTE;
 const utc = (ms) => new Date(ms).toISOString().slice(0, "2026-01-31T08:00:00".length);
 const local = (ms) => utc(ms + offset(ms));
 
-// The zone's name at that time tells the two passes of an hour apart when the clocks go back.
+// Formats a local time. The zone abbreviation disambiguates the repeated hour when daylight saving time ends.
 function written(ms) {
   const zone = ZONE_AT.formatToParts(ms).find((part) => part.type === "timeZoneName").value;
   return `${local(ms).replace("T", " ")} ${zone}`;
 }
 
-// A change of the clocks repeats or skips an hour. A time in that hour has two readings, and the range gets the wider.
+// Converts a local wall-clock time to UTC. If a daylight saving change repeats or skips that time, there are two
+// candidates, and the one that makes the search range wider is chosen.
 function instant(onTheClock, isEnd) {
   const readings = [-DAY, DAY].map((distance) => onTheClock - offset(onTheClock + distance));
   const exact = readings.filter((ms) => ms + offset(ms) === onTheClock);
@@ -31,7 +32,7 @@ function localize(input) {
   input.form.addEventListener("formdata", ({ formData }) => {
     const typed = Date.parse(`${input.value}Z`);
     if (input.value === shown) formData.set(input.name, given);
-    // The length says whether a minute or a second is meant.
+    // Keep the input's precision (minutes or seconds), from which the server derives the end of the range.
     else if (!Number.isNaN(typed)) formData.set(input.name, utc(instant(typed, input.name === "until")).slice(0, input.value.length));
   });
 }
