@@ -15,7 +15,9 @@ _Result_co = TypeVar("_Result_co", covariant=True)
 class BatchTransaction(Protocol[_Item_contra, _Result_co]):
     """Runs one transaction for a batch of items. If `wait_for_locks` is true, it uses the long lock timeout."""
 
-    def __call__(self, some: Sequence[_Item_contra], *, wait_for_locks: bool) -> Awaitable[Sequence[_Result_co]]: ...
+    def __call__(
+        self, batch: Sequence[_Item_contra], /, *, wait_for_locks: bool
+    ) -> Awaitable[Sequence[_Result_co]]: ...
 
 
 async def apply_skipping_locked(

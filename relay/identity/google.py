@@ -26,7 +26,7 @@ class Google:
         def find_credentials(request: Any) -> Any:
             from google.oauth2.id_token import fetch_id_token_credentials
 
-            return fetch_id_token_credentials(audience, request)  # type: ignore[no-untyped-transport]
+            return fetch_id_token_credentials(audience, request)  # type: ignore[no-untyped-call]
 
         return _fetch_token(find_credentials)
 
@@ -42,8 +42,8 @@ class Google:
                 return credentials
             # `default` does not narrow the scopes of user credentials, so the database server would receive a token for
             # all of Google Cloud. Rebuild the credentials with only the database scope.
-            login = json.loads(credentials.to_json())  # type: ignore[no-untyped-transport]
-            return UserLogin.from_authorized_user_info(login, [DATABASE_SCOPE])  # type: ignore[no-untyped-transport]
+            login = json.loads(credentials.to_json())  # type: ignore[no-untyped-call]
+            return UserLogin.from_authorized_user_info(login, [DATABASE_SCOPE])  # type: ignore[no-untyped-call]
 
         return _fetch_token(find_credentials)
 

@@ -11,7 +11,7 @@ class SmallPages(Database):
     """Reads two rows per statement wherever a statement has a width or a batch size."""
 
     async def transact(self, *statements: tuple[str, Parameters], **options: Any) -> list[list[Row]]:
-        narrowed = [(name, {**given, "width": 2, "batch_size": 2}) for name, given in statements]
+        narrowed = [(name, {**given, "batch_size": 2}) for name, given in statements]
         return await super().transact(*narrowed, **options)
 
 

@@ -40,9 +40,9 @@ async def repair_stranded(
 async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
     """Unblocks the given lanes if their first job is still blocked, and returns the lanes that were unblocked."""
 
-    async def unblock(some: Sequence[lanes.Lane], *, wait_for_locks: bool) -> list[lanes.Lane]:
+    async def unblock(batch: Sequence[lanes.Lane], *, wait_for_locks: bool) -> list[lanes.Lane]:
         async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
-            unblocked = await lanes.unblock(transaction, some)
+            unblocked = await lanes.unblock(transaction, batch)
         await notify_replicas(database, (destination for destination, _ in unblocked))
         return sorted(unblocked)
 
@@ -57,11 +57,11 @@ async def skip_dead_holders(database: Database, destinations: Sequence[str], *, 
     parameters = {"destinations": list(destinations), "limit": limit}
     [blocking] = await database.transact(("blocking_dead", parameters))
 
-    async def unblock(some: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
+    async def unblock(batch: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
         # Lock whole lanes rather than just the dead jobs. If a lower id committed late, that job is the lane's holder.
-        affected_lanes = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
+        affected_lanes = {(job.destination, job.entity_key) for job in batch if job.entity_key is not None}
         async with lanes.lock(database, affected_lanes, wait_for_locks=wait_for_locks) as transaction:
-            return await transaction.fetch("skip_dead_holders", {"ids": [job.id for job in some]})
+            return await transaction.fetch("skip_dead_holders", {"ids": [job.id for job in batch]})
 
     return len(await apply_skipping_locked([row.into(DeadJob) for row in blocking], unblock))
 

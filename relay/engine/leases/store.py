@@ -63,9 +63,9 @@ class LeaseStore:
         """Reclaims the jobs in `expired` if their leases are still expired. Locked rows are skipped."""
         policy = {**policy_parameters(destinations), "lease_s": self.lease_s}
 
-        async def reclaim_batch(some: Sequence[FencingToken], *, wait_for_locks: bool) -> list[ReclaimedJob]:
+        async def reclaim_batch(batch: Sequence[FencingToken], *, wait_for_locks: bool) -> list[ReclaimedJob]:
             async with self.database.transaction(wait_for_locks=wait_for_locks) as transaction:
-                rows = await transaction.fetch("reclaim", {**token_parameters(some), **policy})
+                rows = await transaction.fetch("reclaim", {**token_parameters(batch), **policy})
                 reclaimed = [row.into(ReclaimedJob) for row in rows]
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
                     await transaction.fetch("dead_events", {"ids": dead, "required": False})

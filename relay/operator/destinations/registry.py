@@ -81,7 +81,7 @@ class SyncResult:
     not_configured: list[str]
     left: list[RemainingJobs]
     inherited: list[InheritedJobs]
-    catalog_changed: bool = False
+    catalogue: bool = False
     dropped: dict[str, list[str]] = field(default_factory=dict)
     on_dead: dict[str, str] = field(default_factory=dict)
 

@@ -168,7 +168,7 @@ async def show_job(scope: TenantScope, job_id: int) -> EndpointJobDetails:
     bodies, failures, deliveries = await scope.database.transact(
         ("body", {"ids": [job_id]}),
         ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES}),
-        ("deliveries", {"ids": [job_id], "most": MAX_DELIVERIES}),
+        ("deliveries", {"ids": [job_id], "limit": MAX_DELIVERIES}),
     )
     if not bodies:
         raise _no_such_job()

@@ -124,9 +124,9 @@ async def check_signature(
     return await wrong_signature.check(destination, job)
 
 
-async def record_ping(database: Database, pinged: Pinged, *, actor: str, error: str | None) -> None:
+async def record_ping(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:
     """Writes the test delivery to the audit log."""
-    detail = {"delivered": pinged.delivered, **({"why": error} if error else {})}
+    detail = {"delivered": pinged.delivered, **({"why": why} if why else {})}
     operation = {"verb": "ping", "job_id": None, "destination": pinged.destination, "detail": as_jsonb(detail)}
     await database.transact(("operation", {"actor": actor, **operation}))
 

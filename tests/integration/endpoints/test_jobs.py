@@ -177,7 +177,7 @@ async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connect
         with_policy(acme, resends_per_hour=2),
     )
     results = await asyncio.gather(*(resending.resend(limited, each) for each in ids), return_exceptions=True)
-    assert sorted(type(each).__name__ for each in results) == ["QuotaExceededError", "EndpointJob", "EndpointJob"]
+    assert sorted(type(each).__name__ for each in results) == ["EndpointJob", "EndpointJob", "QuotaExceededError"]
 
 
 async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: TenantScope, connection: Connection) -> None:

@@ -49,7 +49,7 @@ MEASURED = {name for name in ON_JOBS.values() if name in SQL}
 
 
 def with_unindexed_range() -> list[str]:
-    """Returns the files that ask job_due for first attempts in a form that the index cannot serve; see DEVELOPMENT.md."""
+    """Returns the files that query first attempts in a form that job_due cannot serve; see DEVELOPMENT.md."""
     files = [*_PACKAGE.rglob("*.sql"), *ROOT.glob("schema/*.sql")]
     return [each.name for each in files if re.search(r"attempts > 0\) = false", _code(each.read_text()))]
 

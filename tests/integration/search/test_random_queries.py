@@ -194,7 +194,7 @@ async def list_all(database, rng, monkeypatch):
     transact, batch_size = Database.transact, BATCH_SIZE
 
     async def in_small_batches(self, *statements):
-        sizes = {"width": batch_size, "batch_size": batch_size}
+        sizes = {"batch_size": batch_size}
         return await transact(self, *((name, {**given, **sizes}) for name, given in statements))
 
     async def list_all(path, query):

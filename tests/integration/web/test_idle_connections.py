@@ -30,7 +30,7 @@ class Loop(asyncio.SelectorEventLoop):
     async def skip(self, seconds: float) -> None:
         """Returns when the timers of the next `seconds` have run."""
         passed = asyncio.Event()
-        self.schedule_wake(seconds, passed.set)
+        self.call_later(seconds, passed.set)
         self.ahead_s += seconds
         await passed.wait()
 
