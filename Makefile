@@ -24,7 +24,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Every target with a plain name is a command, and not a file.
 .PHONY: $(shell awk -F : '/^[a-z-]+:/ {print $$1}' Makefile)
 
-LIST := awk -F ':.*\#\# ' '/^\#\#\# / {print substr($$0, 5)} /^[a-z-]+:.*\#\# / {printf "  make %-13s %s\n", $$1, $$2}'
+LIST := awk -F ':.*\#\# ' '/^\#\#\# / {print substr($$0, 5)} /^[a-z-]+:.*\#\# / {printf "  make %-14s %s\n", $$1, $$2}'
 
 define find_python
 	for python in $(PYTHON) python3 python3.15 python3.14 python3.13 python3.12 python3.11; do \
@@ -69,17 +69,17 @@ $(SITE): $(DEMO) requirements-site.txt
 demo: $(DEMO) ## run the demo (SECONDS=30 sets the duration, TENANTS=1 shows customer endpoints, JSON=1 adds a JSON summary)
 	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(TENANTS),--tenants) $(if $(JSON),--json)
 
-stand: $(DEMO) ## start a local PostgreSQL server and webhook receiver for trying the relay (stop with Ctrl-C)
+dev: $(DEMO) ## start a local PostgreSQL server and webhook receiver for trying the relay (stop with Ctrl-C)
 	@$(BIN)/python -m relay.local.devenv
 
-psql: $(DEMO) ## connect psql to the database started by `make stand`
+psql: $(DEMO) ## connect psql to the database started by `make dev`
 	@$(BIN)/python -m relay.local.devenv psql
 
 test: $(READY) ## run the core tests, like plain `pytest` (ARGS=tests/integration/cli runs that path instead)
 	@$(if $(PATHS),,echo "Running the delivery guarantee, engine SQL and unit tests (about 3 minutes on two cores).")
 	@$(BIN)/pytest -n $(WORKERS) --no-header $(if $(PATHS),$(GATE)) $(ARGS)
 
-test-rest: $(READY) ## run the slower integration and system tests (.ci/with lists the Debian packages they need)
+test-slow: $(READY) ## run the slower integration and system tests (.ci/with lists the Debian packages they need)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
 lint: $(READY) ## check style, types, imports and migrations, and verify that generated files are up to date
@@ -108,7 +108,7 @@ help: ## print this list
 
 ### Slower checks; `.venv/bin/pytest tests/stress/chaos --seed 1 --length full` runs one scenario
 
-upgrade: $(READY) ## test upgrades from earlier releases while their replicas and producers run (requires the git history)
+test-upgrade: $(READY) ## test upgrades from earlier releases while their replicas and producers run (requires the git history)
 	@$(BIN)/pytest $(GATE) tests/release/upgrade
 
 nightly: ## run the checks that .ci/run omits (requires root on Debian 12; ONLY='packaging chaos' selects groups or stages)
@@ -117,17 +117,23 @@ nightly: ## run the checks that .ci/run omits (requires root on Debian 12; ONLY=
 extended: ## run the nightly stages at full length, plus all benchmarks (takes hours; ONLY= selects groups or stages)
 	@LENGTH=full bash .ci/nightly $(ONLY)
 
-planted: $(READY) ## run mutation tests on a copy of the repository (options: QUICK=1 ONLY=seal-changed)
+test-mutation: $(READY) ## run mutation tests on a copy of the repository (options: QUICK=1 ONLY=seal-changed)
 	@$(BIN)/pytest -v tests/stress/planted --length $(if $(QUICK),short,full) $(if $(ONLY),-k '$(subst $() , or ,$(strip $(ONLY)))')
 
 # Tests that count calls or limit a time may fail while they are measured, so a failure does not end the run.
-coverage: OF = test test-rest
+coverage: OF = test test-slow
 coverage: MEASURED = $(CURDIR)/.coverage-data
-coverage: $(READY) ## list untested lines and branches in relay/ (OF='test test-rest' selects targets, ADD=1 appends to the last run)
+coverage: $(READY) ## list untested lines and branches in relay/ (OF='test test-slow' selects targets, ADD=1 appends to the last run)
 	@$(if $(ADD),,rm -rf '$(MEASURED)';) mkdir -p '$(MEASURED)'
 	-@TESTS_COVERAGE_FOLDER='$(MEASURED)' PYTHONPATH='$(CURDIR)/tests/support/guard' $(MAKE) --no-print-directory -k $(OF)
 	@$(BIN)/coverage combine --quiet $(if $(ADD),--append) '$(MEASURED)'/data.*
 	@$(BIN)/coverage report $$(find relay -name '*.py')
+
+# Former names. They have no description, so `make help` does not list them.
+stand: dev
+test-rest: test-slow
+upgrade: test-upgrade
+planted: test-mutation
 
 ### Benchmarks
 

@@ -30,7 +30,7 @@ from tests.support.table import EMPTY, Connection
 
 #: Long tests run first, so that the workers end together. The tests of receivers come late, because their replica
 #: polls until the session ends.
-ORDER = {"promises": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
+ORDER = {"guarantees": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 STRESS = Path(__file__).with_name("stress")
 
 
@@ -44,7 +44,7 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keeps the former port of `make stand` free, since Linux may give it to any outgoing connection of the tests.
+    """Keeps the former port of `make dev` free, since Linux may give it to any outgoing connection of the tests.
 
     A bound socket takes the port out of that choice. It does not listen, so the stand can still bind the port.
     """

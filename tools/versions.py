@@ -23,7 +23,7 @@ SUITE = (
     "integration/database",
     "integration/telemetry",
     "integration/web",
-    "promises",
+    "guarantees",
     "system/credentials",
     "system/runtime",
 )

@@ -12,7 +12,7 @@ body:
     id: reproduce
     attributes:
       label: Steps to reproduce
-      description: Include your configuration (without secrets), the INSERT and the receiver's response. If possible, reproduce the bug with `make stand`.
+      description: Include your configuration (without secrets), the INSERT and the receiver's response. If possible, reproduce the bug with `make dev`.
     validations: {required: true}
   - type: textarea
     id: check

@@ -38,7 +38,7 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0} # tests install earlier commits
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run test test-rest
+      - run: bash .ci/run test test-slow
 
   demo:
     name: Demo on ${{ matrix.system }}
@@ -84,7 +84,7 @@ jobs:
     steps:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with: {persist-credentials: false, fetch-depth: 0} # `make upgrade` installs earlier commits
+        with: {persist-credentials: false, fetch-depth: 0} # `make test-upgrade` installs earlier commits
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run

@@ -15,7 +15,7 @@ import pytest
 
 from tests.support import macos, outside
 
-NOT_CORE = {"long", "needs", "rest", "timed"}
+NOT_CORE = {"long", "needs", "slow", "timed"}
 #: The other tiers exist to use further tools, which `.ci/with` installs.
 GUARDED = ("tests/unit", "tests/integration", "tests/system", "tests/promises", "tests/stress/checks")
 #: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
@@ -60,7 +60,7 @@ def _refuse_skip(node: Node, report: pytest.TestReport | pytest.CollectReport) -
     """Under CI on Linux, turns a skip in the core into a failure, since `make test` skips nothing there."""
     if report.skipped and os.environ.get("CI") and _is_linux() and _is_core(node) and _is_guarded(node):
         report.outcome = "failed"
-        report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `rest`: {report.longrepr}"
+        report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `slow`: {report.longrepr}"
 
 
 def _has_no_path(config: pytest.Config) -> bool:

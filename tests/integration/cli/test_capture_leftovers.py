@@ -203,7 +203,7 @@ async def test_the_check_does_not_wait_for_a_locked_table(shop: Shop) -> None:
     assert len(await leftovers(shop)) == 1
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_the_documented_commands_restore_a_dump_that_contains_the_triggers(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:

@@ -10,7 +10,7 @@ from relay.database.schema.migrate import migrate
 from tests.integration.plans.endpoints import CASES
 from tests.support.engine.plan import Planner, Statistics, buffers, scanned
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 FEW, MANY = 60, 3_000
 

@@ -25,7 +25,7 @@ from tests.support.engine.plan import (
 )
 from tests.support.postgres import Postgres
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 MANY, FEW = 30_000, 200
 UNSEEN = 20_000

@@ -9,7 +9,7 @@ from relay.database.statements import SQL
 from tests.support.engine.backlog import fill
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 NAMES = sorted(name for name in SQL if name.startswith("timeline_"))
 _LAST_OF_LANE = "SELECT max(id) FROM outbox.job WHERE destination = 'hot'"

@@ -9,7 +9,7 @@ from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.timers import TimerSelection
 from tests.support.engine.plan import Planner, buffers
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 FILL = """
 INSERT INTO outbox.timer (tenant, topic, name, run_at, created_at, priority, idempotency_key, payload)

@@ -5,7 +5,7 @@ import pytest
 from tests.support.engine.claim_cost import FROM_THE_FRONT, MOST_RATIO, SMALL, Costs, costs
 from tests.support.postgres import Postgres
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 LARGE = {"hot": 100_000, "backoff": 20_000, "blocked": 5_000, "broken": 50_000, "refused": 20_000, "churned": 20_000}
 

@@ -23,7 +23,7 @@ from tests.support.baseline import BASELINE
 from tests.support.engine.jobs import BUDGET, LEASE_S, done
 from tests.support.engine.store import Store
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 JOBS = 16 * SLOTS
 SIDES = {"unordered": RELAY, "ordered": ONE_A_LANE}

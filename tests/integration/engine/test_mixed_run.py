@@ -18,7 +18,7 @@ from tests.support.engine.store import Store
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 LANES = 7
 COUNT = 500

@@ -25,7 +25,7 @@ from tests.support.table import rows
 from tests.support.waiting import eventually
 from tests.support.waiting_jobs import add_waiting, buffers, deliver
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 
 class Maintenance:

@@ -9,7 +9,7 @@ import pytest
 from tests.integration.schema.captures import problems, warnings
 from tests.support.schema.captured import Shop, one
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 #: Converting a `mood` to JSON draws a number, and so is counted.
 COUNTED = """

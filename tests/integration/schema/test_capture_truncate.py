@@ -137,7 +137,7 @@ async def test_a_gap_is_reported_until_the_table_is_captured_again(shop: Shop, c
     assert list(await problems(shop.dsn)) == ["truncated"]
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 async def test_a_capture_of_an_earlier_release_asks_to_be_defined_again(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:64])
     with psycopg.connect(new_database, autocommit=True) as admin:
@@ -169,7 +169,7 @@ async def test_adding_the_capture_again_does_not_hide_a_truncate(shop: Shop) -> 
     assert list(await problems(shop.dsn)) == ["truncated"]
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_a_restore_keeps_the_record_and_the_triggers(shop: Shop, postgres: Postgres, new_database, tmp_path) -> None:
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} TRUNCATE orders")
     program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)

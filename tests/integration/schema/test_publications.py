@@ -68,7 +68,7 @@ async def test_migrate_check_shows_the_warning_in_advance(new_database, version)
     assert "add tables or columns to publication reports" in checked.stderr
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_the_changed_tables_of_every_migration_are_known(new_database):
     columns = """
         SELECT relname, attname, atttypid FROM pg_class c JOIN pg_attribute ON attrelid = c.oid

@@ -21,7 +21,7 @@ from tests.support.postgres import Postgres
 from tests.support.surroundings import OPTIONS, new_sandbox
 from tests.support.web.dashboard import TOKENS, site
 
-pytestmark = [pytest.mark.rest, pytest.mark.needs("postgresql-15")]  # the embedded server has no ICU
+pytestmark = [pytest.mark.slow, pytest.mark.needs("postgresql-15")]  # the embedded server has no ICU
 
 
 class Setup(NamedTuple):

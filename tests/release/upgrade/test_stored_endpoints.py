@@ -1,6 +1,6 @@
 """Today's replica can use the endpoints that a release has encrypted.
 
-make upgrade
+make test-upgrade
 """
 
 import asyncio

@@ -2,7 +2,7 @@
 
 It also has a user's views, rules and functions, which depend on every documented function and column.
 
-make upgrade
+make test-upgrade
 """
 
 import asyncio

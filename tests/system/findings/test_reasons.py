@@ -18,7 +18,7 @@ _ARE = "SELECT bool_and(status = %s) FROM outbox.job WHERE id = ANY (%s)"
 _NAMES = ("failing", "paused", "scheduled", "dying", "redriven", "replayed", "unserved")
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 async def test_each_reason_is_told_as_it_was_caused(installation, receiver, connection, seed):
     dice = random.Random(seed)
     failures = {"/failing": dice.randint(1, 3), "/dying": 1}

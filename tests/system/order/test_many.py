@@ -13,7 +13,7 @@ from tests.support.engine.lane import deliver
 from tests.support.engine.plan import Planner, buffers
 from tests.support.engine.store import Store
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}

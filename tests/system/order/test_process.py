@@ -11,7 +11,7 @@ from tests.support.installation import Installation
 from tests.support.receiver import Receiver, accept
 from tests.support.table import rows, until
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 
 async def test_a_job_that_kills_its_replica_is_dead_after_its_budget(

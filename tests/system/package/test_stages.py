@@ -232,7 +232,7 @@ def test_the_last_line_of_the_gate_is_that_of_the_tests_unless_a_stage_has_faile
 def test_the_gate_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None:
     lines = [f"{seconds}.50s call     test_{seconds}" for seconds in range(40, 0, -1)]
     (tmp_path / "test.txt").write_text("\n".join(lines[::2]))
-    (tmp_path / "test-rest.txt").write_text("\n".join(lines[1::2]))
-    targets = "test test-rest:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
-    done = gate(tmp_path, targets, "test", "test-rest")
+    (tmp_path / "test-slow.txt").write_text("\n".join(lines[1::2]))
+    targets = "test test-slow:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
+    done = gate(tmp_path, targets, "test", "test-slow")
     assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "part"]) in done.stdout

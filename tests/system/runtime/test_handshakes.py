@@ -21,7 +21,7 @@ from tests.support.ports import free_port
 from tests.support.table import Connection, value
 from tests.support.waiting import PATIENCE_S, eventually_sync
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 JOBS = 2_000
 # A request may wait in line until what is left of its lease (90 s) only just covers its deadline (60 s) and its settle.

@@ -19,7 +19,7 @@ async def configure(mode, failing_after_s):
     await mode.installation.succeed("sync")
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @modes("run", without=["endpoint"])
 async def test_an_incident_is_reported_once_by_two_replicas_and_across_a_restart(mode, connection, receiver):
     async def has_received(number):
@@ -39,7 +39,7 @@ async def test_an_incident_is_reported_once_by_two_replicas_and_across_a_restart
     assert [json.loads(each.body)["type"] for each in receiver.answered] == ["relay.job.delayed", "relay.job.recovered"]
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @modes("sleeping", without=["single", "endpoint", "several", "run"])
 async def test_a_visit_checks_an_incident_and_only_its_event_wakes_the_database(mode, connection, receiver):
     await configure(mode, 3_600)

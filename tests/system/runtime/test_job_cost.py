@@ -25,7 +25,7 @@ from tests.support.baseline import BASELINE
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 WAVES = 20
 # About a seventh more than a job takes.

@@ -16,7 +16,7 @@ from tests.support.web.dashboard import TOKENS, log_in
 from tests.support.web.portal import BASE, ORIGIN, customer_of
 from tests.support.web.server import client, origin_of
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 # Within a test only a wake request leads to a visit.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}

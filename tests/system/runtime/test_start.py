@@ -74,7 +74,7 @@ async def test_with_another_versions_schema_the_exit_code_is_4(
     assert_refused(await installation.command("run"), 4, word)
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @pytest.mark.long
 async def test_after_30_s_without_a_database_the_exit_code_is_3(installation: Installation) -> None:
     with socket.socket() as closed:

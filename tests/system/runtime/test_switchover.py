@@ -11,7 +11,7 @@ from tests.support.standby import pair
 from tests.support.table import rows, until
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 INSERT = "INSERT INTO outbox.job (destination, topic, payload) VALUES ('shop', 'order.paid', '{}')"
 SESSIONS = "FROM pg_stat_activity WHERE application_name LIKE 'relay one-%%'"

@@ -30,7 +30,7 @@ async def test_the_next_event_is_delivered_and_the_dead_letter_is_listed(mode, c
     assert (listed["topic"], listed["holds_lane"]) == ("relay.job.delayed", False)
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @modes("single", without=["endpoint", "run"])
 async def test_a_redrive_releases_the_events_that_an_earlier_release_has_blocked(mode, connection):
     await mode.configure("chat", requests={"relay.job.*": {"body": {"text": "{$.data.count} dead"}}})

@@ -10,7 +10,7 @@ from tests.support.installation import Installation, Replica
 from tests.support.sink import ANSWER, Sink, header, listening
 from tests.support.table import Connection, until
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 # Memory grows at first, until the connections are open and the queue of outcomes has reached its limit.
 FEW, ALL = 5_000, 15_000

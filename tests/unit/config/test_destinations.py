@@ -203,7 +203,7 @@ def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) 
     assert set(re.findall(r"destinations\.(\w+)", said)) == meeting
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @pytest.mark.parametrize("cost", [calls, pytest.param(partial(cpu_us, rounds=2), marks=pytest.mark.timed, id="time")])
 def test_the_cost_of_warnings_grows_linearly(cost: Callable[..., float]) -> None:
     def cost_of(number: int) -> float:

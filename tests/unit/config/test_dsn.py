@@ -94,7 +94,7 @@ def test_a_secret_parameter_of_libpq_is_refused_in_the_file(refused: Refused, ke
 PASSWORDS = st.text("ab1@/?#%:,[]&=+'\\. ", min_size=1, max_size=12)
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "form", ["postgresql://relay:{}@h.example:5432/app", "host=h.example port=5432 password={} dbname=app"]
 )

@@ -8,7 +8,7 @@ import pytest
 from tests.support.loading import Load, Refused
 from tests.unit.config.texts import entry
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 
 def repeated(value: str, levels: int) -> str:

@@ -99,7 +99,7 @@ def test_an_invalid_document_is_refused_with_its_line(refused: Refused, text: st
     assert refused(text) == [line]
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_aliases_that_expand_without_bound_are_refused(refused: Refused) -> None:
     bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
     for level in range(1, 12):

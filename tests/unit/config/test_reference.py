@@ -8,7 +8,7 @@ from relay.config import load, warnings
 from tests.support.repository import ROOT
 from tools.generators.reference import PAGE, everyday, reference
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 
 def test_the_reference_page_is_up_to_date() -> None:

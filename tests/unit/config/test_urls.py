@@ -60,7 +60,7 @@ _schemes, _ports = st.sampled_from(["http", "https", "HTTPS"]), st.sampled_from(
 _paths = st.text("/ab?=%.&+~*'@:;,[]", max_size=9)
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None)
 @given(st.builds("{}://{}{}{}".format, _schemes, _hosts, _ports, _paths))
 @example("https://i❤.ws/hook")

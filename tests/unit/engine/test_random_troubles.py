@@ -12,7 +12,7 @@ from tests.support.troubles import Reply, Trouble, burst, steady
 from tests.unit.engine.random_troubles import Result, result
 from tests.unit.engine.recoveries import lived
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 
 def twins():

@@ -20,7 +20,7 @@ from tests.support.troubles import (
 )
 from tests.unit.engine.recoveries import lived
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 DOWN = (*map(Reply, (401, 500, 502, 503, 504, 529)), HANGS, RESETS)
 FLEETS = (1, 2, 3)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.engine.worlds import HANGS, INCIDENT_UNTIL_S, Life, Noise, World, drawn, miss
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 NOISES = {
     "nothing fails": Noise(),

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.command import ROOT, can_fork, start_relay
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 LISTEN = ["listen", "--port=0"]
 OWNER = f"""

@@ -14,7 +14,7 @@ def test_second(): os._exit(9)
 """
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_a_failure_is_printed_before_the_next_test(tmp_path):
     (tmp_path / "test_two.py").write_text(TESTS)
     argv = [sys.executable, "-m", "pytest", "-p", "tests.support.failures"]

@@ -16,7 +16,7 @@ import pytest
 
 from tests.support.guard.network_guard import REFUSAL, SETTINGS, is_loopback, is_pip
 
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 WAYS = {
     "socket": "import socket; socket.create_connection(('127.0.0.1', {port}))",
@@ -76,7 +76,7 @@ def test_a_child_is_guarded_however_it_connects(way: str, unlisted: socket.socke
 
 
 @pytest.mark.linux
-@pytest.mark.rest
+@pytest.mark.slow
 def test_another_host_is_refused_except_in_a_namespace_of_the_tests() -> None:
     done = python(IN_EMPTY_NAMESPACE)
     if done.returncode == 77:
@@ -98,7 +98,7 @@ def test_the_results_of_a_listed_name_take_turns(tmp_path: Path, monkeypatch: py
     assert found == ["127.0.0.2", "127.0.0.3", "127.0.0.2"]
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 def test_a_name_that_the_system_knows_does_not_resolve() -> None:
     listed = [name for line in Path("/etc/hosts").read_text().splitlines() for name in line.split("#")[0].split()[1:]]
     names = [name for name in listed if name != "localhost"]

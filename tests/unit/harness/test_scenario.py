@@ -10,7 +10,7 @@ import pytest
 from tests.support.repository import ROOT
 
 # Each test starts a pytest.
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 SCENARIOS = """
 import pytest

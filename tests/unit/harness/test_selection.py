@@ -11,13 +11,13 @@ from tests.support.guard.program_guard import REFUSAL
 from tests.support.pages import ROOT
 
 # Each test starts a pytest.
-pytestmark = pytest.mark.rest
+pytestmark = pytest.mark.slow
 
 MARKED = """
 def test_plain(): pass
 @pytest.mark.needs("true")
 def test_needs(): pass
-@pytest.mark.rest
+@pytest.mark.slow
 def test_rest(): pass
 @pytest.mark.long
 def test_long(): pass

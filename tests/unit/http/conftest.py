@@ -33,7 +33,7 @@ class ThroughHttpx(Sender):
         return await super().send(replace(destination, auth=destination.auth or HttpxAuth()), *arguments, **keywords)
 
 
-@pytest.fixture(params=[pytest.param(Sender, id="own"), pytest.param(ThroughHttpx, id="httpx", marks=pytest.mark.rest)])
+@pytest.fixture(params=[pytest.param(Sender, id="own"), pytest.param(ThroughHttpx, id="httpx", marks=pytest.mark.slow)])
 async def sender(request: pytest.FixtureRequest) -> AsyncIterator[Sender]:
     """Each test of the sender runs over both ways of sending."""
     async with request.param() as sender:

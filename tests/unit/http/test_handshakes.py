@@ -117,7 +117,7 @@ def occupy(sender: Sender, owner: str, seconds: float) -> None:
         sender.handshakes.run(owner, lambda: compute())  # noqa: PLW0108 - each needs a place of its own
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @pytest.mark.usefixtures("_unlimited_wait")
 async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: TlsReceiver) -> None:
     requests, counts = asyncio.gather(*(post(sender, site.destination()) for _ in range(100))), [0]
@@ -129,7 +129,7 @@ async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sende
     assert max(after - before for before, after in itertools.pairwise(counts)) <= MAX_PER_ITERATION
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @pytest.mark.usefixtures("_unlimited_wait")
 async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: TlsReceiver) -> None:
     busy = [post(sender, site.destination(f"ep.{n}", endpoint_context=EndpointContext("busy", 1))) for n in range(100)]

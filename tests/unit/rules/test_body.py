@@ -188,7 +188,7 @@ def _field(path):
     return "{$" + "".join(f"[{json.dumps(step)}]" for step in path) + "|null}"
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @seed(1)
 @settings(max_examples=300, deadline=None, database=None)
 @given(PAYLOADS, PATHS, PATHS, TEXTS)
@@ -202,7 +202,7 @@ def test_any_payload_gives_the_same_json_with_the_written_structure_and_its_exac
     assert text == f"<{inner}>" if isinstance(inner, str) else exactly(text[1:-1]) == inner
 
 
-@pytest.mark.rest
+@pytest.mark.slow
 @seed(1)
 @settings(max_examples=300, deadline=None, database=None)
 @given(PAYLOADS, PATHS, st.integers(0, 60), st.sampled_from(["", *'"\\,:]}[{1 ']))
