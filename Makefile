@@ -11,7 +11,7 @@ DEMO := .venv/.demo
 SITE := .venv/.site
 # The gate's tests. `make nightly` has the others.
 GATE := -m 'not long and not timed'
-SUITES := tests/unit tests/integration tests/system tests/promises tests/stress/checks
+SUITES := tests/unit tests/integration tests/system tests/guarantees tests/stress/helper_tests
 # Paths in ARGS replace those of a target, unless they are the value of an option.
 WORDS = $(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(subst ',,$(subst ",,$(ARGS)))))
 PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(WORDS))
@@ -118,7 +118,7 @@ extended: ## run the nightly stages at full length, plus all benchmarks (takes h
 	@LENGTH=full bash .ci/nightly $(ONLY)
 
 test-mutation: $(READY) ## run mutation tests on a copy of the repository (options: QUICK=1 ONLY=seal-changed)
-	@$(BIN)/pytest -v tests/stress/planted --length $(if $(QUICK),short,full) $(if $(ONLY),-k '$(subst $() , or ,$(strip $(ONLY)))')
+	@$(BIN)/pytest -v tests/stress/mutation --length $(if $(QUICK),short,full) $(if $(ONLY),-k '$(subst $() , or ,$(strip $(ONLY)))')
 
 # Tests that count calls or limit a time may fail while they are measured, so a failure does not end the run.
 coverage: OF = test test-slow

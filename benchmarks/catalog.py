@@ -22,7 +22,7 @@ BENCHMARKS = {
     "insert": Benchmark("what an INSERT costs the producer's backend", "produce.insert"),
     "commits": Benchmark("the rate of producers with slow commits, with NOTIFY and without", "produce.commits"),
     "lanes": Benchmark("bursts, locked lanes, busy entities and the cost of order", "order.lanes"),
-    "databases": Benchmark("what 32 databases cost one replica; needs the git history", "databases.run"),
+    "databases": Benchmark("what 32 databases cost one replica; needs the git history", "multidb.run"),
     "sleep": Benchmark("two replicas with 1,000 databases that sleep; needs 10 GB of disk", "sleep.run"),
     "latest": Benchmark("a backlog of versions, with latest_only and without", "order.latest"),
     "retain": Benchmark("what retention costs concurrent claims, and bloat over 20 turnovers", "storage.retain"),
@@ -30,14 +30,14 @@ BENCHMARKS = {
     "timers": Benchmark("how punctual timers are, and how 100,000 fire together", "order.timers"),
     "urgent": Benchmark("how long fresh events wait behind an import of their entities", "order.urgent"),
     "kept": Benchmark("what delivered jobs cost a claim while they are kept", "storage.kept"),
-    "backlog": Benchmark("the pages that a claim reads with 10 million jobs due", "storage.flat"),
+    "backlog": Benchmark("the pages that a claim reads with 10 million jobs due", "storage.claim_pages"),
     "recurring": Benchmark("the pages of a job whose entity recurs, while vacuum is held back", "storage.recurring"),
     "hanging": Benchmark("how a hanging destination affects 19 others", "replica.hanging"),
     "rate": Benchmark("how exactly a rate limit holds", "replica.rate"),
     "pages": Benchmark("the database pages that each page of the dashboard reads", "storage.pages"),
     "portal-pages": Benchmark("the database pages that each page of the portal reads", "storage.portal_pages"),
     "tracing": Benchmark("what tracing costs a replica, in a backlog and at 100 jobs a second", "replica.tracing"),
-    "httpx": Benchmark("what a job costs a replica with the setting httpx, and without", "replica.ways"),
+    "httpx": Benchmark("what a job costs a replica with the setting httpx, and without", "replica.http_clients"),
     "libraries": Benchmark("what the relay gains by undocumented parts of libraries", "replica.libraries"),
     "https": Benchmark("what HTTPS costs, and whom a storm of handshakes delays", "https.run"),
     "tenants": Benchmark("what 100,000 endpoints of 20,000 tenants cost, a tenth of them broken", "tenants.run"),
@@ -61,13 +61,13 @@ BENCHMARKS = {
     "producers": Benchmark("what NOTIFY costs concurrent producers", "produce.producers"),
     "replicas": Benchmark("deliveries with 1, 2, 4 and 8 replicas", "replica.replicas"),
     "many": Benchmark("what destinations without jobs cost", "replica.many"),
-    "sizing": Benchmark("slow receivers, small batches, memory, and latency under load", "compare.long"),
+    "sizing": Benchmark("slow receivers, small batches, memory, and latency under load", "compare.sizing"),
 }
 #: Released pages name these as measurements. Each has the arguments of pytest that succeed it.
 TESTS = {
     "recovery": "tests/stress/recovery --length full",
     "incident": "tests/stress/incident --length full",
-    "sample": "tests/stress/limits/test_sample_pages.py --length full",
+    "sample": "tests/stress/cost_regression/test_sample_pages.py --length full",
 }
 
 

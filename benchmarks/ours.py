@@ -16,8 +16,8 @@ from pathlib import Path
 
 import psycopg
 
-from benchmarks.kit.jobs import NAME
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.kit.jobs import DESTINATION
+from benchmarks.peers.verbs import Job, Put, run_command
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
@@ -29,7 +29,7 @@ SELECT 'bench', 'bench', j.entity_key, j.payload::json
   FROM unnest(%s::text[], %s::text[]) AS j (payload, entity_key)
 """
 #: The INSERT of the README, for a destination that subscribes to the topic `bench`.
-BY_TOPIC = b"INSERT INTO outbox.job (topic, payload, entity_key) VALUES ('bench', %s, %s)"
+INSERT_BY_TOPIC = b"INSERT INTO outbox.job (topic, payload, entity_key) VALUES ('bench', %s, %s)"
 
 
 @asynccontextmanager
@@ -39,7 +39,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
 
         async def put(jobs: Sequence[Job]) -> None:
             if len(jobs) == 1:
-                await connection.execute(BY_TOPIC, jobs[0])
+                await connection.execute(INSERT_BY_TOPIC, jobs[0])
             else:
                 payloads, keys = zip(*jobs, strict=True)
                 await connection.execute(_INSERT, (list(payloads), list(keys)))
@@ -53,7 +53,7 @@ async def run(dsn: str, url: str, slots: int) -> None:
     settings = {
         "database": {"dsn": dsn},
         "log": {"level": "warning"},
-        "destinations": {NAME: destination},
+        "destinations": {DESTINATION: destination},
         **json.loads(os.environ.get("BENCH_SETTINGS", "{}")),
     }
     config = Path(tempfile.mkdtemp(dir=os.environ["BENCH_HOME"])) / "relay.yaml"
@@ -74,4 +74,4 @@ async def retain(dsn: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=migrate, producer=producer, run=run, retain=retain))
+    asyncio.run(run_command(prepare=migrate, producer=producer, run=run, retain=retain))

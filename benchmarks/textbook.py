@@ -17,7 +17,7 @@ import psycopg
 from psycopg_pool import AsyncConnectionPool
 
 from benchmarks.peers.post import session
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.peers.verbs import Job, Put, run_command
 from relay.database.schema.migrate import migrate
 
 _EMPTY_S = 0.1
@@ -124,4 +124,4 @@ async def run(dsn: str, url: str, slots: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=prepare, producer=producer, run=run))
+    asyncio.run(run_command(prepare=prepare, producer=producer, run=run))

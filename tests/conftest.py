@@ -17,16 +17,16 @@ from hypothesis import HealthCheck, settings
 from relay.database.schema.migrate import migrate
 from relay.local.devenv import LEGACY_PORT
 from relay.local.sandbox import Sandbox
-from tests.support.beats import beating
+from tests.support.environment import COLLATION, MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, POOLER, new_sandbox
 from tests.support.fixtures import installation  # noqa: F401 - a fixture
-from tests.support.majors import binaries
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.modes import mode  # noqa: F401 - a fixture
 from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import binaries
+from tests.support.queries import RESET_SQL, Connection
 from tests.support.receiver import Receiver
-from tests.support.surroundings import COLLATION, MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, POOLER, new_sandbox
-from tests.support.table import EMPTY, Connection
 
 #: Long tests run first, so that the workers end together. The tests of receivers come late, because their replica
 #: polls until the session ends.
@@ -151,7 +151,7 @@ def _pooler(sandbox: Sandbox, migrated: str) -> Iterator[str | None]:
 async def database(migrated: str) -> str:
     """The DSN of a migrated database without jobs, attempts or destinations."""
     async with await psycopg.AsyncConnection.connect(migrated, autocommit=True) as connection:
-        await connection.execute(EMPTY)
+        await connection.execute(RESET_SQL)
     return migrated
 
 
@@ -171,7 +171,7 @@ async def connection(database: str) -> AsyncIterator[Connection]:
 @pytest.fixture
 async def _beats(database: str) -> AsyncIterator[None]:
     """Keeps the replicas alive whose rows the test writes into `database`."""
-    async with beating(database):
+    async with keep_replicas_alive(database):
         yield
 
 

@@ -4,7 +4,7 @@ from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, output
 
 
-class FilesOfTests(Contract):
+class NoTestImports(Contract):
     """Nothing imports a `test_*.py` or a `conftest.py`. pytest would run the import as a second copy of the file."""
 
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:  # noqa: ARG002, FBT001 - its interface

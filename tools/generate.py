@@ -13,25 +13,25 @@ from relay.cli import completion_stubs
 from tests.support.chart import helm
 from tests.support.repository import ROOT
 from tools.generators import catalog as snapshot
-from tools.generators import changes_table, manual, nightly_results, reference
+from tools.generators import changes_table, cli_reference, nightly_results, reference
 from tools.generators import chart_golden as golden
 from tools.generators import chart_readme as table
 from tools.generators import chart_schema as settings
-from tools.generators.outline import outline as outlined
+from tools.generators.completion import render_stubs as outlined
 
 # The chart is rendered last, because Helm checks the values against the chart's schema.
 GENERATORS: dict[Path, Callable[[], str]] = {
-    snapshot.OBJECTS: snapshot.objects_of_migrations,
-    snapshot.HISTORY: snapshot.history_of_migrations,
-    snapshot.CATALOG: snapshot.of_migrations,
+    snapshot.OBJECTS: snapshot.render_objects,
+    snapshot.HISTORY: snapshot.render_history,
+    snapshot.CATALOG: snapshot.render_catalog,
     reference.PAGE: reference.reference,
     completion_stubs.FILE: outlined,
-    manual.PAGE: manual.manual,
-    changes_table.PAGE: changes_table.written,
-    nightly_results.PAGE: nightly_results.written,
+    cli_reference.PAGE: cli_reference.render_cli_reference,
+    changes_table.PAGE: changes_table.render_page,
+    nightly_results.PAGE: nightly_results.render_page,
     settings.SCHEMA: settings.schema,
     helm.CHART / "README.md": table.readme,
-    golden.FILE: golden.rendered,
+    golden.FILE: golden.render,
 }
 #: Modules of tools/generators with a `main`. They are slow, and a picture differs from run to run.
 ON_REQUEST = ("surfaces", "screenshots", "recording")

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from itertools import cycle, islice
 from pathlib import Path
 
-from tests.support.majors import binaries
+from tests.support.postgres_versions import binaries
 from tests.support.pythons import install, pythons
 from tests.support.repository import ROOT
 
@@ -26,11 +26,11 @@ SUITE = (
     "tests/integration/engine",
     "tests/integration/discards",
     "tests/integration/replay",
-    "tests/integration/databases",
+    "tests/integration/multidb",
     "tests/integration/maintenance",
-    "tests/promises/test_5_byte_for_byte.py",
+    "tests/guarantees/test_5_byte_for_byte.py",
     "tests/system/runtime/test_delivery.py",
-    "tests/unit/http/test_authorities.py",
+    "tests/unit/http/test_ca_certificates.py",
 )
 
 

@@ -8,8 +8,8 @@ through() { # POOLER ARGUMENT...
 }
 
 # PgBouncer, with a LISTEN that bypasses it.
-through listen tests/promises tests/system/runtime \
+through listen tests/guarantees tests/system/runtime \
     tests/integration/{database,engine,discards,replay,databases,maintenance} --ignore tests/integration/engine/loops
 # PgBouncer alone. The tests of statements hear no NOTIFY anyway, so they are not repeated.
-through poll tests/promises tests/system/runtime
-through pgpool tests/promises/test_5_byte_for_byte.py tests/system/runtime/test_delivery.py tests/integration/engine/test_settle.py
+through poll tests/guarantees tests/system/runtime
+through pgpool tests/guarantees/test_5_byte_for_byte.py tests/system/runtime/test_delivery.py tests/integration/engine/test_settle.py

@@ -31,12 +31,12 @@ SUITE = (
 QUICK = (
     "unit/config",
     "unit/http",
-    "integration/cli/test_faults.py",
+    "integration/cli/test_errors.py",
     "integration/cli/test_status.py",
     "integration/database",
     "integration/telemetry/traces",
     "integration/web",
-    "promises/test_5_byte_for_byte.py",
+    "guarantees/test_5_byte_for_byte.py",
     "system/credentials",
     "system/runtime/test_delivery.py",
     "system/runtime/test_outage.py",
@@ -45,7 +45,7 @@ QUICK = (
 # These are too slow for the gate, but a new version of a dependency has broken them before.
 LONG = ("tests/integration/telemetry/metrics/test_otlp_series.py",)
 # These compare generated pages with the wording of the pinned versions.
-PINNED_ONLY = ("--ignore=tests/integration/cli/test_manual.py", "--ignore=tests/unit/config/test_reference.py")
+PINNED_ONLY = ("--ignore=tests/integration/cli/test_cli_reference.py", "--ignore=tests/unit/config/test_reference.py")
 # These count PostgreSQL's pages, which no dependency changes.
 ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*/database/test_*_cost.py")
 

@@ -2,7 +2,7 @@
 
 CPU seconds come from the operating system, for the client and for PostgreSQL apart: on a machine that others
 use too, time by the clock says little. Read the ratios; the figures belong to the machine they were made on.
-The short form does less of each and leaves out what long.py has: large payloads, load, replicas, memory.
+The short form does less of each and leaves out what sizing.py has: large payloads, load, replicas, memory.
 """
 
 import asyncio
@@ -12,15 +12,15 @@ from dataclasses import replace
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.compare import deliveries, long
-from benchmarks.compare.compared import FULL, QUICK, compare
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drains
-from benchmarks.kit.sides import LEFT_OUT
-from benchmarks.kit.stage import watched
+from benchmarks.compare import deliveries, sizing
+from benchmarks.compare.peer_comparison import FULL, QUICK, compare
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainRunner
+from benchmarks.kit.side_runner import instrumented_postgres
+from benchmarks.kit.sides import SKIPPED_PEERS_NOTICE
 from benchmarks.produce import insert
 from benchmarks.replica import many
-from benchmarks.storage import flat
+from benchmarks.storage import claim_pages
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.scenario import Length
@@ -28,10 +28,10 @@ from tests.support.scenario import Length
 
 def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
     """What a claim touches in a large table, beside a small one."""
-    sizes = flat.QUICK if quick else flat.FULL
-    found = asyncio.run(flat.flatness(postgres, sizes))
+    sizes = claim_pages.QUICK if quick else claim_pages.FULL
+    found = asyncio.run(claim_pages.measure_claim_pages(postgres, sizes))
     print(f"\npages a claim of 64 touches, whatever the planner knows, with {sum(sizes.values()):,} jobs in trouble:")
-    flat.table(found)
+    claim_pages.print_table(found)
     return {"claim_buffers_flatness": {name: round(large / small, 2) for name, (small, large) in found.items()}}
 
 
@@ -41,19 +41,21 @@ def measure(*, length: Length, jobs: Annotated[int | None, "of the fastest side;
     if jobs:
         amounts = replace(amounts, jobs=jobs)
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}, fsync on")
-    if LEFT_OUT:
-        print(LEFT_OUT)
-    with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(0) as url:
+    if SKIPPED_PEERS_NOTICE:
+        print(SKIPPED_PEERS_NOTICE)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(0) as url:
         report = compare(sandbox, postgres, url, amounts)
         report |= flatness(postgres, quick=quick)
-        report |= asyncio.run(many.crowd(sandbox, postgres, length(10, 30)))
+        report |= asyncio.run(many.measure_scaling(sandbox, postgres, length(10, 30)))
         if not quick:
-            drains = Drains(sandbox, postgres, url)
-            deliveries.table(deliveries.deliveries(drains, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
-            report |= long.beside(sandbox, postgres, drains, amounts.jobs, long.SECONDS)
+            drains = DrainRunner(sandbox, postgres, url)
+            deliveries.print_table(
+                deliveries.measure_deliveries(drains, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096
+            )
+            report |= sizing.run_on_shared_server(sandbox, postgres, drains, amounts.jobs, sizing.SECONDS)
     report |= insert.measure()
     if not quick:
-        long.alone(long.SECONDS)
-        older = report[f"postgresql_{long.OLDER}"] = long.older()
+        sizing.run_on_own_servers(sizing.SECONDS)
+        older = report[f"postgresql_{sizing.OLDER_MAJOR}"] = sizing.run_on_older_major()
         report["faults"] += older.pop("faults")
     return report

@@ -6,25 +6,25 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drained, Drains
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainResult, DrainRunner
+from benchmarks.kit.side_runner import MajorOption, instrumented_postgres
 from benchmarks.kit.sides import (
     LEAN_TEXTBOOK,
-    ONE_A_LANE,
+    ONE_JOB_PER_LANE,
     PEERS,
     RELAY,
     SLOTS,
     TEXTBOOK,
     TWENTY_LANES,
     Side,
-    named,
-    systems,
+    select_sides,
+    system_names,
 )
-from benchmarks.kit.stage import Major, watched
 from relay.local.sandbox import Sandbox
 
-OTHERS = (ONE_A_LANE, TWENTY_LANES, TEXTBOOK, LEAN_TEXTBOOK, *PEERS)
-_SYSTEMS = systems(OTHERS)
+OTHERS = (ONE_JOB_PER_LANE, TWENTY_LANES, TEXTBOOK, LEAN_TEXTBOOK, *PEERS)
+_SYSTEMS = system_names(OTHERS)
 
 # A slow side needs fewer jobs for as many seconds of CPU time.
 SHARES = {
@@ -42,7 +42,7 @@ SHARES = {
 class Deliveries:
     """Of each side the turn with the median of the client's time, and the relay beside the bare loop in each pair."""
 
-    by_side: Mapping[str, Drained]
+    by_side: Mapping[str, DrainResult]
     vs_bare: Sequence[float]
 
     @property
@@ -51,7 +51,7 @@ class Deliveries:
         return statistics.median(self.vs_bare)
 
 
-def paired(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[float]:
+def paired_ratios(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[float]:
     """Each measurement of the relay beside the mean of the bare loop's just before it and just after it.
 
     The speed of a machine that others share drifts by a third within minutes, so two figures a minute apart tell
@@ -61,29 +61,29 @@ def paired(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[float]:
     return [(before + after) / 2 / between for (before, after), between in zip(around, relay_ms, strict=True)]
 
 
-def _median(turns: Sequence[Drained]) -> Drained:
+def _median(turns: Sequence[DrainResult]) -> DrainResult:
     return sorted(turns, key=lambda figures: figures.client_ms)[len(turns) // 2]
 
 
-def deliveries(
-    drains: Drains, jobs: int, payload_bytes: int, *, pairs: int, rounds: int, others: Sequence[Side] = OTHERS
+def measure_deliveries(
+    drains: DrainRunner, jobs: int, payload_bytes: int, *, pairs: int, rounds: int, others: Sequence[Side] = OTHERS
 ) -> Deliveries:
     """The relay and the bare loop by turns, so many pairs; then every other side, so many rounds."""
     bare, relay = [drains.bare("aiohttp", jobs, payload_bytes)], []
     for _ in range(pairs):
         relay.append(drains.deliveries(RELAY, jobs, payload_bytes))
         bare.append(drains.bare("aiohttp", jobs, payload_bytes))
-    turns: list[Sequence[Drained]] = [bare, [drains.bare("sender", jobs, payload_bytes)], relay]
+    turns: list[Sequence[DrainResult]] = [bare, [drains.bare("sender", jobs, payload_bytes)], relay]
     by_round = [
         [drains.deliveries(side, int(jobs * SHARES.get(side.name, 1)), payload_bytes) for side in others]
         for _ in range(rounds)
     ]
     turns += zip(*by_round, strict=True)
-    vs_bare = paired([each.client_ms for each in bare], [each.client_ms for each in relay])
+    vs_bare = paired_ratios([each.client_ms for each in bare], [each.client_ms for each in relay])
     return Deliveries({each[0].side: _median(each) for each in turns}, vs_bare)
 
 
-def table(found: Deliveries, payload_bytes: int) -> None:
+def print_table(found: Deliveries, payload_bytes: int) -> None:
     """Prints each side beside the bare loop and the textbook."""
     bare, textbook = found.by_side["bare aiohttp"], found.by_side.get(TEXTBOOK.name)
     print(f"\npayloads of {payload_bytes} bytes, {SLOTS} in flight, for each job:")
@@ -116,7 +116,7 @@ def ratios(found: Deliveries) -> dict[str, object]:
     relay, textbook = by_side[RELAY.name], by_side[TEXTBOOK.name]
     return {
         "pg_cpu_vs_textbook": round(textbook.postgres_ms / relay.postgres_ms, 2),
-        "pg_cpu_vs_textbook_ordered": round(textbook.postgres_ms / by_side[ONE_A_LANE.name].postgres_ms, 2),
+        "pg_cpu_vs_textbook_ordered": round(textbook.postgres_ms / by_side[ONE_JOB_PER_LANE.name].postgres_ms, 2),
         "pg_cpu_vs_lean_textbook": round(by_side[LEAN_TEXTBOOK.name].postgres_ms / relay.postgres_ms, 2),
         "pg_cpu_vs_textbook_20_lanes": round(textbook.postgres_ms / by_side[TWENTY_LANES.name].postgres_ms, 2),
         "deliveries_per_cpu_s_vs_bare": round(found.relay_vs_bare, 2),
@@ -125,7 +125,7 @@ def ratios(found: Deliveries) -> dict[str, object]:
         "vs_peers": {peer.name: round(by_side[peer.name].client_ms / relay.client_ms, 2) for peer in PEERS},
         "wal_bytes_per_job": round(relay.wal_bytes / relay.jobs),
         "wal_bytes": {
-            "ordered": round(by_side[ONE_A_LANE.name].wal_bytes / by_side[ONE_A_LANE.name].jobs),
+            "ordered": round(by_side[ONE_JOB_PER_LANE.name].wal_bytes / by_side[ONE_JOB_PER_LANE.name].jobs),
             "unordered": round(relay.wal_bytes / relay.jobs),
         },
         "statements_per_job": round(relay.statements / relay.jobs, 3),
@@ -146,16 +146,18 @@ def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
     }
 
 
-def faults(found: Deliveries) -> list[str]:
+def find_errors(found: Deliveries) -> list[str]:
     """A sentence for each side that has delivered a job twice, although nothing was killed."""
     return [
         f"{each.side} made {each.duplicates} deliveries twice" for each in found.by_side.values() if each.duplicates
     ]
 
 
-def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = 3_000) -> Figures:
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = 3_000) -> Figures:
     """Prints the table of these sides, beside the bare loops."""
-    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
-        found = deliveries(Drains(sandbox, server, url), jobs, 500, pairs=3, rounds=1, others=named(OTHERS, only))
-    table(found, 500)
-    return {**{name: asdict(each) for name, each in found.by_side.items()}, "faults": faults(found)}
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
+        found = measure_deliveries(
+            DrainRunner(sandbox, server, url), jobs, 500, pairs=3, rounds=1, others=select_sides(OTHERS, only)
+        )
+    print_table(found, 500)
+    return {**{name: asdict(each) for name, each in found.by_side.items()}, "faults": find_errors(found)}

@@ -7,23 +7,23 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.backlog import inversions
-from benchmarks.kit.running import Running, one_by_one
-from benchmarks.kit.sides import PEERS, RELAY, named, systems
-from benchmarks.kit.stage import Major
+from benchmarks.kit.backlog import count_inversions
+from benchmarks.kit.running import RunningSide, measure_each
+from benchmarks.kit.side_runner import MajorOption
+from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 from benchmarks.peers.verbs import Job
 
 OTHERS = 2_000
 #: The relay, and the peers that have entity keys.
 SIDES = tuple(replace(side, lanes="each") for side in (RELAY, *PEERS) if side.keys)
-_SYSTEMS = systems(SIDES)
+_SYSTEMS = system_names(SIDES)
 _SETTLES_S = 1.0
 _MOST_PER_S = 2_000  # no side does more
 _AT_ONCE = 1_000
 
 
 @dataclass(frozen=True)
-class Hot:
+class HotEntityResult:
     """The hot entity's jobs per second and out of order, and PostgreSQL's CPU time per job of any entity."""
 
     side: str
@@ -32,7 +32,7 @@ class Hot:
     out_of_order: int
 
 
-async def hot(side: Running, seconds: float) -> Hot:
+async def measure_hot_entity(side: RunningSide, seconds: float) -> HotEntityResult:
     """Counts arrivals for `seconds`, from a second after the side has started on the backlog."""
     jobs = _jobs(round(_MOST_PER_S * (_SETTLES_S + seconds)))
     side.process.send_signal(signal.SIGSTOP)
@@ -46,9 +46,9 @@ async def hot(side: Running, seconds: float) -> Hot:
     await asyncio.sleep(seconds)
     arrived, cost = side.arrived(), spending()
     numbers = [number for number in (json.loads(each.body) for each in arrived) if number is not None]
-    out_of_order = inversions(numbers, lambda _: "hot", is_relay=side.stage.side.is_relay)
+    out_of_order = count_inversions(numbers, lambda _: "hot", is_relay=side.stage.side.is_relay)
     postgres_ms = 1000 * cost.postgres_s / max(1, len(arrived))
-    return Hot(side.stage.side.system, len(numbers) / seconds, postgres_ms, out_of_order)
+    return HotEntityResult(side.stage.side.system, len(numbers) / seconds, postgres_ms, out_of_order)
 
 
 def _jobs(number: int) -> list[Job]:
@@ -58,21 +58,23 @@ def _jobs(number: int) -> list[Job]:
     return [job for _, job in sorted(hot + others)]
 
 
-def faults(found: Sequence[Hot]) -> list[str]:
+def find_errors(found: Sequence[HotEntityResult]) -> list[str]:
     """A sentence if the relay has not kept the order."""
     ours = (each for each in found if each.side == RELAY.system and each.out_of_order)
     return [f"the relay sent {each.out_of_order} jobs of the hot entity out of order" for each in ours]
 
 
-def table(found: Sequence[Hot]) -> None:
+def print_table(found: Sequence[HotEntityResult]) -> None:
     """Prints a row for each side."""
     print(f"\none hot entity beside {OTHERS:,} others:\n{'':24}{'jobs/s':>8}{'PG ms':>8}{'out of order':>14}")
     for each in found:
         print(f"{each.side:24}{each.per_s:8.0f}{each.postgres_ms:8.2f}{each.out_of_order:14}", flush=True)
 
 
-async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 10) -> Figures:
+async def measure(
+    *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 10
+) -> Figures:
     """Prints a row for each side."""
-    found = await one_by_one(named(SIDES, only), postgres, lambda side: hot(side, seconds))
-    table(found)
-    return {**{each.side: asdict(each) for each in found}, "faults": faults(found)}
+    found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_hot_entity(side, seconds))
+    print_table(found)
+    return {**{each.side: asdict(each) for each in found}, "faults": find_errors(found)}

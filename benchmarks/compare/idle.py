@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.running import Running, one_by_one
-from benchmarks.kit.sides import PEERS, RELAY, named, systems
-from benchmarks.kit.stage import Major
+from benchmarks.kit.running import RunningSide, measure_each
+from benchmarks.kit.side_runner import MajorOption
+from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 
 SIDES = (RELAY, *PEERS)
-_SYSTEMS = systems(SIDES)
+_SYSTEMS = system_names(SIDES)
 PROBE = ('"probe"', None)
 _PAUSE_S = (0.02, 0.1)
 _UNCOUNTED = 5
@@ -35,7 +35,7 @@ class Latency:
         return statistics.median(self.ms)
 
 
-async def latency(side: Running, probes: int) -> Latency:
+async def measure_latency(side: RunningSide, probes: int) -> Latency:
     """Commits one job at a time, each at a random time after the one before has arrived."""
     rng, took_ms = random.Random(1), []
     for _ in range(_UNCOUNTED + probes):
@@ -45,7 +45,7 @@ async def latency(side: Running, probes: int) -> Latency:
     return Latency(side.stage.side.system, sorted(took_ms[_UNCOUNTED:]))
 
 
-def table(found: Sequence[Latency]) -> None:
+def print_table(found: Sequence[Latency]) -> None:
     """Prints the percentiles of each side."""
     print(f"\nfrom commit to receiver, one job at a time, {len(found[0].ms)} of each:")
     print(f"{'':24}{'p50 ms':>8}{'p90 ms':>8}{'p99 ms':>8}")
@@ -53,8 +53,10 @@ def table(found: Sequence[Latency]) -> None:
         print(f"{each.side:24}{each.median:8.2f}{each.percentile(90):8.2f}{each.percentile(99):8.2f}", flush=True)
 
 
-async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", probes: int = 1_000) -> Figures:
+async def measure(
+    *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", probes: int = 1_000
+) -> Figures:
     """Prints a row for each side."""
-    found = await one_by_one(named(SIDES, only), postgres, lambda side: latency(side, probes))
-    table(found)
+    found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_latency(side, probes))
+    print_table(found)
     return {each.side: {"p50_ms": each.median, "p99_ms": each.percentile(99)} for each in found}

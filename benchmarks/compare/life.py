@@ -15,17 +15,17 @@ import psycopg
 from benchmarks.catalog import Figures
 from benchmarks.compare.deliveries import SHARES
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drains, sessions_ended
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainRunner, wait_for_disconnects
 from benchmarks.kit.jobs import PAYLOAD
-from benchmarks.kit.sides import ONE_A_LANE, PEERS, RELAY, SLOTS, Side, named, systems
-from benchmarks.kit.stage import WARM_UP, Major, Stage, watched, without_autovacuum
+from benchmarks.kit.side_runner import WARM_UP, MajorOption, SideRunner, instrumented_postgres, without_autovacuum
+from benchmarks.kit.sides import ONE_JOB_PER_LANE, PEERS, RELAY, SLOTS, Side, select_sides, system_names
 from benchmarks.peers.verbs import Job
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
-SIDES = (RELAY, ONE_A_LANE, *PEERS)
-_SYSTEMS = systems(SIDES)
+SIDES = (RELAY, ONE_JOB_PER_LANE, *PEERS)
+_SYSTEMS = system_names(SIDES)
 _TURNS = 15
 _INSERTS_A_TURN = 30
 _WAL = b"SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
@@ -65,24 +65,24 @@ def _cost(postgres: Postgres, watcher: psycopg.Connection, jobs: int, work: Call
     return Cost(1000 * spent.postgres_s / jobs, (wal - wal_before) / jobs)
 
 
-def _deletion(postgres: Postgres, stage: Stage, jobs: int) -> Cost:
+def _deletion(postgres: Postgres, stage: SideRunner, jobs: int) -> Cost:
     if not stage.side.kept:
         return Cost(0.0, 0.0)
     with stage.connect() as watcher:
 
         def retain() -> None:
             stage.retain()
-            sessions_ended(watcher)
+            wait_for_disconnects(watcher)
 
         cost = _cost(postgres, watcher, jobs, retain)
         assert watcher.execute(stage.side.kept.encode()).fetchone() == (0,), f"{stage.side.name} kept some rows"
     return cost
 
 
-def _inserts(postgres: Postgres, watcher: psycopg.Connection, stages: Sequence[Stage]) -> dict[str, list[Cost]]:
+def _inserts(postgres: Postgres, watcher: psycopg.Connection, stages: Sequence[SideRunner]) -> dict[str, list[Cost]]:
     """The sides insert in short turns, so that other work on the machine weighs on all alike."""
 
-    def insert(stage: Stage, put: Callable[[Sequence[Job]], float]) -> None:
+    def insert(stage: SideRunner, put: Callable[[Sequence[Job]], float]) -> None:
         for number in range(_INSERTS_A_TURN):
             put([(PAYLOAD, stage.key(number))])
 
@@ -98,14 +98,14 @@ def _inserts(postgres: Postgres, watcher: psycopg.Connection, stages: Sequence[S
     return {name: list(costs) for name, costs in zip(sides, zip(*turns, strict=True), strict=True)}
 
 
-def lives(
+def measure_lifecycles(
     sandbox: Sandbox, postgres: Postgres, url: str, jobs: int, rounds: int, sides: Sequence[Side] = SIDES
 ) -> dict[str, Life]:
     """The median cost of each step, by side. In a round the sides deliver and delete one after the other."""
-    drains, found = Drains(sandbox, postgres, url), {side.name: ([], [], []) for side in sides}
+    drains, found = DrainRunner(sandbox, postgres, url), {side.name: ([], [], []) for side in sides}
     with psycopg.connect(postgres.dsn(), autocommit=True) as watcher, without_autovacuum(watcher):
         for _ in range(rounds):
-            stages = [Stage(sandbox, postgres, side) for side in sides]
+            stages = [SideRunner(sandbox, postgres, side) for side in sides]
             for stage in stages:
                 _, deliveries, deletions = found[stage.side.name]
                 delivered = drains.deliver(stage, int(jobs * SHARES.get(stage.side.name, 1)), len(PAYLOAD))
@@ -117,7 +117,7 @@ def lives(
     return {name: Life(*map(_median, steps)) for name, steps in found.items()}
 
 
-def table(found: Mapping[str, Life]) -> None:
+def print_table(found: Mapping[str, Life]) -> None:
     """Prints a row for each side."""
     steps = "".join(f"{name:>10}" for name in ("INSERT", "delivery", "deletion", "whole"))
     print(f"\nthe life of a job in PostgreSQL:\n{'':24}{'CPU ms':>40}{'WAL B':>40}\n{'':24}{steps}{steps}")
@@ -136,9 +136,9 @@ def columns(found: Mapping[str, Life]) -> dict[str, Mapping[str, float]]:
     }
 
 
-def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = 10_000) -> Figures:
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = 10_000) -> Figures:
     """Prints the table of these sides."""
-    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
-        found = lives(sandbox, server, url, jobs, 1, named(SIDES, only))
-    table(found)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
+        found = measure_lifecycles(sandbox, server, url, jobs, 1, select_sides(SIDES, only))
+    print_table(found)
     return {name: life.whole._asdict() for name, life in found.items()}

@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.backlog import Sender, Turn, numbered, staged, summary, turn
+from benchmarks.kit.backlog import RoundResult, Sender, numbered_jobs, run_round, start_sender, summarize
 from benchmarks.kit.release import ReleaseOption, compare_cpu, release_side
-from benchmarks.kit.sides import LEFT_OUT, PEERS, RELAY, SLOTS, Side
-from benchmarks.kit.stage import OPTIONS, watched
-from tests.support.distance import distant
+from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres
+from benchmarks.kit.sides import PEERS, RELAY, SKIPPED_PEERS_NOTICE, SLOTS, Side
+from tests.support.environment import new_sandbox
+from tests.support.latency_proxy import add_latency
 from tests.support.scenario import Length
-from tests.support.surroundings import new_sandbox
 
 COMMIT_MS, ANSWER_MS = 4, 10
 _OPTIONS = OPTIONS | {"commit_delay": str(1000 * COMMIT_MS), "commit_siblings": "0"}
@@ -74,9 +74,9 @@ def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
     """Each turn has a new server, with its data in memory if there is room, so that no disk adds to a commit."""
     with (
         new_sandbox() as sandbox,
-        watched(sandbox, options=_OPTIONS) as postgres,
-        distant(sandbox, postgres.port, round_trip_ms) as port,
-        staged(sandbox, postgres, replace(side, port=port), url) as sender,
+        instrumented_postgres(sandbox, options=_OPTIONS) as postgres,
+        add_latency(sandbox, postgres.port, round_trip_ms) as port,
+        start_sender(sandbox, postgres, replace(side, port=port), url) as sender,
     ):
         yield sender
 
@@ -86,25 +86,25 @@ def compared(name: str, peer: Side, release: Side | None, *, quick: bool) -> tup
     case = CASES[name]
     jobs_per_s = case.jobs_per_s / _QUICK_SHARE if quick else case.jobs_per_s
 
-    def measured(side: Side, seconds: float) -> Turn:
-        jobs = numbered(round(jobs_per_s * seconds), case.entities)
-        return turn(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
+    def measured(side: Side, seconds: float) -> RoundResult:
+        jobs = numbered_jobs(round(jobs_per_s * seconds), case.entities)
+        return run_round(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
 
     tuned = {label: replace(peer, environment={"BENCH_WORKER": json.dumps(each)}) for label, each in TUNINGS.items()}
     if peer.file == RELAY.file:  # another checkout of the relay
         tuned = {"default settings": peer}
     tried = {label: measured(side, _TRIAL_S) for label, side in tuned.items()}
     best = max(tried, key=lambda label: tried[label].per_s)
-    theirs, ours, earlier = list[Turn](), list[Turn](), list[Turn]()
+    theirs, ours, earlier = list[RoundResult](), list[RoundResult](), list[RoundResult]()
     for _ in range(1 if quick else _TURNS):
         theirs.append(measured(tuned[best], _SECONDS))
         ours.append(measured(RELAY, _SECONDS))
         if release:
             earlier.append(measured(release, _SECONDS))
     ratios = sorted(round(our.per_s / their.per_s, 2) for our, their in zip(ours, theirs, strict=True))
-    found = {RELAY.system: summary(ours), peer.system: summary(theirs)}
+    found = {RELAY.system: summarize(ours), peer.system: summarize(theirs)}
     if release:
-        found[release.system] = summary(earlier)
+        found[release.system] = summarize(earlier)
     title = f"{name}, {case.round_trip_ms} ms away"
     print(f"\n{title:24}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'out of order':>14}")
     for system, each in found.items():
@@ -138,8 +138,8 @@ def measure(
     """Measures each case."""
     if against:
         peer = replace(RELAY, name="other relay", root=against.resolve())
-    elif LEFT_OUT:
-        sys.exit(f"nothing can be compared {LEFT_OUT}")
+    elif SKIPPED_PEERS_NOTICE:
+        sys.exit(f"nothing can be compared {SKIPPED_PEERS_NOTICE}")
     else:
         [peer] = (each for each in PEERS if each.name == "graphile-worker")
     print(f"commits take {COMMIT_MS} ms, and the receiver {ANSWER_MS} ms")

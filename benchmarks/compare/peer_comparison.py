@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from benchmarks.compare import deliveries, hot, idle, life, race, rest, trickle
-from benchmarks.kit.drains import Drains
-from benchmarks.kit.running import running
+from benchmarks.kit.drains import DrainRunner
+from benchmarks.kit.running import running_side
 from benchmarks.kit.sides import PEERS, RELAY, Side
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -36,14 +36,14 @@ FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_
 
 def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) -> dict[str, Any]:
     """Measures everything, prints the tables, and returns the figures for the last line."""
-    drains = Drains(sandbox, postgres, url)
-    found = deliveries.deliveries(drains, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
-    deliveries.table(found, 500)
-    lives = life.lives(sandbox, postgres, url, amounts.jobs, amounts.rounds)
-    life.table(lives)
+    drains = DrainRunner(sandbox, postgres, url)
+    found = deliveries.measure_deliveries(drains, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
+    deliveries.print_table(found, 500)
+    lives = life.measure_lifecycles(sandbox, postgres, url, amounts.jobs, amounts.rounds)
+    life.print_table(lives)
     quiet, columns = _quiet(sandbox, postgres, amounts)
     entities = [asyncio.run(_hot(sandbox, postgres, side, amounts.hot_s)) for side in hot.SIDES]
-    hot.table(entities)
+    hot.print_table(entities)
     columns |= deliveries.columns(found) | {"hot_per_s": {each.side: round(each.per_s, 1) for each in entities}}
     columns |= life.columns(lives)
     report = {
@@ -52,7 +52,7 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
         **quiet,
         "hot_per_s": columns["hot_per_s"],
         "vs_best_peer": _vs_best_peer(columns),
-        "faults": deliveries.faults(found) + hot.faults(entities),
+        "faults": deliveries.find_errors(found) + hot.find_errors(entities),
     }
     if amounts.race:
         fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])
@@ -65,17 +65,17 @@ def _quiet(sandbox: Sandbox, postgres: Postgres, amounts: Amounts) -> tuple[dict
     latencies, trickles, rests = [], [], []
 
     async def measure(side: Side) -> None:
-        async with running(sandbox, postgres, side) as started:
-            latencies.append(await idle.latency(started, amounts.probes))
-            trickles.append(await trickle.trickle(started, amounts.trickle_s))
+        async with running_side(sandbox, postgres, side) as started:
+            latencies.append(await idle.measure_latency(started, amounts.probes))
+            trickles.append(await trickle.measure_trickle(started, amounts.trickle_s))
             if side is RELAY:
-                rests.append(await rest.rest(started, amounts.rest_s))
+                rests.append(await rest.measure_idle_cost(started, amounts.rest_s))
 
     for side in (RELAY, *PEERS):
         asyncio.run(measure(side))
-    idle.table(latencies)
-    trickle.table(trickles)
-    rest.table(rests)
+    idle.print_table(latencies)
+    trickle.print_table(trickles)
+    rest.print_table(rests)
     relay, *peers = latencies
     p50_ms = {each.side: round(each.median, 2) for each in latencies}
     a_job = {
@@ -96,9 +96,9 @@ def _quiet(sandbox: Sandbox, postgres: Postgres, amounts: Amounts) -> tuple[dict
     return report, {"idle_p50_ms": p50_ms, **{f"trickle_{name}": values for name, values in a_job.items()}}
 
 
-async def _hot(sandbox: Sandbox, postgres: Postgres, side: Side, seconds: float) -> hot.Hot:
-    async with running(sandbox, postgres, side) as started:
-        return await hot.hot(started, seconds)
+async def _hot(sandbox: Sandbox, postgres: Postgres, side: Side, seconds: float) -> hot.HotEntityResult:
+    async with running_side(sandbox, postgres, side) as started:
+        return await hot.measure_hot_entity(started, seconds)
 
 
 def _vs_best_peer(columns: Columns) -> dict[str, float]:

@@ -5,18 +5,18 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
-from benchmarks.compare.deliveries import paired
+from benchmarks.compare.deliveries import paired_ratios
 from benchmarks.kit.comparison import Comparison
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drains
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainRunner
 from benchmarks.kit.release import compare_cpu
-from benchmarks.kit.sides import PEERS, RELAY, Side, named, systems
-from benchmarks.kit.stage import Major, watched
+from benchmarks.kit.side_runner import MajorOption, instrumented_postgres
+from benchmarks.kit.sides import PEERS, RELAY, Side, select_sides, system_names
 from relay.local.sandbox import Sandbox
 
 JOBS = 20_000
 TURNS = 9
-_SYSTEMS = systems(PEERS)
+_SYSTEMS = system_names(PEERS)
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Race:
         return statistics.median(self.ratios)
 
 
-def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS, release: Side | None = None) -> Race:
+def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, turns: int = TURNS, release: Side | None = None) -> Race:
     """Prints and returns how many times faster the relay is than the peer just before and after it."""
     theirs, ours, earlier = [drains.deliveries(peer, jobs, 500)], [], []
     for _ in range(turns):
@@ -48,7 +48,7 @@ def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS, relea
         theirs.append(drains.deliveries(peer, jobs, 500))
     our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
     our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
-    ratios = sorted(paired([each.wall_s for each in theirs], [each.wall_s for each in ours]))
+    ratios = sorted(paired_ratios([each.wall_s for each in theirs], [each.wall_s for each in ours]))
     key_shares = ours[-1].key_shares, theirs[-1].key_shares
     release_cpu = compare_cpu(ours, earlier) if release else None
     found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares, release_cpu)
@@ -61,7 +61,10 @@ def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS, relea
     return found
 
 
-def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = JOBS) -> Figures:
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = JOBS) -> Figures:
     """Races these peers."""
-    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
-        return {peer.system: asdict(race(Drains(sandbox, server, url), peer, jobs)) for peer in named(PEERS, only)}
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
+        return {
+            peer.system: asdict(race(DrainRunner(sandbox, server, url), peer, jobs))
+            for peer in select_sides(PEERS, only)
+        }

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.running import Running, one_by_one
-from benchmarks.kit.sides import PEERS, RELAY, named, systems
-from benchmarks.kit.stage import Major
+from benchmarks.kit.running import RunningSide, measure_each
+from benchmarks.kit.side_runner import MajorOption
+from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 
 SIDES = (RELAY, *PEERS)
-_SYSTEMS = systems(SIDES)
+_SYSTEMS = system_names(SIDES)
 _POLLS_QUICKLY_S = 2.0  # before it is idle
 
 
@@ -25,7 +25,7 @@ class Rest:
     postgres_ms: float
 
 
-async def rest(side: Running, seconds: float) -> Rest:
+async def measure_idle_cost(side: RunningSide, seconds: float) -> Rest:
     """Measures a side for `seconds`, from 2 s after its last job."""
     await asyncio.sleep(_POLLS_QUICKLY_S)
     spending, began_s = side.spending(), time.monotonic()
@@ -39,15 +39,17 @@ async def rest(side: Running, seconds: float) -> Rest:
     )
 
 
-def table(found: Sequence[Rest]) -> None:
+def print_table(found: Sequence[Rest]) -> None:
     """Prints a row for each side."""
     print(f"\nidle, per minute:\n{'':24}{'statements':>12}{'client ms':>11}{'PG ms':>7}")
     for each in found:
         print(f"{each.side:24}{each.statements:12.0f}{each.client_ms:11.0f}{each.postgres_ms:7.0f}", flush=True)
 
 
-async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 60) -> Figures:
+async def measure(
+    *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 60
+) -> Figures:
     """Prints a row for each side."""
-    found = await one_by_one(named(SIDES, only), postgres, lambda side: rest(side, seconds))
-    table(found)
+    found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_idle_cost(side, seconds))
+    print_table(found)
     return {each.side: asdict(each) for each in found}

@@ -7,14 +7,14 @@ from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.compare import workers
-from benchmarks.compare.compared import QUICK, compare
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drains
+from benchmarks.compare.peer_comparison import QUICK, compare
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainRunner
+from benchmarks.kit.side_runner import instrumented_postgres
 from benchmarks.kit.sides import RELAY
-from benchmarks.kit.stage import watched
-from benchmarks.kit.steady import steady
+from benchmarks.kit.steady import measure_steady_state
 from benchmarks.produce import producers
-from benchmarks.replica import load, many, replicas, size
+from benchmarks.replica import load, many, memory_usage, replicas
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
@@ -22,11 +22,11 @@ IN_FLIGHT = (64, 256, 1024)
 ANSWER_S = 0.1
 # Requests for each slot of the bare loop: enough that its start and its end hardly count.
 BARE_ROUNDS = 150
-OLDER = "15"
+OLDER_MAJOR = "15"
 SECONDS = 4.0
 
 
-def old_backlog(drains: Drains, jobs: int) -> dict[str, object]:
+def old_backlog(drains: DrainRunner, jobs: int) -> dict[str, object]:
     """The log of jobs that waited through a checkpoint."""
     old = drains.deliveries(RELAY, jobs, 500, checkpoint=True)
     print(f"\nof a backlog older than the last checkpoint: {old.wal_bytes / old.jobs:.0f} bytes of WAL a job, since "
@@ -38,7 +38,7 @@ def under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> None:
     """How long jobs are on their way at a part of what a replica can do."""
     print("\nfrom commit to receiver under load:")
     print(f"{'':28}{'of most':>8}{'jobs/s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9 ms':>10}")
-    for loaded in load.loaded(sandbox, postgres, seconds):
+    for loaded in load.measure_under_load(sandbox, postgres, seconds):
         print(f"{loaded.way:28}{loaded.share:8.2f}{loaded.share * loaded.most_per_s:8.0f}{loaded.percentile(50):8.1f}"
               f"{loaded.percentile(99):8.1f}{loaded.percentile(99.9):10.1f}", flush=True)  # fmt: skip
 
@@ -49,9 +49,9 @@ def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict
     print(f"{'in flight':>10}{'jobs/s':>8}{'of ideal':>10}{'of bare':>9}{'of a core':>11}")
     of_ideal, of_bare = {}, {}
     for slots in IN_FLIGHT:
-        ours = steady(sandbox, postgres, RELAY, slots, ANSWER_S, seconds)
+        ours = measure_steady_state(sandbox, postgres, RELAY, slots, ANSWER_S, seconds)
         with receiver(1000 * ANSWER_S) as url:
-            bare = Drains(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
+            bare = DrainRunner(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
         of_ideal[slots], of_bare[slots] = round(ours.of_ideal, 3), round(ours.per_s * bare.wall_s / bare.jobs, 3)
         print(f"{slots:10}{ours.per_s:8.0f}{ours.of_ideal:10.2f}{of_bare[slots]:9.2f}{ours.client_core:11.2f}",
               flush=True)  # fmt: skip
@@ -61,31 +61,33 @@ def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict
 def memory(sandbox: Sandbox, postgres: Postgres) -> None:
     """A replica beside a backlog, with many in flight, with large payloads."""
     print(f"\nresident memory of a replica in MiB:\n{'':44}{'idle':>6}{'most':>6}")
-    for sized in size.sizes(sandbox, postgres):
+    for sized in memory_usage.measure_memory(sandbox, postgres):
         print(f"{sized.case:44}{sized.idle_mib:6.0f}{sized.peak_mib:6.0f}", flush=True)
 
 
-def beside(sandbox: Sandbox, postgres: Postgres, drains: Drains, jobs: int, seconds: float) -> dict[str, object]:
+def run_on_shared_server(
+    sandbox: Sandbox, postgres: Postgres, drains: DrainRunner, jobs: int, seconds: float
+) -> dict[str, object]:
     """What needs a server that is its own."""
     report = old_backlog(drains, jobs)
     under_load(sandbox, postgres, seconds)
     report |= slow_receivers(sandbox, postgres, seconds)
-    many.table(asyncio.run(many.many(sandbox, postgres, seconds)))
+    many.print_table(asyncio.run(many.measure_destinations(sandbox, postgres, seconds)))
     memory(sandbox, postgres)
     return report
 
 
-def alone(seconds: float) -> None:
+def run_on_own_servers(seconds: float) -> None:
     """What starts servers of its own."""
-    producers.table(asyncio.run(producers.notify()))
-    workers.table(workers.workers(seconds))
+    producers.print_table(asyncio.run(producers.notify()))
+    workers.print_table(workers.measure_workers(seconds))
     replicas.table(seconds)
 
 
-def older() -> Figures:
+def run_on_older_major() -> Figures:
     """The relay beside its peers on an older PostgreSQL, with the amounts of the short form and the race."""
-    print(f"\n\nPostgreSQL {OLDER}")
-    with Sandbox() as sandbox, watched(sandbox, major=OLDER) as postgres, receiver(0) as url:
+    print(f"\n\nPostgreSQL {OLDER_MAJOR}")
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=OLDER_MAJOR) as postgres, receiver(0) as url:
         return compare(sandbox, postgres, url, replace(QUICK, race=True))
 
 
@@ -94,10 +96,10 @@ def measure(
 ) -> Figures:
     """Prints the tables that are no benchmark of their own. Only `slow` has figures beside its table."""
     figures: Figures = {}
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         parts = {
             "slow": lambda: slow_receivers(sandbox, postgres, seconds),
-            "batches": lambda: workers.table(workers.workers(seconds)),
+            "batches": lambda: workers.print_table(workers.measure_workers(seconds)),
             "memory": lambda: memory(sandbox, postgres),
             "load": lambda: under_load(sandbox, postgres, seconds),
         }

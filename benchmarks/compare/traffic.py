@@ -24,13 +24,13 @@ from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.compare.idle import Latency
-from benchmarks.kit.jobs import row as first_row
+from benchmarks.kit.jobs import fetch_row as first_row
 from benchmarks.kit.release import ReleaseOption, compare_cpu, release_side
-from benchmarks.kit.running import Running, in_thread, running
-from benchmarks.kit.sides import LEFT_OUT, PEERS, RELAY, Side
-from benchmarks.kit.stage import OPTIONS, watched, without_autovacuum
+from benchmarks.kit.running import RunningSide, in_thread, running_side
+from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres, without_autovacuum
+from benchmarks.kit.sides import PEERS, RELAY, SKIPPED_PEERS_NOTICE, Side
+from tests.support.environment import new_sandbox
 from tests.support.scenario import Length
-from tests.support.surroundings import new_sandbox
 from tests.support.waiting import eventually_sync
 
 RATES_PER_S, COMMITS_MS, PROCESSES = (20, 100, 500), (0, 4), (1, 3)
@@ -73,20 +73,20 @@ class Turn:
     latencies_ms: Sequence[float]
 
 
-def _is_ready(side: Running) -> bool:
+def _is_ready(side: RunningSide) -> bool:
     processes = [side.process, *side.others]
     assert all(each.poll() is None for each in processes), f"a process of {side.stage.side.name} ended early"
     return first_row(side.connection, _READY[side.stage.side.file], len(processes)) == (True,)
 
 
 @contextlib.asynccontextmanager
-async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[Running]:
+async def start_side(side: Side, commit_ms: int, processes: int) -> AsyncIterator[RunningSide]:
     """The server has its data in memory if there is room, so that no disk adds to a commit."""
     options = OPTIONS | {"commit_delay": str(1000 * commit_ms), "commit_siblings": "0"}
     with new_sandbox() as sandbox:
         async with (
-            in_thread(watched(sandbox, options=options)) as postgres,
-            running(sandbox, postgres, side, answer_ms=ANSWER_MS, processes=processes) as each,
+            in_thread(instrumented_postgres(sandbox, options=options)) as postgres,
+            running_side(sandbox, postgres, side, answer_ms=ANSWER_MS, processes=processes) as each,
         ):
             await asyncio.to_thread(eventually_sync, lambda: _is_ready(each), within_s=600, every_s=0.1)
             with without_autovacuum(each.connection):
@@ -94,7 +94,7 @@ async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[R
 
 
 @contextlib.asynccontextmanager
-async def producing(side: Running, rate_per_s: int, *, unordered: bool = False) -> AsyncIterator[None]:
+async def producing(side: RunningSide, rate_per_s: int, *, unordered: bool = False) -> AsyncIterator[None]:
     """Lets pgbench commit jobs, and at the end waits until they are delivered."""
     options = ("--no-vacuum", "--protocol=prepared", f"--client={_PRODUCERS}", f"--rate={rate_per_s}", "--time=3600")
     dsn = side.stage.dsn.replace("//postgres@", "//producer@")
@@ -116,7 +116,7 @@ async def producing(side: Running, rate_per_s: int, *, unordered: bool = False) 
     await asyncio.to_thread(side.stage.drained, side.connection, side.process)
 
 
-async def turn(side: Running, rate_per_s: int, seconds: float, *, unordered: bool = False) -> Turn:
+async def run_round(side: RunningSide, rate_per_s: int, seconds: float, *, unordered: bool = False) -> Turn:
     """Measures for `seconds`, after a warm-up."""
     async with producing(side, rate_per_s, unordered=unordered):
         await asyncio.sleep(_WARM_UP_S)
@@ -158,11 +158,11 @@ async def compared(
     """Prints a row for each rate and side, and returns their figures."""
     report = list[dict[str, object]]()
     async with contextlib.AsyncExitStack() as stack:
-        all_running = [await stack.enter_async_context(started(side, commit_ms, processes)) for side in sides]
+        all_running = [await stack.enter_async_context(start_side(side, commit_ms, processes)) for side in sides]
         for rate_per_s in rates_per_s:
             number, seconds = (1, 1.0) if quick else (_TURNS, max(_SECONDS, _FEWEST_JOBS / rate_per_s))
             rounds = [
-                [await turn(each, rate_per_s, seconds, unordered=unordered) for each in all_running]
+                [await run_round(each, rate_per_s, seconds, unordered=unordered) for each in all_running]
                 for _ in range(number)
             ]
             for side, turns in zip(sides, zip(*rounds, strict=True), strict=True):
@@ -188,8 +188,8 @@ def measure(
     """Prints a table in Markdown."""
     if against:
         other = replace(RELAY, name="other relay", root=against.resolve())
-    elif LEFT_OUT:
-        sys.exit(f"nothing can be compared {LEFT_OUT}")
+    elif SKIPPED_PEERS_NOTICE:
+        sys.exit(f"nothing can be compared {SKIPPED_PEERS_NOTICE}")
     else:
         [other] = (each for each in PEERS if each.name == "graphile-worker")
     sides = [side for side in (RELAY, other, release_side(release)) if side]

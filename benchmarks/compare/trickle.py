@@ -7,12 +7,12 @@ from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
 from benchmarks.compare.idle import PROBE
-from benchmarks.kit.running import Running, one_by_one
-from benchmarks.kit.sides import PEERS, RELAY, named, systems
-from benchmarks.kit.stage import Major, without_autovacuum
+from benchmarks.kit.running import RunningSide, measure_each
+from benchmarks.kit.side_runner import MajorOption, without_autovacuum
+from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 
 SIDES = (RELAY, *PEERS)
-_SYSTEMS = systems(SIDES)
+_SYSTEMS = system_names(SIDES)
 RATE_PER_S = 5
 _WARM_UP_S = 1.0
 
@@ -32,7 +32,7 @@ class Trickle:
     claims: float
 
 
-async def trickle(side: Running, seconds: float) -> Trickle:
+async def measure_trickle(side: RunningSide, seconds: float) -> Trickle:
     """Commits jobs for `seconds`, after a warm-up of a second."""
     with without_autovacuum(side.connection):
         await _drip(side, _WARM_UP_S)
@@ -46,7 +46,7 @@ async def trickle(side: Running, seconds: float) -> Trickle:
     )  # fmt: skip
 
 
-async def _drip(side: Running, seconds: float) -> int:
+async def _drip(side: RunningSide, seconds: float) -> int:
     """Commits a job every 200 ms; returns their number."""
     began_s, jobs = time.monotonic(), round(seconds * RATE_PER_S)
     for number in range(1, jobs + 1):
@@ -56,7 +56,7 @@ async def _drip(side: Running, seconds: float) -> int:
     return jobs
 
 
-def table(found: Sequence[Trickle]) -> None:
+def print_table(found: Sequence[Trickle]) -> None:
     """Prints a row for each side."""
     print(f"\n{RATE_PER_S} jobs per second, for each job:")
     print(f"{'':24}{'client ms':>11}{'PG ms':>8}{'INSERT ms':>11}{'statements':>12}{'claims':>8}")
@@ -65,8 +65,10 @@ def table(found: Sequence[Trickle]) -> None:
               f"{each.statements:12.1f}{each.claims:8.1f}", flush=True)  # fmt: skip
 
 
-async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 20) -> Figures:
+async def measure(
+    *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 20
+) -> Figures:
     """Prints a row for each side."""
-    found = await one_by_one(named(SIDES, only), postgres, lambda side: trickle(side, seconds))
-    table(found)
+    found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_trickle(side, seconds))
+    print_table(found)
     return {each.side: asdict(each) for each in found}

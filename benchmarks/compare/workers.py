@@ -6,25 +6,25 @@ one pool of twenty connections for all workers, on a table of the textbook's own
 
 from collections.abc import Iterable, Iterator
 
+from benchmarks.kit.side_runner import instrumented_postgres
 from benchmarks.kit.sides import LEAN_TEXTBOOK, RELAY
-from benchmarks.kit.stage import watched
-from benchmarks.kit.steady import Steady, steady
+from benchmarks.kit.steady import SteadyState, measure_steady_state
 from relay.local.sandbox import Sandbox
 
 WORKERS = (1, 8, 32, 128)
 DELAYS_S = (0.1, 0.0)
 
 
-def workers(seconds: float) -> Iterator[Steady]:
+def measure_workers(seconds: float) -> Iterator[SteadyState]:
     """Each number and each delay, for both. A server of its own for each, or the garbage of one would be the next's."""
     for delay_s in DELAYS_S:
         for side in (LEAN_TEXTBOOK, RELAY):
             for number in WORKERS:
-                with Sandbox() as sandbox, watched(sandbox, core=0) as postgres:
-                    yield steady(sandbox, postgres, side, number, delay_s, seconds)
+                with Sandbox() as sandbox, instrumented_postgres(sandbox, core=0) as postgres:
+                    yield measure_steady_state(sandbox, postgres, side, number, delay_s, seconds)
 
 
-def table(found: Iterable[Steady]) -> None:
+def print_table(found: Iterable[SteadyState]) -> None:
     """Prints deliveries a second, of what they could be, and what was used, as soon as each is known."""
     print(
         f"\nby loops, or in flight, PostgreSQL on one core:\n{'':24}{'answers':>9}{'loops':>9}{'jobs/s':>8}"

@@ -5,16 +5,16 @@ import statistics
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from benchmarks.kit.counter import counted, receiver
-from benchmarks.kit.drains import Drains
+from benchmarks.kit.counting_receiver import fetch_counts, receiver
+from benchmarks.kit.drains import DrainRunner
 from benchmarks.kit.sides import RELAY
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
 
 @dataclass(frozen=True)
-class Kind:
+class ConnectionKind:
     """A kind of connection. A receiver that `closes` each makes every job open a new one."""
 
     name: str
@@ -23,16 +23,16 @@ class Kind:
     resumes: bool = False
 
     @contextlib.contextmanager
-    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: Chain) -> Iterator[Drains]:
+    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Iterator[DrainRunner]:
         """A bench with such a receiver."""
         with receiver(0, chain if self.secure else None, resumes=self.resumes) as url:
-            yield Drains(sandbox, postgres, url + "close" * self.closes, chain)
+            yield DrainRunner(sandbox, postgres, url + "close" * self.closes, chain)
 
 
-PLAIN = Kind("plain_warm", secure=False)
-WARM = Kind("https_warm", resumes=True)
-NEW = Kind("https_new", closes=True)
-RESUMED = Kind("https_resumed", closes=True, resumes=True)
+PLAIN = ConnectionKind("plain_warm", secure=False)
+WARM = ConnectionKind("https_warm", resumes=True)
+NEW = ConnectionKind("https_new", closes=True)
+RESUMED = ConnectionKind("https_resumed", closes=True, resumes=True)
 
 
 @dataclass(frozen=True)
@@ -59,15 +59,15 @@ HEADING = (
 )
 
 
-def cost(bench: Drains, jobs: int, turns: int, *, undici: bool) -> Cost:
+def measure_cost(bench: DrainRunner, jobs: int, turns: int, *, undici: bool) -> Cost:
     """The relay and undici deliver so many jobs by turns."""
     ours, theirs, counts, their_shares = [], [], [], []
     for _ in range(turns):
         ours.append(bench.deliveries(RELAY, jobs, 500).client_ms)
-        counts.append(counted(bench.url))
+        counts.append(fetch_counts(bench.url))
         if undici:
             theirs.append(bench.bare("undici", jobs, 500).client_ms)
-            their_shares = counted(bench.url)["key_shares"]
+            their_shares = fetch_counts(bench.url)["key_shares"]
     return Cost(
         ms=statistics.median(ours),
         handshakes=statistics.median(each["handshakes"] for each in counts) / jobs,

@@ -7,10 +7,10 @@ from dataclasses import asdict, dataclass
 from benchmarks.compare import idle, race
 from benchmarks.compare.deliveries import SHARES
 from benchmarks.https.costs import NEW, WARM
-from benchmarks.kit.drains import Drains
-from benchmarks.kit.running import running
+from benchmarks.kit.drains import DrainRunner
+from benchmarks.kit.running import running_side
 from benchmarks.kit.sides import PEERS, RELAY, Side
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
@@ -29,7 +29,7 @@ _QUICK = _Sizes(500, 1, new_jobs=100, new_turns=1, probes=20)
 
 
 def headline(
-    sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool, release: Side | None = None
+    sandbox: Sandbox, postgres: Postgres, chain: CertChain, *, quick: bool, release: Side | None = None
 ) -> dict[str, object]:
     """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
     sizes = _QUICK if quick else _FULL
@@ -51,11 +51,11 @@ def headline(
             equal = new if equal_peer is new_peer else race.race(bench, equal_peer, sizes.new_jobs, sizes.new_turns)
 
     async def latency(side: Side) -> idle.Latency:
-        async with running(sandbox, postgres, side, chain=chain) as started:
-            return await idle.latency(started, sizes.probes)
+        async with running_side(sandbox, postgres, side, chain=chain) as started:
+            return await idle.measure_latency(started, sizes.probes)
 
     latencies = [asyncio.run(latency(side)) for side in (RELAY, peer)]
-    idle.table(latencies)
+    idle.print_table(latencies)
     return {
         "equal_groups": equal is not None,
         "warm": {"peer": peer.system, **asdict(warm)},
@@ -65,7 +65,7 @@ def headline(
     }
 
 
-def _fastest_first(bench: Drains, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
+def _fastest_first(bench: DrainRunner, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
     """Runs each peer once, and returns it with the groups for which it offers a key."""
     print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}  keys")
     found = []

@@ -16,10 +16,10 @@ from dataclasses import asdict, dataclass
 from benchmarks.catalog import Figures
 from benchmarks.https import costs
 from benchmarks.https.headline import headline
-from benchmarks.https.storms import HOSTS, IN_FLIGHT, Weather, storms, typical
+from benchmarks.https.storms import HOSTS, IN_FLIGHT, StormResult, storms, summarize
 from benchmarks.kit.release import ReleaseOption, release_side
-from benchmarks.kit.stage import watched
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.side_runner import instrumented_postgres
+from benchmarks.kit.tls import CertChain
 from benchmarks.peers import runtimes
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -34,7 +34,7 @@ _CONNECTIONS = 100
 class Plan:
     """The kinds of connection, the jobs of a turn on warm and on new connections, and the turns."""
 
-    kinds: tuple[costs.Kind, ...]
+    kinds: tuple[costs.ConnectionKind, ...]
     warm_jobs: int
     new_jobs: int
     turns: int
@@ -46,32 +46,32 @@ SHORT = Plan(_THREE, warm_jobs=5_000, new_jobs=1_000, turns=1, undici=False)
 LONG = Plan((*_THREE, costs.RESUMED), warm_jobs=20_000, new_jobs=1_500, turns=3, undici=runtimes.has_npm())
 
 
-def _costs(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> dict[str, costs.Cost]:
+def _costs(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> dict[str, costs.Cost]:
     print(costs.HEADING, flush=True)
     found = {}
     for kind in plan.kinds:
         with kind.bench(sandbox, postgres, chain) as bench:
             jobs = plan.new_jobs if kind.closes else plan.warm_jobs
-            found[kind.name] = cost = costs.cost(bench, jobs, plan.turns, undici=plan.undici)
+            found[kind.name] = cost = costs.measure_cost(bench, jobs, plan.turns, undici=plan.undici)
         print(f"{kind.name:24}{cost}", flush=True)
         # The limit follows from this cost, so it must be that of a full handshake for each job.
         assert kind is not costs.NEW or (cost.handshakes, cost.resumed) == (1, 0), cost
     return found
 
 
-async def _storms(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> dict[str, Weather]:
+async def _storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> dict[str, StormResult]:
     async with storms(sandbox, postgres, chain) as made:
         found = {
-            "a destination": typical([await made.of_a_destination(plan.new_jobs) for _ in range(plan.turns)]),
-            "endpoints": typical([await made.of_endpoints() for _ in range(plan.turns)]),
+            "a destination": summarize([await made.of_a_destination(plan.new_jobs) for _ in range(plan.turns)]),
+            "endpoints": summarize([await made.of_endpoints() for _ in range(plan.turns)]),
         }
     print(f"\n{'beside a storm':24}{f'{IN_FLIGHT} in flight':>16}{f'{HOSTS:,} hosts':>16}")
-    for name in Weather.__dataclass_fields__:
+    for name in StormResult.__dataclass_fields__:
         print(f"{name:24}{''.join(f'{getattr(each, name):16g}' for each in found.values())}", flush=True)
     return found
 
 
-def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> Figures:
+def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> Figures:
     """Measures what a job costs on each kind of connection, and how long quiet jobs wait beside storms."""
     by_kind = _costs(sandbox, postgres, chain, plan)
     weather = asyncio.run(_storms(sandbox, postgres, chain, plan))
@@ -96,8 +96,8 @@ def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOpti
         only = ["limits"]
     figures: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
     print(f"Python {figures['python']}, {figures['openssl']}")
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
-        chain = Chain.issue(sandbox.path)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
+        chain = CertChain.issue(sandbox.path)
         if "limits" in only:
             figures |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
         if "peers" in only:

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 import httpx
 
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import arrived, receiver
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
+from benchmarks.kit.tls import CertChain
 from benchmarks.tenants.database import QUIET, Template, Tenants, template
 from benchmarks.tenants.load import EACH_HOST, waits_ms
 from benchmarks.tenants.receivers import receivers
@@ -19,8 +19,8 @@ from benchmarks.tenants.seed import TOPIC, Population
 from relay.local.sandbox import Sandbox
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
-from tests.support.table import value
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.queries import value
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 HOSTS = 5_000
 IN_FLIGHT = 512
@@ -36,7 +36,7 @@ _FAILED = "SELECT (SELECT count(*) FROM outbox.attempt) + (SELECT count(*) FROM 
 
 
 @dataclass(frozen=True)
-class Weather:
+class StormResult:
     """One storm. The p99s are those of the quiet destination, from commit to receiver.
 
     `failed` counts the failed attempts and the endpoints with a failure. The CPU time includes the quiet jobs.
@@ -62,32 +62,32 @@ class Storms:
     closing_url: str
     hosts_url: str
 
-    async def of_a_destination(self, jobs: int) -> Weather:
+    async def of_a_destination(self, jobs: int) -> StormResult:
         """One destination drains a backlog on new connections."""
         return await self._storm(self.closing_url, _BACKLOG, jobs)
 
-    async def of_endpoints(self) -> Weather:
+    async def of_endpoints(self) -> StormResult:
         """Every endpoint gets one event."""
         return await self._storm(self.hosts_url, EACH_HOST, HOSTS)
 
-    async def _storm(self, url: str, insert: str, jobs: int) -> Weather:
+    async def _storm(self, url: str, insert: str, jobs: int) -> StormResult:
         # Plain HTTP needs no authorities. The client's first request is slow, and stops this process's receivers.
-        client = httpx.AsyncClient(trust_env=False, verify=False, timeout=PATIENCE_S)  # noqa: S501
+        client = httpx.AsyncClient(trust_env=False, verify=False, timeout=WAIT_TIMEOUT_S)  # noqa: S501
         async with self.template.copy() as side, client:
             await side.start()
             await _check_health(client, side)
             await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= 10)  # opens its connection
             [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= _CALM_JOBS)
-            await asyncio.to_thread(arrived, url, forget=True)
-            began_s, before_s = time.monotonic(), cpu.process_s(side.replica.process.pid)
+            await asyncio.to_thread(fetch_arrivals, url, forget=True)
+            began_s, before_s = time.monotonic(), cpu.process_cpu_s(side.replica.process.pid)
             await side.connection.execute(insert.encode(), {"jobs": jobs, "first": 0, "topic": TOPIC})
             watch = _Watch()
             watching = asyncio.create_task(watch.until_arrived(client, side, url, jobs))
             [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda _: watching.done())
             await watching
-            spent_s = cpu.process_s(side.replica.process.pid) - before_s
+            spent_s = cpu.process_cpu_s(side.replica.process.pid) - before_s
             failed = await value(side.connection, _FAILED)
-        return Weather(
+        return StormResult(
             p99_ms=round(p99(storm_ms), 1),
             calm_p99_ms=round(p99(calm_ms), 1),
             per_s=round(watch.arrived / (watch.last_s - began_s)),
@@ -124,14 +124,14 @@ class _Watch:
         await counting
 
     async def _is_over(self, url: str, jobs: int) -> bool:
-        _, keys = await asyncio.to_thread(arrived, url)
+        _, keys = await asyncio.to_thread(fetch_arrivals, url)
         if keys > self.arrived:
             self.arrived, self.last_s = keys, time.monotonic()
-        return self.arrived >= jobs or time.monotonic() > self.last_s + PATIENCE_S
+        return self.arrived >= jobs or time.monotonic() > self.last_s + WAIT_TIMEOUT_S
 
 
 @contextlib.asynccontextmanager
-async def storms(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> AsyncIterator[Storms]:
+async def storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> AsyncIterator[Storms]:
     """The hosts issue tickets and keep their connections, as usual servers do, but get no second request."""
     with receiver(0, chain) as closing_url, receiver(0, chain, resumes=True) as hosts_url:
         async with receivers(chain) as served:
@@ -141,10 +141,10 @@ async def storms(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> AsyncIte
             yield Storms(await template(sandbox, postgres, "storms", population, served), closing_url, hosts_url)
 
 
-def typical(turns: Sequence[Weather]) -> Weather:
+def summarize(turns: Sequence[StormResult]) -> StormResult:
     """The median of each figure, but the sum of each count."""
-    columns = {name: [getattr(each, name) for each in turns] for name in Weather.__dataclass_fields__}
-    return Weather(
+    columns = {name: [getattr(each, name) for each in turns] for name in StormResult.__dataclass_fields__}
+    return StormResult(
         **{name: (sum if name in {"lost", "failed"} else statistics.median)(c) for name, c in columns.items()}
     )
 

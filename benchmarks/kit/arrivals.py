@@ -3,9 +3,9 @@
 from types import TracebackType
 from typing import Self
 
-from tests.support.sink import ANSWER, Sink, header, listening
+from tests.support.sink import RESPONSE, Sink, header, listening
 
-HANGING = "/hanging"
+HANGING_PATH = "/hanging"
 
 
 class Arrivals:
@@ -29,7 +29,7 @@ class Arrivals:
         self.hang = False
         for sink in self._waiting:
             if not sink.transport.is_closing():
-                sink.transport.write(ANSWER)
+                sink.transport.write(RESPONSE)
         self._waiting.clear()
 
     async def __aenter__(self) -> Self:
@@ -44,8 +44,8 @@ class Arrivals:
 
     def _take(self, sink: Sink, head: bytes, _request: bytes) -> None:
         self.at_s.setdefault(int(header(head, b"relay-sequence")), sink.at_s)
-        if self.hang and head.startswith(b"post " + HANGING.encode()):
+        if self.hang and head.startswith(b"post " + HANGING_PATH.encode()):
             self.hung += 1
             self._waiting.append(sink)
         else:
-            sink.transport.write(ANSWER)
+            sink.transport.write(RESPONSE)

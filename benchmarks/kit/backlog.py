@@ -15,13 +15,13 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.kit import cpu
+from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import SLOTS, Side
-from benchmarks.kit.stage import Stage
 from benchmarks.peers.verbs import Job
 from relay.local.sandbox import Sandbox
 from tests.support import oracle
 from tests.support.postgres import Postgres
-from tests.support.sink import ANSWER_WITH_LENGTH, Sink, listening
+from tests.support.sink import RESPONSE_WITH_LENGTH, Sink, listening
 from tests.support.waiting import eventually_sync
 
 _PAYLOAD_BYTES = 500
@@ -47,11 +47,11 @@ class Sender:
 
 
 #: Starts a sender for the receiver at a URL.
-Start = Callable[[str], AbstractContextManager[Sender]]
+SenderFactory = Callable[[str], AbstractContextManager[Sender]]
 
 
 @dataclass(frozen=True)
-class Turn:
+class RoundResult:
     """Jobs a second, CPU time for each job, and counts of jobs.
 
     `inversions` counts what is `out_of_order`.
@@ -66,9 +66,9 @@ class Turn:
     out_of_order: int
 
 
-def summary(turns: Sequence[Turn]) -> Turn:
+def summarize(turns: Sequence[RoundResult]) -> RoundResult:
     """The medians of the rates and times, and the sums of the counts."""
-    return Turn(
+    return RoundResult(
         per_s=round(statistics.median(each.per_s for each in turns), 1),
         client_ms=round(statistics.median(each.client_ms for each in turns), 3),
         postgres_ms=round(statistics.median(each.postgres_ms for each in turns), 3),
@@ -79,7 +79,7 @@ def summary(turns: Sequence[Turn]) -> Turn:
     )
 
 
-def numbered(count: int, entities: int) -> list[Job]:
+def numbered_jobs(count: int, entities: int) -> list[Job]:
     """Jobs that carry their number; unordered if there are no `entities`.
 
     The entity is random, so that some jobs of an entity are close together, where a sender could swap them.
@@ -90,9 +90,9 @@ def numbered(count: int, entities: int) -> list[Job]:
 
 
 @contextmanager
-def staged(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: int = SLOTS) -> Iterator[Sender]:
+def start_sender(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: int = SLOTS) -> Iterator[Sender]:
     """Starts a side in a database of its own. Its process is stopped while the backlog is inserted."""
-    stage = Stage(sandbox, postgres, side)
+    stage = SideRunner(sandbox, postgres, side)
     with stage.running(url, slots) as process, stage.connect() as connection:
 
         def load(jobs: Sequence[Job]) -> None:
@@ -107,7 +107,7 @@ def staged(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: in
         yield Sender(postgres, connection, side.left, [process], load, release, side.is_relay)
 
 
-def turn(start: Start, jobs: Sequence[Job], *, answer_ms: float, seconds: float) -> Turn:
+def run_round(start: SenderFactory, jobs: Sequence[Job], *, answer_ms: float, seconds: float) -> RoundResult:
     """Measures from the release of the backlog until every job is delivered and recorded, or for `seconds`."""
     requests: list[bytes] = []
 
@@ -120,9 +120,9 @@ def turn(start: Start, jobs: Sequence[Job], *, answer_ms: float, seconds: float)
 
     def answer(sink: Sink) -> None:
         if not sink.transport.is_closing():
-            sink.transport.write(ANSWER_WITH_LENGTH)
+            sink.transport.write(RESPONSE_WITH_LENGTH)
 
-    def send(url: str) -> Turn:
+    def send(url: str) -> RoundResult:
         with start(url) as sender:
             sender.load(jobs)
             sender.connection.execute("ANALYZE")
@@ -138,7 +138,7 @@ def turn(start: Start, jobs: Sequence[Job], *, answer_ms: float, seconds: float)
             arrived, spent = requests.copy(), meter.spent()
         return _judged(jobs, arrived, spent, is_relay=sender.is_relay)
 
-    async def receive() -> Turn:
+    async def receive() -> RoundResult:
         async with listening(take) as port:
             return await asyncio.to_thread(send, f"http://127.0.0.1:{port}/")
 
@@ -149,24 +149,24 @@ def _has_jobs(sender: Sender) -> bool:
     return sender.connection.execute(sender.left.encode()).fetchone() != (0,)
 
 
-def inversions(numbers: Sequence[int], entity_of: Callable[[int], str | None], *, is_relay: bool) -> int:
+def count_inversions(numbers: Sequence[int], entity_of: Callable[[int], str | None], *, is_relay: bool) -> int:
     """Counts the requests that came after a later job of their entity. Of a peer, only first arrivals count."""
     counted = numbers if is_relay else dict.fromkeys(numbers)
     return len(oracle.inversions(oracle.Request(number, entity_of(number)) for number in counted))
 
 
-def _judged(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.Spent, *, is_relay: bool) -> Turn:
+def _judged(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.CpuUsage, *, is_relay: bool) -> RoundResult:
     numbers = [int(number) for request in requests for number in _NUMBER.findall(request)]
     seen = [oracle.Request(number) for number in numbers]
     missing = len(oracle.lost(seen, range(len(jobs))))
     delivered = len(jobs) - missing
     assert delivered, f"no job arrived in {spent.wall_s:.0f} s"
-    return Turn(
+    return RoundResult(
         per_s=delivered / spent.wall_s,
         client_ms=1000 * spent.client_s / delivered,
         postgres_ms=1000 * spent.postgres_s / delivered,
         missing=missing,
         repeated=len(oracle.duplicates(seen)),
         unsigned=sum(b"\r\nwebhook-signature:" not in request.lower() for request in requests),
-        out_of_order=inversions(numbers, lambda number: jobs[number][1], is_relay=is_relay),
+        out_of_order=count_inversions(numbers, lambda number: jobs[number][1], is_relay=is_relay),
     )

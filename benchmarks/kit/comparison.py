@@ -29,7 +29,9 @@ class Comparison:
         return f"{self.name:22}{self.case:10.2f}{self.baseline:10.2f} {self.unit:5}{self.ratio:6.2f}{spread}"
 
 
-async def by_turns(case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]) -> list[tuple[T, T]]:
+async def run_alternating(
+    case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]
+) -> list[tuple[T, T]]:
     """Measures both sides in each turn. They go first in turn."""
     found = []
     for turn in range(turns):
@@ -41,7 +43,7 @@ async def by_turns(case: S, baseline: S, turns: int, measure: Callable[[S, int],
     return found
 
 
-def of_turns(name: str, unit: str, turns: Sequence[tuple[float, float]]) -> Comparison:
+def compare_pairs(name: str, unit: str, turns: Sequence[tuple[float, float]]) -> Comparison:
     """Compares pairs of case and baseline."""
     case, baseline = map(statistics.median, zip(*turns, strict=True))
     ratios = [ours / other for ours, other in turns]

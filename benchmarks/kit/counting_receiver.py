@@ -8,14 +8,14 @@ from typing import Any
 
 import httpx
 
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from tests.support.program import ROOT
 
 # A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
 _CLIENT = httpx.Client(trust_env=False, timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
 
 
-def counted(url: str, *, forget: bool = False) -> dict[str, Any]:
+def fetch_counts(url: str, *, forget: bool = False) -> dict[str, Any]:
     """What a `receiver` has counted. With `forget` it starts again at 0."""
     counts: dict[str, Any] = _CLIENT.get(
         httpx.URL(url).copy_with(scheme="http", path="/" if forget else "/count")
@@ -23,14 +23,14 @@ def counted(url: str, *, forget: bool = False) -> dict[str, Any]:
     return counts
 
 
-def arrived(url: str, *, forget: bool = False) -> tuple[int, int]:
+def fetch_arrivals(url: str, *, forget: bool = False) -> tuple[int, int]:
     """How many requests, and how many different jobs, a `receiver` has counted."""
-    counts = counted(url, forget=forget)
+    counts = fetch_counts(url, forget=forget)
     return counts["requests"], counts["keys"]
 
 
 @contextmanager
-def receiver(delay_ms: float, chain: Chain | None = None, *, resumes: bool = False) -> Iterator[str]:
+def receiver(delay_ms: float, chain: CertChain | None = None, *, resumes: bool = False) -> Iterator[str]:
     """A receiver that answers after `delay_ms`; its URL. With a `chain` it speaks TLS, and may resume sessions."""
     tls = ["--certificate", str(chain.certificate), *["--resumes"] * resumes] if chain else []
     process = subprocess.Popen(

@@ -13,7 +13,7 @@ _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 @dataclass(frozen=True)
-class Spent:
+class CpuUsage:
     """Seconds by the clock, and CPU seconds of the clients and of PostgreSQL apart."""
 
     wall_s: float
@@ -30,17 +30,17 @@ class Meter:
         self._clients = clients
         self._before = self._now()
 
-    def spent(self) -> Spent:
+    def spent(self) -> CpuUsage:
         """What was spent since."""
         before, now = self._before, self._now()
-        return Spent(now.wall_s - before.wall_s, now.client_s - before.client_s, now.postgres_s - before.postgres_s)
+        return CpuUsage(now.wall_s - before.wall_s, now.client_s - before.client_s, now.postgres_s - before.postgres_s)
 
-    def _now(self) -> Spent:
-        client_s = sum(process_s(client.pid) for client in self._clients)
-        return Spent(time.monotonic(), client_s, tree_s(self._postgres_pid))
+    def _now(self) -> CpuUsage:
+        client_s = sum(process_cpu_s(client.pid) for client in self._clients)
+        return CpuUsage(time.monotonic(), client_s, tree_s(self._postgres_pid))
 
 
-def process_s(pid: int) -> float:
+def process_cpu_s(pid: int) -> float:
     """User and system time of one process and its threads, to the microsecond; 0 once it has ended."""
     try:
         return time.clock_gettime(~pid << 3 | 2)  # the clock that clock_getcpuclockid(3) returns
@@ -51,9 +51,9 @@ def process_s(pid: int) -> float:
 def tree_s(pid: int) -> float:
     """User and system time of a process, of its children, and of the children it has already waited for."""
     waited_for = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    return sum(map(process_s, (pid, *children(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
+    return sum(map(process_cpu_s, (pid, *child_pids(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
 
 
-def children(pid: int) -> list[int]:
+def child_pids(pid: int) -> list[int]:
     """The ids of the children of a process."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

@@ -15,11 +15,11 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import arrived, counted
-from benchmarks.kit.jobs import row
+from benchmarks.kit.counting_receiver import fetch_arrivals, fetch_counts
+from benchmarks.kit.jobs import fetch_row
+from benchmarks.kit.side_runner import ENVIRONMENT, WARM_UP, SideRunner
 from benchmarks.kit.sides import SLOTS, Side
-from benchmarks.kit.stage import ENVIRONMENT, WARM_UP, Stage
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from benchmarks.peers import runtimes
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -32,7 +32,7 @@ _CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_databa
 
 
 @dataclass(frozen=True)
-class Drained:
+class DrainResult:
     """What one side used for `jobs` deliveries; nothing of a database where it has none."""
 
     side: str
@@ -58,16 +58,16 @@ class Drained:
         return 1000 * self.postgres_s / self.jobs
 
 
-class Drains:
+class DrainRunner:
     """Lets one side after the other drain a backlog to `url`. They trust `chain`, if there is one."""
 
-    def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str, chain: Chain | None = None) -> None:
+    def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str, chain: CertChain | None = None) -> None:
         self._sandbox = sandbox
         self._postgres = postgres
         self.url = url
         self._chain = chain
 
-    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> Drained:
+    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> DrainResult:
         """A loop that posts and has no database."""
         arguments = map(str, (self.url, jobs, slots, payload_bytes))
         program = [sys.executable, "-m", "benchmarks.bare", client]
@@ -80,22 +80,24 @@ class Drains:
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        arrived(self.url, forget=True)
-        before_s, started_s = cpu.process_s(process.pid), time.monotonic()
+        fetch_arrivals(self.url, forget=True)
+        before_s, started_s = cpu.process_cpu_s(process.pid), time.monotonic()
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
-        figures = Drained(f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_s(process.pid) - before_s)
+        figures = DrainResult(
+            f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_cpu_s(process.pid) - before_s
+        )
         process.communicate()
-        assert arrived(self.url, forget=True) == (jobs, jobs)
+        assert fetch_arrivals(self.url, forget=True) == (jobs, jobs)
         return figures
 
-    def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Drained:
+    def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
         """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
-        stage = Stage(self._sandbox, self._postgres, side.trusting(self._chain))
+        stage = SideRunner(self._sandbox, self._postgres, side.trusting(self._chain))
         return self.deliver(stage, jobs, payload_bytes, checkpoint=checkpoint)
 
-    def deliver(self, stage: Stage, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Drained:
+    def deliver(self, stage: SideRunner, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
         """Like `deliveries`, on a stage that the caller goes on using."""
         side = stage.side
         with stage.connect() as connection:
@@ -104,7 +106,7 @@ class Drains:
             dead_before = _dead_rows(connection)
             with stage.running(self.url) as process:
                 process.send_signal(signal.SIGSTOP)
-                arrived(self.url, forget=True)
+                fetch_arrivals(self.url, forget=True)
                 stage.insert(jobs, payload_bytes)
                 connection.execute("ANALYZE")
                 if checkpoint:
@@ -117,16 +119,16 @@ class Drains:
                 spent = meter.spent()
                 used = stage.used(connection).since(before)
             dead = _dead_rows(connection) - dead_before
-        return Drained(
+        return DrainResult(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
-            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys, counted(self.url)["key_shares"],
+            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys, fetch_counts(self.url)["key_shares"],
         )  # fmt: skip
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
         """Waits for the receiver, not for the database, which would count as the side's; requests and keys."""
 
         def counts() -> tuple[int, int] | None:
-            requests, keys = arrived(self.url)
+            requests, keys = fetch_arrivals(self.url)
             if keys >= jobs:
                 return requests, keys
             assert process.poll() is None, f"{side.name} ended early"
@@ -135,12 +137,12 @@ class Drains:
         return eventually_sync(counts, within_s=None, every_s=0.05)
 
 
-def sessions_ended(connection: psycopg.Connection) -> None:
+def wait_for_disconnects(connection: psycopg.Connection) -> None:
     """Returns when the database has no other session."""
-    eventually_sync(lambda: row(connection, _CLIENTS) == (0,), "the end of the other sessions")
+    eventually_sync(lambda: fetch_row(connection, _CLIENTS) == (0,), "the end of the other sessions")
 
 
 def _dead_rows(connection: psycopg.Connection) -> int:
     """Waits until all other sessions have ended; returns the row versions that they have left behind."""
-    sessions_ended(connection)
-    return row(connection, _DEAD)[0]
+    wait_for_disconnects(connection)
+    return fetch_row(connection, _DEAD)[0]

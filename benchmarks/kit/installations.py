@@ -8,26 +8,30 @@ from pathlib import Path
 
 import psycopg
 
-from benchmarks.kit.jobs import LEFT, connect, row
+from benchmarks.kit.jobs import COUNT_UNDELIVERED, connect, fetch_row
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
-from tests.support.releases import installation_of
+from tests.support.releases import release_installation
 from tests.support.waiting import eventually
 
 _SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %' AND datname = current_catalog"
 
 
-def deployed(sandbox: Sandbox, dsn: str = "", *, release: str | None = None) -> Installation:
+def make_installation(sandbox: Sandbox, dsn: str = "", *, release: str | None = None) -> Installation:
     """This tree or the commit of a `release`, as a user runs it: with default settings, and in real interpreters."""
     folder = Path(tempfile.mkdtemp(dir=sandbox.path))
-    made = installation_of(release, sandbox, folder, dsn) if release else Installation(sandbox, folder, dsn, fresh=True)
-    made.usual = {}
+    made = (
+        release_installation(release, sandbox, folder, dsn)
+        if release
+        else Installation(sandbox, folder, dsn, fresh=True)
+    )
+    made.base_settings = {}
     return made
 
 
-async def migrated(postgres: Postgres, database: str) -> str:
+async def create_migrated_db(postgres: Postgres, database: str) -> str:
     """Creates a database with the schema, and returns its DSN."""
     dsn = postgres.create_database(database)
     await migrate(dsn)
@@ -35,23 +39,23 @@ async def migrated(postgres: Postgres, database: str) -> str:
 
 
 @asynccontextmanager
-async def installed_on(sandbox: Sandbox, postgres: Postgres, database: str) -> AsyncIterator[Installation]:
+async def installation_on(sandbox: Sandbox, postgres: Postgres, database: str) -> AsyncIterator[Installation]:
     """An installation with a new database on this server. Its replicas log only errors."""
-    async with deployed(sandbox, await migrated(postgres, database)) as installation:
-        installation.usual = {"log": {"level": "error"}}
+    async with make_installation(sandbox, await create_migrated_db(postgres, database)) as installation:
+        installation.base_settings = {"log": {"level": "error"}}
         yield installation
 
 
 @asynccontextmanager
-async def installed(options: Mapping[str, str] | None = None) -> AsyncIterator[Installation]:
+async def temp_installation(options: Mapping[str, str] | None = None) -> AsyncIterator[Installation]:
     """An installation on a server of its own, which waits for the disk unless `options` say otherwise."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
-        async with installed_on(sandbox, postgres, "bench") as installation:
+        async with installation_on(sandbox, postgres, "bench") as installation:
             yield installation
 
 
 @asynccontextmanager
-async def serving(
+async def running_replica(
     installation: Installation, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]
 ) -> AsyncIterator[Replica]:
     """One replica with this configuration, from its first connection on. It must stop cleanly at the end."""
@@ -60,7 +64,9 @@ async def serving(
     replica = await installation.spawn()
     with connect(installation.dsn) as connection:
         # `replica_started` is below the level of its log.
-        await eventually(lambda: not replica.is_alive or row(connection, _SESSIONS) != (0,), "the replica's start")
+        await eventually(
+            lambda: not replica.is_alive or fetch_row(connection, _SESSIONS) != (0,), "the replica's start"
+        )
     assert replica.is_alive, f"the replica did not start: {replica.log}"
     yield replica
     code = await replica.stop()
@@ -68,7 +74,9 @@ async def serving(
     assert code == 0, "the replica failed"
 
 
-async def drained(connection: psycopg.Connection, replica: Replica, every_s: float = 0.05) -> None:
+async def wait_until_drained(connection: psycopg.Connection, replica: Replica, every_s: float = 0.05) -> None:
     """Returns when every job is delivered."""
-    await eventually(lambda: not replica.is_alive or row(connection, LEFT) == (0,), within_s=None, every_s=every_s)
+    await eventually(
+        lambda: not replica.is_alive or fetch_row(connection, COUNT_UNDELIVERED) == (0,), within_s=None, every_s=every_s
+    )
     assert replica.is_alive, f"the replica ended early: {replica.log}"

@@ -5,10 +5,10 @@ from typing import Any
 
 import psycopg
 
-NAME = "bench"
+DESTINATION = "bench"
 #: JSON of 500 bytes.
 PAYLOAD = json.dumps("x" * 498)
-LEFT = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
+COUNT_UNDELIVERED = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 
 
 def connect(dsn: str) -> psycopg.Connection:
@@ -16,12 +16,12 @@ def connect(dsn: str) -> psycopg.Connection:
     return psycopg.connect(dsn, autocommit=True)
 
 
-def row(connection: psycopg.Connection, query: str, *parameters: object) -> tuple[Any, ...]:
+def fetch_row(connection: psycopg.Connection, query: str, *parameters: object) -> tuple[Any, ...]:
     """The one row of a query."""
     [found] = connection.execute(query.encode(), parameters or None).fetchall()
     return found
 
 
-def empty(connection: psycopg.Connection) -> None:
+def truncate_outbox(connection: psycopg.Connection) -> None:
     """Removes all jobs, and all who subscribe."""
     connection.execute("TRUNCATE outbox.job, outbox.attempt, outbox.destination")

@@ -9,7 +9,7 @@ from itertools import cycle
 from benchmarks.catalog import Figures
 from tests.support import oracle
 from tests.support.installation import Replica
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 #: A scope, such as a database, and a number that is unique within it and rises within a lane.
 Job = tuple[str, int]
@@ -67,7 +67,7 @@ class Ledger:
         def is_over() -> bool:
             for replica in self.replicas:
                 assert replica.is_alive, f"a replica has ended: {replica.log[-2000:]}"
-            ends_s = began_s + within_s if within_s else max(began_s, self.last_s) + PATIENCE_S
+            ends_s = began_s + within_s if within_s else max(began_s, self.last_s) + WAIT_TIMEOUT_S
             return holds() or time.monotonic() > ends_s
 
         await eventually(is_over, within_s=None, every_s=0.01)
@@ -99,7 +99,7 @@ class Ledger:
         }
 
 
-async def singles(
+async def commit_at_rate(
     commit: Callable[[str], Awaitable[Job]], targets: Sequence[str], per_s: float, *, until: Callable[[int], bool]
 ) -> dict[Job, float]:
     """Commits `per_s` jobs a second, for the targets in turn, and returns the time of each.
@@ -117,7 +117,7 @@ async def singles(
     return committed
 
 
-def verdict(totals: Counter[str]) -> Figures:
+def report_totals(totals: Counter[str]) -> Figures:
     """Prints the summed `counts` of ledgers, and returns them with their faults."""
     print("  ".join(f"{name} {number}" for name, number in totals.items()))
     faults = [f"{name}: {number}" for name, number in totals.items() if number and name != "delivered"]

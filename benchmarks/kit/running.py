@@ -11,13 +11,13 @@ from typing import NamedTuple, TypeVar
 import psycopg
 
 from benchmarks.kit import cpu
+from benchmarks.kit.side_runner import DatabaseUsage, SideRunner, instrumented_postgres
 from benchmarks.kit.sides import SLOTS, Side
-from benchmarks.kit.stage import Stage, Used, watched
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from benchmarks.peers.verbs import Job
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
-from tests.support.sink import ANSWER_WITH_LENGTH, Sink, listening
+from tests.support.sink import RESPONSE_WITH_LENGTH, Sink, listening
 
 _PRODUCERS = b"SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND usename = 'producer'"
 _T = TypeVar("_T")
@@ -40,18 +40,18 @@ class Cost:
     client_s: float
     postgres_s: float
     inserting_s: float
-    used: Used
+    used: DatabaseUsage
 
 
 @dataclass(frozen=True)
-class Running:
+class RunningSide:
     """A side that has delivered a few jobs. `put` commits jobs and returns the monotonic time of the commit.
 
     `others` are its further processes, if it has several.
     """
 
     postgres: Postgres
-    stage: Stage
+    stage: SideRunner
     process: subprocess.Popen[bytes]
     connection: psycopg.Connection
     arrivals: asyncio.Queue[Arrival]
@@ -66,12 +66,12 @@ class Running:
         """Starts to measure; the returned function ends it."""
         producers = [pid for (pid,) in self.connection.execute(_PRODUCERS)]
         before = self.stage.used(self.connection)
-        inserted_s = sum(map(cpu.process_s, producers))
+        inserted_s = sum(map(cpu.process_cpu_s, producers))
         meter = cpu.Meter(self.postgres, [self.process, *self.others])
 
         def spent() -> Cost:
             total = meter.spent()
-            inserting_s = sum(map(cpu.process_s, producers)) - inserted_s
+            inserting_s = sum(map(cpu.process_cpu_s, producers)) - inserted_s
             used = self.stage.used(self.connection).since(before)
             return Cost(total.client_s, total.postgres_s - inserting_s, inserting_s, used)
 
@@ -79,19 +79,19 @@ class Running:
 
 
 @contextlib.asynccontextmanager
-async def running(
+async def running_side(
     sandbox: Sandbox,
     postgres: Postgres,
     side: Side,
     slots: int = SLOTS,
-    chain: Chain | None = None,
+    chain: CertChain | None = None,
     *,
     answer_ms: float = 0,
     processes: int = 1,
-) -> AsyncIterator[Running]:
+) -> AsyncIterator[RunningSide]:
     """Starts a side in a database of its own. With a `chain`, its receiver speaks TLS."""
     async with receiver(chain, answer_ms) as (url, arrivals), contextlib.AsyncExitStack() as stack:
-        stage = await asyncio.to_thread(Stage, sandbox, postgres, side.trusting(chain))
+        stage = await asyncio.to_thread(SideRunner, sandbox, postgres, side.trusting(chain))
         process, *others = [
             await stack.enter_async_context(in_thread(stage.running(url, slots))) for _ in range(processes)
         ]
@@ -101,17 +101,17 @@ async def running(
                 async def put_aside(jobs: Sequence[Job]) -> float:
                     return await asyncio.to_thread(put, jobs)
 
-                started = Running(postgres, stage, process, connection, arrivals, put_aside, others)
+                started = RunningSide(postgres, stage, process, connection, arrivals, put_aside, others)
                 started.arrived()
                 yield started
 
 
-async def one_by_one(sides: Sequence[Side], major: str, measure: Callable[[Running], Awaitable[_T]]) -> list[_T]:
+async def measure_each(sides: Sequence[Side], major: str, measure: Callable[[RunningSide], Awaitable[_T]]) -> list[_T]:
     """Measures one side after the other while it runs, on a new server of this version."""
     found = []
-    with Sandbox() as sandbox, watched(sandbox, major=major) as postgres:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=major) as postgres:
         for side in sides:
-            async with running(sandbox, postgres, side) as started:
+            async with running_side(sandbox, postgres, side) as started:
                 found.append(await measure(started))
     return found
 
@@ -128,7 +128,7 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 
 @contextlib.asynccontextmanager
 async def receiver(
-    chain: Chain | None = None, answer_ms: float = 0
+    chain: CertChain | None = None, answer_ms: float = 0
 ) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
     """Serves a receiver that answers after `answer_ms`; its URL and its arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
@@ -136,9 +136,9 @@ async def receiver(
     def take(sink: Sink, head: bytes, request: bytes) -> None:
         arrivals.put_nowait(Arrival(sink.at_s, request[len(head) :]))
         if answer_ms:
-            asyncio.get_running_loop().call_later(answer_ms / 1000, sink.transport.write, ANSWER_WITH_LENGTH)
+            asyncio.get_running_loop().call_later(answer_ms / 1000, sink.transport.write, RESPONSE_WITH_LENGTH)
         else:
-            sink.transport.write(ANSWER_WITH_LENGTH)
+            sink.transport.write(RESPONSE_WITH_LENGTH)
 
     async with listening(take, chain.server() if chain else None) as port:
         yield f"{'https' if chain else 'http'}://127.0.0.1:{port}/", arrivals

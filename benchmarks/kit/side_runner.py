@@ -19,7 +19,7 @@ from benchmarks.kit import cpu
 from benchmarks.kit.sides import SLOTS, Side
 from benchmarks.peers.verbs import Job
 from relay.local.sandbox import Sandbox
-from tests.support import majors
+from tests.support import postgres_versions
 from tests.support.postgres import Postgres
 from tests.support.program import ROOT
 from tests.support.waiting import eventually_sync
@@ -48,13 +48,13 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.
  WHERE s.dbid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
    AND s.userid = 'postgres'::regrole AND s.query NOT LIKE 'SELECT %% FROM ONLY %%'
 """
-Major = Annotated[str, "a major version of PostgreSQL, or the demo's"]
+MajorOption = Annotated[str, "a major version of PostgreSQL, or the demo's"]
 WARM_UP = 4  # jobs for each slot
 _JOBS_AT_ONCE, _BYTES_AT_ONCE = 1_000, 16 << 20
 
 
 @dataclass(frozen=True)
-class Used:
+class DatabaseUsage:
     """A side's statements, the claims among them, and its pages; and the WAL of the whole server."""
 
     statements: int
@@ -62,15 +62,15 @@ class Used:
     buffers: int
     wal_bytes: int
 
-    def since(self, before: "Used") -> "Used":
+    def since(self, before: "DatabaseUsage") -> "DatabaseUsage":
         """The difference."""
-        return Used(
+        return DatabaseUsage(
             self.statements - before.statements, self.claims - before.claims, self.buffers - before.buffers,
             self.wal_bytes - before.wal_bytes,
         )  # fmt: skip
 
 
-class Stage:
+class SideRunner:
     """One side in a fresh database, with what it takes to fill it, start it and look at it."""
 
     def __init__(self, sandbox: Sandbox, postgres: Postgres, side: Side) -> None:
@@ -126,10 +126,10 @@ class Stage:
         """A connection in autocommit of a superuser that is not the side's own."""
         return psycopg.connect(self.dsn, autocommit=True, user="watcher")
 
-    def used(self, connection: psycopg.Connection) -> Used:
+    def used(self, connection: psycopg.Connection) -> DatabaseUsage:
         """Returns the counts until now."""
         [counts] = connection.execute(_USED, (self.side.claim,)).fetchall()
-        return Used(*counts)
+        return DatabaseUsage(*counts)
 
     @contextmanager
     def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
@@ -162,7 +162,7 @@ class Stage:
 
 
 @contextmanager
-def watched(
+def instrumented_postgres(
     sandbox: Sandbox,
     *,
     core: int | None = None,
@@ -174,7 +174,9 @@ def watched(
 
     On one `core` where named; `major` is another version than the demo's, and `binaries` another build.
     """
-    with Postgres(sandbox, tcp=True, options=options, binaries=binaries or majors.binaries(major)) as postgres:
+    with Postgres(
+        sandbox, tcp=True, options=options, binaries=binaries or postgres_versions.binaries(major)
+    ) as postgres:
         # What is in template1 is in every database that is made.
         with psycopg.connect(postgres.dsn("template1"), autocommit=True) as connection:
             connection.execute("CREATE ROLE watcher SUPERUSER LOGIN")
@@ -182,7 +184,7 @@ def watched(
             connection.execute("CREATE EXTENSION pg_stat_statements")
         if core is not None:
             assert postgres.pid is not None
-            for child in (postgres.pid, *cpu.children(postgres.pid)):
+            for child in (postgres.pid, *cpu.child_pids(postgres.pid)):
                 with suppress(ProcessLookupError):  # one may have ended meanwhile
                     os.sched_setaffinity(child, {core})  # those that come later inherit it
         yield postgres

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from benchmarks.peers import runtimes
 from tests.support.program import ROOT
 
@@ -49,7 +49,7 @@ class Side:
         """Whether it is the relay, of this checkout or another."""
         return self.file == "ours.py"
 
-    def trusting(self, chain: Chain | None) -> "Side":
+    def trusting(self, chain: CertChain | None) -> "Side":
         """The same side, which trusts the root of `chain` if there is one."""
         return replace(self, environment={**self.environment, **chain.environment}) if chain else self
 
@@ -62,7 +62,7 @@ class Side:
 
 
 RELAY = Side("relay, unordered", "ours.py", kept="SELECT count(*) FROM outbox.job")
-ONE_A_LANE = replace(RELAY, name="relay, one job a lane", lanes="each")
+ONE_JOB_PER_LANE = replace(RELAY, name="relay, one job a lane", lanes="each")
 TWENTY_LANES = replace(RELAY, name="relay, 20 lanes", lanes="20")
 TEXTBOOK = Side("textbook, our table", "textbook.py", environment={"BENCH_TABLE": "ours"})
 LEAN_TEXTBOOK = Side("textbook, its own table", "textbook.py", _TEXTBOOKS_LEFT, "textbook.job")
@@ -97,14 +97,16 @@ _PEERS = (
     ),
 )
 PEERS = tuple(peer for peer in _PEERS if runtimes.has_npm() or not peer.file.endswith(".mjs"))
-LEFT_OUT = "" if runtimes.has_npm() else "without graphile-worker and pg-boss: there is no npm to install Node.js with"
+SKIPPED_PEERS_NOTICE = (
+    "" if runtimes.has_npm() else "without graphile-worker and pg-boss: there is no npm to install Node.js with"
+)
 
 
-def systems(sides: Sequence[Side]) -> tuple[str, ...]:
+def system_names(sides: Sequence[Side]) -> tuple[str, ...]:
     """The names by which `--only` chooses among these sides."""
     return tuple(dict.fromkeys(side.system for side in sides))
 
 
-def named(sides: Sequence[Side], only: Collection[str]) -> list[Side]:
+def select_sides(sides: Sequence[Side], only: Collection[str]) -> list[Side]:
     """The sides of these systems."""
     return [side for side in sides if side.system in only]

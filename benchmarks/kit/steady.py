@@ -5,9 +5,9 @@ import time
 from dataclasses import dataclass
 
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import arrived, receiver
+from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
+from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import Side
-from benchmarks.kit.stage import Stage
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
@@ -17,7 +17,7 @@ _MOST_PER_S = 15_000
 
 
 @dataclass(frozen=True)
-class Steady:
+class SteadyState:
     """Deliveries a second to receivers that answer after `delay_s`, and how much of a core was used for them."""
 
     side: str
@@ -38,9 +38,11 @@ class Steady:
         return 1000 * self.postgres_core / self.per_s
 
 
-def steady(sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, delay_s: float, seconds: float) -> Steady:
+def measure_steady_state(
+    sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, delay_s: float, seconds: float
+) -> SteadyState:
     """Counts what arrives in so many seconds, a second after a backlog that lasts longer was let go."""
-    stage = Stage(sandbox, postgres, side)
+    stage = SideRunner(sandbox, postgres, side)
     most_per_s = in_flight / delay_s if delay_s else _MOST_PER_S
     with receiver(1000 * delay_s) as url, stage.running(url, in_flight) as process, stage.connect() as connection:
         process.send_signal(signal.SIGSTOP)
@@ -48,9 +50,9 @@ def steady(sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, del
         connection.execute("ANALYZE")
         process.send_signal(signal.SIGCONT)
         time.sleep(_SETTLES_S)
-        before, meter = arrived(url)[0], cpu.Meter(postgres, [process])
+        before, meter = fetch_arrivals(url)[0], cpu.Meter(postgres, [process])
         time.sleep(seconds)
-        jobs, spent = arrived(url)[0] - before, meter.spent()
+        jobs, spent = fetch_arrivals(url)[0] - before, meter.spent()
         connection.execute(f"TRUNCATE {side.table}".encode())  # it is not to deliver the rest before it ends
     per_s, client_core, postgres_core = (each / spent.wall_s for each in (jobs, spent.client_s, spent.postgres_s))
-    return Steady(side.name, in_flight, delay_s, per_s, client_core, postgres_core)
+    return SteadyState(side.name, in_flight, delay_s, per_s, client_core, postgres_core)

@@ -1,7 +1,7 @@
 """TLS for the receivers of benchmarks: a chain of RSA certificates as a public authority issues them.
 
 The leaf is valid for 127.0.0.1 and for every name of `host`. Nothing here is installed as trusted: a client is given
-the root through `Chain.environment`.
+the root through `CertChain.environment`.
 """
 
 import ssl
@@ -15,13 +15,13 @@ from benchmarks.kit.hosts import DOMAIN
 from tests.support.tls import server_context
 
 
-def host(number: int) -> str:
+def hostname(number: int) -> str:
     """The name of one of any number of hosts; see `benchmarks.kit.hosts`."""
     return f"h{number}.{DOMAIN}"
 
 
 @dataclass(frozen=True)
-class Chain:
+class CertChain:
     """The files of a root, and of a server that sends its certificate and an intermediate one. All have 2,048 bits."""
 
     folder: Path

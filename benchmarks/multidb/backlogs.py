@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Mapping
 
 from psycopg import AsyncConnection
 
-from benchmarks.kit.jobs import NAME
+from benchmarks.kit.jobs import DESTINATION
 from benchmarks.kit.ledger import Ledger
 
 # Each entity has four jobs, and 250 entities take turns. All databases have the same entities.
@@ -19,12 +19,14 @@ RETURNING id
 
 
 @contextlib.asynccontextmanager
-async def uncommitted(connections: Mapping[str, AsyncConnection], ledger: Ledger, jobs: int) -> AsyncIterator[int]:
+async def uncommitted_backlogs(
+    connections: Mapping[str, AsyncConnection], ledger: Ledger, jobs: int
+) -> AsyncIterator[int]:
     """Divides jobs equally among the databases, and yields their number. They are committed at once at the end."""
     share = jobs // len(connections)
     async with contextlib.AsyncExitStack() as transactions:
         for name, connection in connections.items():
             await transactions.enter_async_context(connection.transaction())
-            cursor = await connection.execute(JOBS, {"database": name, "destination": NAME, "jobs": share})
+            cursor = await connection.execute(JOBS, {"database": name, "destination": DESTINATION, "jobs": share})
             ledger.expect((name, job) for (job,) in await cursor.fetchall())
         yield share * len(connections)

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from benchmarks.kit.ledger import Ledger
-from tests.support.sink import ANSWER, Sink, header, listening
+from tests.support.sink import RESPONSE, Sink, header, listening
 
 
 class DatabaseLedger(Ledger):
@@ -43,4 +43,4 @@ class DatabaseLedger(Ledger):
 
     def _answer(self, sink: Sink) -> None:
         self.in_flight -= 1
-        sink.transport.write(ANSWER)
+        sink.transport.write(RESPONSE)

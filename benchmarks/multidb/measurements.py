@@ -8,17 +8,17 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from benchmarks.databases.backlogs import JOBS, uncommitted
-from benchmarks.databases.plan import BEFORE, IDLE_CONNECTIONS, SLOTS, Plan
-from benchmarks.databases.servers import QUIET, Databases, Servers
-from benchmarks.databases.valve import Valve
 from benchmarks.kit import cpu
-from benchmarks.kit.comparison import Comparison, by_turns, of_turns
-from benchmarks.kit.jobs import NAME
-from benchmarks.kit.ledger import Job, singles
-from benchmarks.tenants.seed import without_triggers
+from benchmarks.kit.comparison import Comparison, compare_pairs, run_alternating
+from benchmarks.kit.jobs import DESTINATION
+from benchmarks.kit.ledger import Job, commit_at_rate
+from benchmarks.multidb.backlogs import JOBS, uncommitted_backlogs
+from benchmarks.multidb.pausable_proxy import PausableProxy
+from benchmarks.multidb.plan import BASELINE_COMMIT, IDLE_CONNECTIONS, SLOTS, Plan
+from benchmarks.multidb.servers import QUIET, Databases, Servers
+from benchmarks.tenants.seed import insert_without_triggers
 from tests.support.percentile import p99
-from tests.support.table import value
+from tests.support.queries import value
 from tests.support.waiting import eventually
 
 _BUSY = "db0"
@@ -45,16 +45,16 @@ async def deliveries(servers: Servers, plan: Plan) -> Comparison:
     """Jobs a second with a backlog in each database, and with all these jobs in one."""
     async with servers.databases(plan.databases) as many, servers.databases() as one:
         turns = await _drains(servers, plan, {f"{plan.databases} databases": many, "one database": one})
-    return of_turns("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in turns])
+    return compare_pairs("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in turns])
 
 
 async def cpu_time(servers: Servers, plan: Plan) -> Comparison:
     """Jobs for each second of a replica's CPU time with one database, now and in the earlier release."""
     # The ratio is close to 1, and short turns are hit less unequally by a change in the machine's speed.
     plan = replace(plan, jobs=plan.jobs // 4, turns=2 * plan.turns - 1)
-    async with servers.databases() as now, servers.databases(release=BEFORE) as before:
+    async with servers.databases() as now, servers.databases(release=BASELINE_COMMIT) as before:
         turns = await _drains(servers, plan, {"this tree": now, "the earlier release": before})
-    return of_turns("cpu", "/s", [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in turns])
+    return compare_pairs("cpu", "/s", [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in turns])
 
 
 async def quiet(servers: Servers, plan: Plan) -> Comparison:
@@ -64,7 +64,9 @@ async def quiet(servers: Servers, plan: Plan) -> Comparison:
     """
 
     async def fill(side: Databases) -> None:
-        await without_triggers(side.connections[_BUSY], JOBS, database=_BUSY, destination=NAME, jobs=plan.backlog)
+        await insert_without_triggers(
+            side.connections[_BUSY], JOBS, database=_BUSY, destination=DESTINATION, jobs=plan.backlog
+        )
         side.ledger.expect(await side.jobs(_BUSY))
         await side.commit(_BUSY)  # wakes the replica
         assert await side.ledger.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
@@ -76,21 +78,21 @@ async def quiet(servers: Servers, plan: Plan) -> Comparison:
         side.replica.signal(signal.SIGCONT)
         await asyncio.sleep(_THAWING_S)
         # The third database is on the server of the busy one.
-        database, destination = ("db2", NAME) if side is many else (_BUSY, QUIET)
+        database, destination = ("db2", DESTINATION) if side is many else (_BUSY, QUIET)
         committed = await _singles(side, [database], plan.turn_s, destination, lambda: side.ledger.arrived >= enough)
         found = await _p99_ms(side, committed)
         side.replica.signal(signal.SIGSTOP)
         return found
 
-    async with servers.databases(plan.databases) as many, servers.databases(release=BEFORE) as before:
+    async with servers.databases(plan.databases) as many, servers.databases(release=BASELINE_COMMIT) as before:
         await asyncio.gather(fill(many), fill(before))
-        turns = await by_turns(many, before, plan.turns, p99_ms)
+        turns = await run_alternating(many, before, plan.turns, p99_ms)
         print(f"  drained meanwhile: {many.ledger.arrived} jobs, and {before.ledger.arrived} by the earlier release")
         for side in (many, before):
             unfinished = await side.jobs(_BUSY, only_unfinished=True)
             assert unfinished or plan.noisy, "the backlog ran out during the measurement"
             side.ledger.excuse(unfinished)
-    return of_turns("quiet", "ms", turns)
+    return compare_pairs("quiet", "ms", turns)
 
 
 async def silent(servers: Servers, plan: Plan) -> Comparison:
@@ -109,12 +111,12 @@ async def silent(servers: Servers, plan: Plan) -> Comparison:
         return found
 
     async with (
-        Valve(servers.both[0].port) as valve,
+        PausableProxy(servers.both[0].port) as valve,
         servers.databases(plan.databases, ports=dict.fromkeys(silenced, valve.port)) as side,
     ):
         # The first jobs of a database plan its statements.
         await _singles(side, names, plan.turn_s)
-        return of_turns("silent", "ms", await by_turns(True, False, plan.turns, p99_ms))  # noqa: FBT003 - `is_silent`
+        return compare_pairs("silent", "ms", await run_alternating(True, False, plan.turns, p99_ms))  # noqa: FBT003 - `is_silent`
 
 
 async def in_flight(servers: Servers, plan: Plan) -> int:
@@ -153,7 +155,7 @@ async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) 
     """Lets the case and the baseline drain backlogs by turns, after a warm-up. Prints what a job costs each."""
     for side in sides.values():
         await _drain(servers, side, plan.jobs // 4)
-    turns = await by_turns(*sides.values(), plan.turns, lambda side, _: _drain(servers, side, plan.jobs))
+    turns = await run_alternating(*sides.values(), plan.turns, lambda side, _: _drain(servers, side, plan.jobs))
     for name, drains in zip(sides, zip(*turns, strict=True), strict=True):
         client, postgres, statements = (
             statistics.median(getattr(each, cost) for each in drains)
@@ -167,7 +169,7 @@ async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) 
 
 async def _drain(servers: Servers, side: Databases, about: int) -> Drain:
     """Commits about so many jobs at once, and waits until they have arrived."""
-    async with uncommitted(side.connections, side.ledger, about) as jobs:
+    async with uncommitted_backlogs(side.connections, side.ledger, about) as jobs:
         calls = await _calls(servers, side)
         meters = [cpu.Meter(server, [side.replica.process]) for server in servers.both]
         began_s = time.monotonic()
@@ -187,11 +189,15 @@ async def _calls(servers: Servers, side: Databases) -> int:
 
 
 async def _singles(
-    side: Databases, databases: Sequence[str], for_s: float, destination: str = NAME, over: Callable[[], bool] = bool
+    side: Databases,
+    databases: Sequence[str],
+    for_s: float,
+    destination: str = DESTINATION,
+    over: Callable[[], bool] = bool,
 ) -> dict[Job, float]:
     """Commits single jobs to the databases in turn, for `for_s` or until it is `over`. Returns the time of each."""
     commit, most = partial(side.commit, destination=destination), for_s * _SINGLES_PER_S
-    return await singles(commit, databases, _SINGLES_PER_S, until=lambda jobs: jobs >= most or over())
+    return await commit_at_rate(commit, databases, _SINGLES_PER_S, until=lambda jobs: jobs >= most or over())
 
 
 async def _p99_ms(side: Databases, committed: Mapping[Job, float]) -> float:

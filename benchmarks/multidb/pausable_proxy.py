@@ -3,10 +3,10 @@
 import asyncio
 import contextlib
 
-from tests.support.proxies.silencing import Proxy
+from tests.support.proxies.silencing import SilencingProxy
 
 
-class Valve(Proxy):
+class PausableProxy(SilencingProxy):
     """Forwards nothing while `open` is clear, on old and new connections. No byte is lost."""
 
     def __init__(self, to: int) -> None:

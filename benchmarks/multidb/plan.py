@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 #: The last release that serves one database only.
-BEFORE = "2124482b"
+BASELINE_COMMIT = "2124482b"
 #: `max_in_flight` of each destination.
 SLOTS = 64
 #: The connections that an idle replica keeps to a database.

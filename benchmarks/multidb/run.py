@@ -11,17 +11,22 @@ import contextlib
 from collections.abc import Sequence
 
 from benchmarks.catalog import Figures
-from benchmarks.databases import parts
-from benchmarks.databases.plan import LONG, SHORT, Plan
-from benchmarks.databases.servers import Servers
 from benchmarks.kit.comparison import HEADING, as_figures
-from benchmarks.kit.ledger import verdict
-from benchmarks.kit.stage import OPTIONS, watched
+from benchmarks.kit.ledger import report_totals
+from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres
+from benchmarks.multidb import measurements
+from benchmarks.multidb.plan import LONG, SHORT, Plan
+from benchmarks.multidb.servers import Servers
 from relay.local.sandbox import Sandbox
 from tests.support.scenario import Length
-from tests.support.sink import allow_all_files
+from tests.support.sink import raise_open_file_limit
 
-_COMPARED = {"cpu": parts.cpu_time, "deliveries": parts.deliveries, "quiet": parts.quiet, "silent": parts.silent}
+_COMPARED = {
+    "cpu": measurements.cpu_time,
+    "deliveries": measurements.deliveries,
+    "quiet": measurements.quiet,
+    "silent": measurements.silent,
+}
 PARTS = (*_COMPARED, "in_flight", "connections", "memory")
 
 
@@ -29,19 +34,21 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
     """Prints the figures, and returns them."""
     plan = length(SHORT, LONG)
     options = {**OPTIONS, "fsync": "off" if plan.noisy else "on"}
-    allow_all_files()
+    raise_open_file_limit()
     with contextlib.ExitStack() as stack:
         sandboxes = [stack.enter_context(Sandbox()) for _ in range(2)]
-        servers = Servers(sandboxes[0], [stack.enter_context(watched(each, options=options)) for each in sandboxes])
+        servers = Servers(
+            sandboxes[0], [stack.enter_context(instrumented_postgres(each, options=options)) for each in sandboxes]
+        )
         figures = await _measured(servers, plan, only)
-    return {"databases": plan.databases, **figures, **verdict(servers.totals)}
+    return {"databases": plan.databases, **figures, **report_totals(servers.totals)}
 
 
 async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figures:
     comparisons, counts, resting = [], {}, asyncio.Event()
 
     async def rest() -> None:
-        counts["connections"] = await parts.connections(servers, plan, resting)
+        counts["connections"] = await measurements.connections(servers, plan, resting)
 
     print(HEADING, flush=True)
     async with asyncio.TaskGroup() as group:
@@ -54,7 +61,7 @@ async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figure
                 comparisons.append(await compare(servers, plan))
                 print(comparisons[-1], flush=True)
         if "in_flight" in only or "memory" in only:
-            counts["in_flight"] = await parts.in_flight(servers, plan)
+            counts["in_flight"] = await measurements.in_flight(servers, plan)
     if servers.memory_mib:
         counts["memory"] = round(servers.memory_mib)
     for name, number in counts.items():

@@ -10,17 +10,17 @@ from itertools import count
 from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
-from benchmarks.databases.ledger import DatabaseLedger
-from benchmarks.databases.plan import SLOTS
-from benchmarks.kit.installed import deployed
-from benchmarks.kit.jobs import NAME
+from benchmarks.kit.installations import make_installation
+from benchmarks.kit.jobs import DESTINATION
 from benchmarks.kit.ledger import Job
+from benchmarks.multidb.ledger import DatabaseLedger
+from benchmarks.multidb.plan import SLOTS
 from relay.local.sandbox import Sandbox
-from tests.support.configuration import SINGLE, serving
-from tests.support.databases import connected, copy_of
+from tests.support.configuration import SINGLE, database_settings
+from tests.support.databases import connected, temporary_database
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
-from tests.support.table import rows, value
+from tests.support.queries import rows, value
 
 #: A second destination, beside NAME.
 QUIET = "quiet"
@@ -40,7 +40,7 @@ class Databases:
     ledger: DatabaseLedger
     replica: Replica
 
-    async def commit(self, database: str, destination: str = NAME) -> Job:
+    async def commit(self, database: str, destination: str = DESTINATION) -> Job:
         """Commits a single job."""
         job = database, await value(self.connections[database], _SINGLE, database, destination)
         self.ledger.expect([job])
@@ -80,7 +80,9 @@ class Servers:
             for each in range(number):
                 name, server = f"db{each}", self.both[each % len(self.both)]
                 async with self._creating:
-                    dsn = await enter(copy_of(server, await self._template(server, release), f"side_{next(_NUMBERS)}"))
+                    dsn = await enter(
+                        temporary_database(server, await self._template(server, release), f"side_{next(_NUMBERS)}")
+                    )
                 connections[name] = await enter(connected(dsn))
                 dsns[name if number > 1 else SINGLE] = make_conninfo(dsn, port=(ports or {}).get(name))
             installation = await enter(await self._installation(release, dsns, await enter(ledger.served())))
@@ -108,7 +110,9 @@ class Servers:
 
     async def _installation(self, release: str | None, dsns: Mapping[str, str], url: str) -> Installation:
         # The first use of a release installs it.
-        installation = await asyncio.to_thread(deployed, self.sandbox, release=release)
+        installation = await asyncio.to_thread(make_installation, self.sandbox, release=release)
         destination = {"url": url, "max_in_flight": SLOTS}
-        installation.configure({NAME: destination, QUIET: destination}, **serving(dsns), log={"level": "warning"})
+        installation.configure(
+            {DESTINATION: destination, QUIET: destination}, **database_settings(dsns), log={"level": "warning"}
+        )
         return installation

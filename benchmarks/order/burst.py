@@ -4,7 +4,7 @@ import math
 import time
 from dataclasses import dataclass
 
-from benchmarks.kit.jobs import NAME, connect, empty, row
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row, truncate_outbox
 from relay.database.connection.pool import Database
 from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Settlement
@@ -42,16 +42,16 @@ async def _deliver_others(slots: SlotClaimer, store: Store) -> int:
     return len(others)
 
 
-async def put_aside(dsn: str, jobs: int) -> Burst:
+async def measure_burst(dsn: str, jobs: int) -> Burst:
     """Inserts `jobs` in one transaction and claims until all others are delivered and the burst is put aside."""
     rounds, others, spent_s = 0, 0, 0.0
     with connect(dsn) as connection:
-        empty(connection)
+        truncate_outbox(connection)
         connection.execute(_INSERT, (EVERY, jobs))
         async with Database(dsn, name="burst") as database:
             store = Store(database, locked_by="burst", lease_s=600.0)
-            slots = SlotClaimer(store, NAME, free=SLOTS)
-            while row(connection, _PENDING) != (0,):
+            slots = SlotClaimer(store, DESTINATION, free=SLOTS)
+            while fetch_row(connection, _PENDING) != (0,):
                 started_s = time.monotonic()
                 await slots.claimer.step()
                 spent_s += time.monotonic() - started_s

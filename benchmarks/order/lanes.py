@@ -7,16 +7,16 @@ import os
 import platform
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.installed import installed
+from benchmarks.kit.installations import temp_installation
 from benchmarks.order import burst, latency
 from benchmarks.produce import producers
 from tests.support.installation import Installation
 from tests.support.scenario import Length
 
 
-async def put_aside(installation: Installation, length: Length) -> Figures:
+async def burst_claims(installation: Installation, length: Length) -> Figures:
     """How many claims a burst of one entity takes."""
-    found = await burst.put_aside(installation.dsn, length(40_000, 200_000))
+    found = await burst.measure_burst(installation.dsn, length(40_000, 200_000))
     print(f"\nburst of {found.jobs} jobs of one entity, {found.others} of others in it, {burst.SLOTS} slots")
     print(f"  {found.rounds} claims (log2 + N/4,096 is {found.bound}), {found.us_per_job:.1f} µs a job")
     return {
@@ -85,8 +85,8 @@ async def measure(*, length: Length) -> Figures:
     """Prints a table for each part."""
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}")
     figures: Figures = {}
-    async with installed() as installation:
-        for part in (put_aside, held_lane, hot_lanes, hot_entity):
+    async with temp_installation() as installation:
+        for part in (burst_claims, held_lane, hot_lanes, hot_entity):
             figures |= await part(installation, length)
         figures |= enqueue(installation.dsn, length)
     left = figures["burst_others_undelivered"]

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.bare import with_sender
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import drained, serving
-from benchmarks.kit.jobs import NAME, connect, empty, row
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import running_replica, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row, truncate_outbox
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import MAX_CHAIN_LENGTH
 from relay.model.claim import ClaimRange
@@ -64,7 +64,7 @@ async def _probe(connection: psycopg.Connection, probes: int) -> None:
         connection.execute(_INSERT, (f"fresh-{n}", 1))
         await asyncio.sleep(_PROBE_EVERY_S)
     left = "SELECT count(*) FROM outbox.job WHERE entity_key LIKE 'fresh-%' AND status <> 'done'"
-    await eventually(lambda: row(connection, left) == (0,), "the jobs of the fresh entities")
+    await eventually(lambda: fetch_row(connection, left) == (0,), "the jobs of the fresh entities")
 
 
 def _waits(connection: psycopg.Connection) -> Waits:
@@ -76,34 +76,36 @@ def _waits(connection: psycopg.Connection) -> Waits:
 async def beside_a_held_lane(installation: Installation, seconds: float, *, held: bool) -> Waits:
     """Fresh entities' waits while somebody holds the head of a lane with followers, or nobody does."""
     with receiver(0) as url, connect(installation.dsn) as connection, psycopg.connect(installation.dsn) as foreign:
-        empty(connection)
-        async with serving(installation, {NAME: {"url": url, "max_in_flight": 64}}) as replica:
+        truncate_outbox(connection)
+        async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": 64}}) as replica:
             if held:
                 connection.execute(_HELD_HEAD)
                 foreign.execute(b"SELECT FROM outbox.job WHERE entity_key = 'held' FOR UPDATE")
                 connection.execute(_INSERT, ("held", HELD_FOLLOWERS))
-                running = row(connection, "SELECT count(*) FROM outbox.job WHERE entity_key = 'held' AND claims > 0")
+                running = fetch_row(
+                    connection, "SELECT count(*) FROM outbox.job WHERE entity_key = 'held' AND claims > 0"
+                )
                 assert running == (0,), "the lane went on before it could be held"
             await _probe(connection, int(seconds / _PROBE_EVERY_S))
             waits = _waits(connection)
             foreign.rollback()
-            await drained(connection, replica)
+            await wait_until_drained(connection, replica)
     return waits
 
 
 async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: int) -> Waits:
     """Fresh entities' waits while so many lanes never run out of jobs, on HOT_SLOTS slots."""
     with receiver(5) as url, connect(installation.dsn) as connection:
-        empty(connection)
+        truncate_outbox(connection)
         for n in range(lanes):
             connection.execute(_INSERT, (f"hot-{n}", 30 * probes))
-        async with serving(installation, {NAME: {"url": url, "max_in_flight": HOT_SLOTS}}):
+        async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": HOT_SLOTS}}):
             # Not the bursts themselves are meant, but lanes that always have a next job.
             aside = "SELECT count(*) <= %s FROM outbox.job WHERE status = 'pending'"
-            await eventually(lambda: row(connection, aside, lanes)[0], "the bursts to be put aside")
+            await eventually(lambda: fetch_row(connection, aside, lanes)[0], "the bursts to be put aside")
             await _probe(connection, probes)
             busy = "SELECT count(DISTINCT entity_key) FROM outbox.job WHERE status <> 'done'"
-            assert row(connection, busy) == (lanes,), "a hot lane ran out of jobs"
+            assert fetch_row(connection, busy) == (lanes,), "a hot lane ran out of jobs"
             return _waits(connection)
 
 
@@ -128,12 +130,12 @@ class Hot:
 
 async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> float:
     """The median of one settle that starts the lane's next job."""
-    empty(connection)
+    truncate_outbox(connection)
     connection.execute(_INSERT, ("hot", jobs + 1))
     took = []
     async with Database(dsn, name="hot") as database:
         store = Store(database, locked_by="hot", lease_s=600.0)
-        [job] = (await store.claim([ClaimRange(NAME, 1, 1, 4096)], payload_bytes=1 << 30)).jobs
+        [job] = (await store.claim([ClaimRange(DESTINATION, 1, 1, 4096)], payload_bytes=1 << 30)).jobs
         for _ in range(jobs):
             started_s = time.monotonic()
             [job] = (await store.settle([Settlement(job, "done", chain=True)])).started
@@ -148,10 +150,10 @@ async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int)
         await with_sender(url, jobs, 1, b"{}")
         http_ms = 1000 * (time.monotonic() - started_s) / jobs
         settle_ms = await _settle_ms(installation.dsn, connection, min(jobs, 300))
-        empty(connection)
+        truncate_outbox(connection)
         connection.execute(_INSERT, ("hot", jobs))
-        async with serving(installation, {NAME: {"url": url, "max_in_flight": 64}}) as replica:
-            await drained(connection, replica)
+        async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": 64}}) as replica:
+            await wait_until_drained(connection, replica)
         took = "SELECT extract(epoch FROM max(finished_at) - min(finished_at))::float8 FROM outbox.job"
-        [took_s] = row(connection, took)
+        [took_s] = fetch_row(connection, took)
     return Hot(delay_ms, (jobs - 1) / took_s, http_ms, settle_ms)

@@ -9,9 +9,9 @@ from pprint import pp
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import drained, installed, serving
-from benchmarks.kit.jobs import NAME, PAYLOAD, connect, row
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import running_replica, temp_installation, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, PAYLOAD, connect, fetch_row
 from tests.support.installation import Installation
 from tests.support.waiting import eventually
 
@@ -39,25 +39,25 @@ _FIRINGS = b"SELECT DISTINCT created_at FROM outbox.job WHERE topic = 'burst' OR
 async def pages_so_far(dsn: str) -> int:
     """Returns how many pages of the timers have been read. A session reports them when it ends."""
     with connect(dsn) as connection:
-        await eventually(lambda: row(connection, _ALONE)[0], "the end of the other sessions", every_s=0.1)
-        return row(connection, _PAGES)[0]
+        await eventually(lambda: fetch_row(connection, _ALONE)[0], "the end of the other sessions", every_s=0.1)
+        return fetch_row(connection, _PAGES)[0]
 
 
 async def pages_of_other_work(installation: Installation, url: str) -> int:
     """Returns the pages of the timers that a replica's start, 1,000 deliveries and `relay status` read together."""
     before = await pages_so_far(installation.dsn)
     with connect(installation.dsn) as connection:
-        async with serving(installation, {NAME: {"url": url}}) as replica:
+        async with running_replica(installation, {DESTINATION: {"url": url}}) as replica:
             connection.execute(_JOBS)
-            await drained(connection, replica)
+            await wait_until_drained(connection, replica)
             await installation.succeed("status")
     return await pages_so_far(installation.dsn) - before
 
 
 async def delay_s(connection: psycopg.Connection, topic: str, in_s: float) -> float:
     """Sets one timer, and returns how long after its time it has fired."""
-    (run_at,) = row(connection, _SCHEDULE, topic, in_s, PAYLOAD, 1)
-    fired_at = await eventually(lambda: row(connection, _FIRED_AT, topic)[0], f"the timer {topic}", every_s=0.1)
+    (run_at,) = fetch_row(connection, _SCHEDULE, topic, in_s, PAYLOAD, 1)
+    fired_at = await eventually(lambda: fetch_row(connection, _FIRED_AT, topic)[0], f"the timer {topic}", every_s=0.1)
     return (fired_at - run_at).total_seconds()
 
 
@@ -72,8 +72,8 @@ async def delays_s(connection: psycopg.Connection, in_s: float, samples: int) ->
 
 async def together(connection: psycopg.Connection, timers: int) -> dict[str, float]:
     """Fires timers that are due together, while the replica delivers their jobs."""
-    row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
-    await eventually(lambda: not row(connection, _HAS_DUE)[0], within_s=None, every_s=0.5)
+    fetch_row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
+    await eventually(lambda: not fetch_row(connection, _HAS_DUE)[0], within_s=None, every_s=0.5)
     began = [at for (at,) in connection.execute(_FIRINGS)]
     gaps_ms = [1000 * (second - first).total_seconds() for first, second in pairwise(began)]
     return {
@@ -87,14 +87,14 @@ async def together(connection: psycopg.Connection, timers: int) -> dict[str, flo
 async def measure(*, future: int = 1_000_000, burst: int = 100_000, samples: int = 10) -> Figures:
     """Prints the figures."""
     figures: Figures = {"future": future, "burst": burst, "samples": samples}
-    async with installed() as installation:
+    async with temp_installation() as installation:
         with connect(installation.dsn) as connection:
             connection.execute(_FUTURE, [future])
             connection.execute("VACUUM (ANALYZE) outbox.timer")
         with receiver(0) as url:
             figures["pages_of_other_work"] = await pages_of_other_work(installation, url)
             with connect(installation.dsn) as connection:
-                async with serving(installation, {NAME: {"url": url}}):
+                async with running_replica(installation, {DESTINATION: {"url": url}}):
                     figures["due_at_commit"] = await delays_s(connection, 0, samples)
                     figures["due_in_6_s"] = await delays_s(connection, 6, samples)
                     figures["due_together"] = await together(connection, burst)

@@ -13,8 +13,8 @@ import time
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.installed import installed, serving
-from benchmarks.kit.jobs import NAME, connect, row
+from benchmarks.kit.installations import running_replica, temp_installation
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row
 from tests.support import oracle, sink
 from tests.support.installation import Installation
 from tests.support.waiting import eventually
@@ -38,25 +38,27 @@ async def _waits(installation: Installation, imported: int) -> tuple[list[float]
     arrived_s: dict[int, float] = {}
 
     def take(connection: sink.Sink, head: bytes, request: bytes) -> None:
-        entity, priority = json.loads(sink.parts(request)[2])
+        entity, priority = json.loads(sink.split_request(request)[2])
         requests.append(oracle.Request(int(sink.header(head, b"relay-sequence")), entity, connection.at_s))
         if priority == 1:
             arrived_s.setdefault(entity, connection.at_s)
-        connection.transport.write(sink.ANSWER)
+        connection.transport.write(sink.RESPONSE)
 
     inserted_s: dict[int, float] = {}
     rng = random.Random(1)
     async with (
         sink.listening(take) as port,
-        serving(installation, {NAME: {"url": f"http://127.0.0.1:{port}/", "rate_per_s": 20}}),
+        running_replica(installation, {DESTINATION: {"url": f"http://127.0.0.1:{port}/", "rate_per_s": 20}}),
     ):
         with connect(installation.dsn) as connection:
-            connection.execute(_INSERT, {"destination": NAME, "priority": 3, "first": 1, "last": imported})
+            connection.execute(_INSERT, {"destination": DESTINATION, "priority": 3, "first": 1, "last": imported})
             await asyncio.sleep(2)
             # The import does not reach its second half while the fresh events are inserted.
             for entity in rng.sample(range(imported // 2, imported), _FRESH):
                 inserted_s[entity] = time.monotonic()
-                connection.execute(_INSERT, {"destination": NAME, "priority": 1, "first": entity, "last": entity})
+                connection.execute(
+                    _INSERT, {"destination": DESTINATION, "priority": 1, "first": entity, "last": entity}
+                )
                 await asyncio.sleep(rng.uniform(0.1, 0.4))
         await eventually(lambda: inserted_s.keys() <= arrived_s.keys(), "the fresh events", every_s=0.1)
     return [arrived_s[entity] - at_s for entity, at_s in inserted_s.items()], requests
@@ -66,10 +68,10 @@ async def measure(*, imported: Annotated[int, "at least 1000"] = 1_000) -> Figur
     """Prints how long the fresh events have waited."""
     if imported < 1_000:
         sys.exit("--imported must be at least 1000")
-    async with installed() as installation:
+    async with temp_installation() as installation:
         waits_s, requests = await _waits(installation, imported)
         with connect(installation.dsn) as connection:
-            faults = oracle.faults(requests, committed=row(connection, _OF_FRESH_ENTITIES)[0])
+            faults = oracle.find_violations(requests, committed=fetch_row(connection, _OF_FRESH_ENTITIES)[0])
     median_s, longest_s = statistics.median(waits_s), max(waits_s)
     print(
         f"{_FRESH} fresh events behind {imported:,} imported jobs: median {median_s:.2f} s, longest {longest_s:.2f} s"

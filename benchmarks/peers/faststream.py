@@ -9,8 +9,8 @@ from faststream_outbox.annotations import OutboxMessage
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
-from benchmarks.peers.post import post, session, told_to_stop
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.peers.post import post, session, wait_for_sigterm
+from benchmarks.peers.verbs import Job, Put, run_command
 
 METADATA = MetaData()
 TABLE = make_outbox_table(METADATA, table_name="outbox")
@@ -56,8 +56,8 @@ async def run(dsn: str, url: str, slots: int) -> None:
 
         async with outbox:
             await outbox.start()
-            await told_to_stop()
+            await wait_for_sigterm()
 
 
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=prepare, producer=producer, run=run))
+    asyncio.run(run_command(prepare=prepare, producer=producer, run=run))

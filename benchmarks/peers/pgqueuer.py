@@ -9,8 +9,8 @@ import uvloop
 from pgqueuer import AsyncpgPoolDriver, PgQueuer, Queries
 from pgqueuer.models import Job as Queued
 
-from benchmarks.peers.post import post, session, told_to_stop
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.peers.post import post, session, wait_for_sigterm
+from benchmarks.peers.verbs import Job, Put, run_command
 
 
 async def prepare(dsn: str) -> None:
@@ -39,7 +39,7 @@ async def run(dsn: str, url: str, slots: int) -> None:
             await post(http, url, f"pgqueuer-{job.id}", job.payload or b"")
 
         working = asyncio.create_task(queue.run(batch_size=slots, max_concurrent_tasks=2 * slots))
-        await told_to_stop()
+        await wait_for_sigterm()
         queue.shutdown.set()
         await working
 
@@ -53,4 +53,4 @@ async def retain(dsn: str) -> None:
 
 
 if __name__ == "__main__":
-    uvloop.run(obey(prepare=prepare, producer=producer, run=run, retain=retain))
+    uvloop.run(run_command(prepare=prepare, producer=producer, run=run, retain=retain))

@@ -17,7 +17,7 @@ from pgrelay.db.migrations import upgrade
 from pgrelay.db.session import create_engine, create_session_factory
 from pgrelay.sdk.client import PgRelayClient
 
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.peers.verbs import Job, Put, run_command
 
 
 def configure(dsn: str, **settings: object) -> None:
@@ -68,4 +68,4 @@ async def run(dsn: str, _url: str, slots: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=prepare, producer=producer, run=run))
+    asyncio.run(run_command(prepare=prepare, producer=producer, run=run))

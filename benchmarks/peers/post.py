@@ -19,7 +19,7 @@ async def post(session: aiohttp.ClientSession, url: str, key: str, body: bytes) 
         answer.raise_for_status()
 
 
-async def told_to_stop() -> None:
+async def wait_for_sigterm() -> None:
     """Returns at SIGTERM."""
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from procrastinate import App, PsycopgConnector
 
 from benchmarks.peers.post import post, session
-from benchmarks.peers.verbs import Job, Put, obey
+from benchmarks.peers.verbs import Job, Put, run_command
 
 
 def app(dsn: str, slots: int = 1) -> App:
@@ -48,4 +48,4 @@ async def run(dsn: str, url: str, slots: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(obey(prepare=prepare, producer=producer, run=run))
+    asyncio.run(run_command(prepare=prepare, producer=producer, run=run))

@@ -6,8 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support import outside
-from tests.support.cache import CACHE, filled
+from tests.support import external_tools
+from tests.support.cache import CACHE, ensure_cached
 from tests.support.pythons import pythons
 
 REQUIREMENTS = Path(__file__).parent / "requirements.txt"
@@ -20,7 +20,7 @@ PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "und
 @functools.cache
 def python() -> str:
     """The interpreter of the Python peers' environment. It is the relay's, or the two would differ in their OpenSSL."""
-    home = filled(CACHE / "peers", _install_python, version=f"{sys.version}\n{REQUIREMENTS.read_text()}")
+    home = ensure_cached(CACHE / "peers", _install_python, version=f"{sys.version}\n{REQUIREMENTS.read_text()}")
     return str(home / "bin/python")
 
 
@@ -32,19 +32,19 @@ def pgrelay_python() -> str | None:
         return None
     version = max(found)
     install = functools.partial(_install_python, base=str(found[version]), requirements=PGRELAY_REQUIREMENTS)
-    home = filled(CACHE / "peers-pgrelay", install, version=f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}")
+    home = ensure_cached(CACHE / "peers-pgrelay", install, version=f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}")
     return str(home / "bin/python")
 
 
 def has_npm() -> bool:
     """Whether the peers that need Node.js can be installed."""
-    return outside.find("npm") is not None
+    return external_tools.find("npm") is not None
 
 
 @functools.cache
 def node() -> str:
     """Node.js, which finds the peers' packages from where it is."""
-    home = filled(CACHE / "peers-node", _install_node, version="\n".join(PACKAGES))
+    home = ensure_cached(CACHE / "peers-node", _install_node, version="\n".join(PACKAGES))
     return str(home / "node_modules" / NODE / "bin/node")
 
 

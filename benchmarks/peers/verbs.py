@@ -13,7 +13,7 @@ Job = tuple[str, str | None]
 Put = Callable[[Sequence[Job]], Awaitable[None]]
 
 
-async def obey(
+async def run_command(
     *,
     prepare: Callable[[str], Awaitable[object]],
     producer: Callable[[str], AbstractAsyncContextManager[Put]],

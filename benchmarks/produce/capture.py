@@ -18,7 +18,7 @@ from benchmarks.kit import cpu
 from benchmarks.produce.insert import OPTIONS, one_core
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.support import majors
+from tests.support import postgres_versions
 from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 
@@ -83,9 +83,9 @@ class _Writer:
 
     def _turn(self, statement: str, *values: int) -> float:
         pid = self._connection.info.backend_pid
-        before_s = cpu.process_s(pid)
+        before_s = cpu.process_cpu_s(pid)
         rows = sum(self._connection.execute(statement, [value], prepare=True).rowcount for value in values)
-        spent_s = cpu.process_s(pid) - before_s
+        spent_s = cpu.process_cpu_s(pid) - before_s
         self.written += rows
         return 1e6 * spent_s / rows
 
@@ -113,7 +113,7 @@ def _check_jobs(postgres: Postgres, written: int) -> None:
 
 def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
     """For each case: the µs for a row on each side, and the `ratio` of capture to the hand-written trigger."""
-    binaries = majors.binaries(major)
+    binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
         asyncio.run(migrate(postgres.create_database("shop")))
@@ -141,7 +141,7 @@ def measure(
     print("an UPDATE, CPU time of the writer's backend in µs for each row:")
     print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}", flush=True)
     found = {}
-    oldest, *_, newest = majors.PINNED
+    oldest, *_, newest = postgres_versions.PINNED
     for major in [postgres] if postgres else length([newest], [oldest, newest]):
         found[major] = _costs(major, rounds=length(3, 15))
         for case, each in found[major].items():

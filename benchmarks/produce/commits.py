@@ -17,20 +17,20 @@ from pathlib import Path
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import deployed
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import make_installation
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support import configuration
-from tests.support.databases import connected, copy_of, run
+from tests.support.databases import connected, run, temporary_database
 from tests.support.endpoints import installation as endpoints
+from tests.support.environment import new_sandbox
 from tests.support.installation import SECRET, Installation
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.queries import until
 from tests.support.scenario import Length
-from tests.support.surroundings import new_sandbox
-from tests.support.table import until
 
 _SECONDS = 10
 _SCRIPTS = {
@@ -77,7 +77,10 @@ _PARTS = tuple(dict.fromkeys(case.part for case in CASES))
 
 
 def _configure(installation: Installation, case: Case, dsns: Mapping[str, str], url: str, *, notify: bool) -> None:
-    groups = {**configuration.serving(dsns, prepared_statements=not case.is_pooled), "replica": {"notify": notify}}
+    groups = {
+        **configuration.database_settings(dsns, prepared_statements=not case.is_pooled),
+        "replica": {"notify": notify},
+    }
     if case.script == "tenant":
         needed = {key: endpoints.SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
         installation.configure({}, endpoints=needed, **groups)
@@ -90,7 +93,9 @@ def _configure(installation: Installation, case: Case, dsns: Mapping[str, str], 
 async def _databases(postgres: Postgres, case: Case) -> AsyncIterator[dict[str, str]]:
     names = [f"shop{number}" for number in range(case.databases)] if case.databases > 1 else [configuration.SINGLE]
     async with AsyncExitStack() as stack:
-        yield {name: await stack.enter_async_context(copy_of(postgres, "empty", f"of_{name}")) for name in names}
+        yield {
+            name: await stack.enter_async_context(temporary_database(postgres, "empty", f"of_{name}")) for name in names
+        }
 
 
 @asynccontextmanager
@@ -102,7 +107,7 @@ async def _replicas(
         served = dict(dsns)
         if case.is_pooled:
             served[configuration.SINGLE] = stack.enter_context(pgbouncer(sandbox, first))
-        installation = await stack.enter_async_context(deployed(sandbox, first))
+        installation = await stack.enter_async_context(make_installation(sandbox, first))
         installation.environment["ENDPOINT_KEY"] = endpoints.KEY
         _configure(installation, case, served, url, notify=notify)
         await installation.succeed("sync")
@@ -129,7 +134,7 @@ async def _produce(postgres: Postgres, case: Case, dsn: str, script: Path, secon
     return float(found[1])
 
 
-async def compared(case: Case, *, turns: int, seconds: int = _SECONDS) -> Figures:
+async def compare_notify(case: Case, *, turns: int, seconds: int = _SECONDS) -> Figures:
     """Alternates turns with NOTIFY and without. The share is the median of those of the pairs."""
     options = {"commit_delay": str(1000 * case.commit_ms), "commit_siblings": "0", "max_connections": "300"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres, receiver(0) as url:
@@ -167,6 +172,6 @@ async def measure(
     print(f"{'':26}{'commit ms':>10}{'producers':>10}{'default/s':>10}{'no NOTIFY/s':>12}{'share':>7}  of each pair")
     found = []
     for case in (case for case in CASES if case.part in only):
-        found.append(await compared(case, turns=turns or length(1, 3), seconds=seconds))
+        found.append(await compare_notify(case, turns=turns or length(1, 3), seconds=seconds))
         print("{:26}{:10}{:10}{:10}{:12}{:7.2f}  {}".format(*found[-1].values()), flush=True)
     return {"cases": found}

@@ -28,11 +28,11 @@ from benchmarks import textbook
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
 from benchmarks.kit.jobs import PAYLOAD
-from benchmarks.kit.stage import Major
+from benchmarks.kit.side_runner import MajorOption
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
-from tests.support import majors, outside, pooler
+from tests.support import external_tools, pooler, postgres_versions
 from tests.support.postgres import Postgres
 
 TURNS = 15
@@ -110,7 +110,7 @@ class _Session:
 
     def textbook(self) -> float:
         """Commits each row of the textbook's table by itself."""
-        before_s = cpu.process_s(self._pid)
+        before_s = cpu.process_cpu_s(self._pid)
         for _ in range(_ROWS_A_TURN):
             self._execute("INSERT INTO textbook.job (payload) VALUES ($1)", [PAYLOAD])
         return self._us_since(before_s) / _ROWS_A_TURN
@@ -118,7 +118,7 @@ class _Session:
     def singly(self, route: Route) -> float:
         """Commits each row by itself."""
         statement, rows = route.insert(1), route.rows(_ROWS_A_TURN)
-        before_s = cpu.process_s(self._pid)
+        before_s = cpu.process_cpu_s(self._pid)
         for row in rows:
             self._execute(statement, row)
         return self._us_since(before_s) / len(rows)
@@ -126,14 +126,14 @@ class _Session:
     def multi_row(self, route: Route) -> float:
         """Inserts all rows with one INSERT."""
         statement, rows = route.insert(route.batch), route.rows(route.batch)
-        before_s = cpu.process_s(self._pid)
+        before_s = cpu.process_cpu_s(self._pid)
         self._execute(statement, [value for row in rows for value in row])
         return self._us_since(before_s) / len(rows)
 
     def copy(self, route: Route) -> float:
         """Inserts all rows with one COPY."""
         rows = route.rows(route.batch)
-        before_s = cpu.process_s(self._pid)
+        before_s = cpu.process_cpu_s(self._pid)
         with self._connection.cursor().copy(f"COPY {route.target} FROM STDIN".encode()) as copy:
             copy.write("".join("\t".join(row) + "\n" for row in rows))
         return self._us_since(before_s) / len(rows)
@@ -142,7 +142,7 @@ class _Session:
         psycopg.RawCursor(self._connection).execute(statement.encode(), values, prepare=self._prepares)
 
     def _us_since(self, before_s: float) -> float:
-        spent_s = cpu.process_s(self._pid) - before_s
+        spent_s = cpu.process_cpu_s(self._pid) - before_s
         assert spent_s > 0, "the statements ran in another backend"
         return 1e6 * spent_s
 
@@ -199,7 +199,7 @@ def one_core() -> Iterator[None]:
         os.sched_setaffinity(0, cores)
 
 
-def by_turns(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict[str, Cost]:
+def compare_alternating(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict[str, Cost]:
     """Compares the two sides of each pair. They go first in turn, after a turn that fills their caches."""
     found: dict[str, list[tuple[float, float]]] = {name: [] for name in pairs}
     for turn in range(1 + turns):
@@ -215,7 +215,7 @@ def by_turns(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict[str, Cost]
 
 def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost], dict[str, Cost]]:
     """Single rows beside the textbook's, and batches beside schema 32, on a server of their own."""
-    binaries = majors.binaries(major)
+    binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
         _databases(postgres)
@@ -226,7 +226,7 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
         released, few, many = (_Session(connect(postgres.dsn(name))) for name in ("released", "few", "many"))
         sessions = {"": few, f"_{_DESTINATIONS}": many, f"_schema_{_RELEASED}": released}
         sessions["_libpq"] = _LibpqSession(connect(postgres.dsn("few")))
-        if outside.find("pgbouncer"):
+        if external_tools.find("pgbouncer"):
             pooled = stack.enter_context(pooler.pgbouncer(sandbox, postgres.dsn("few"), ["producer"]))
             sessions["_pgbouncer"] = _Session(connect(pooled), prepares=False)
         rows = {
@@ -239,7 +239,7 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
             for insert in (_Session.multi_row, _Session.copy)
             for name, route in _ROUTES.items()
         }
-        found = by_turns(rows, _ROW_TURNS_A_TURN * turns), by_turns(batches, turns)
+        found = compare_alternating(rows, _ROW_TURNS_A_TURN * turns), compare_alternating(batches, turns)
         _check_routes(postgres)
         return found
 
@@ -252,7 +252,7 @@ def _table(title: str, other: str, found: Mapping[str, Cost]) -> dict[str, float
     return {name: round(cost.ratio, 2) for name, cost in found.items()}
 
 
-def measure(*, turns: int = TURNS, postgres: Major = "embedded") -> Figures:
+def measure(*, turns: int = TURNS, postgres: MajorOption = "embedded") -> Figures:
     """Prints the tables."""
     if turns < 1:
         sys.exit("--turns must be at least 1")

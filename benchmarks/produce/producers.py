@@ -18,10 +18,10 @@ import psycopg
 
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import drained, installed_on, serving
-from benchmarks.kit.jobs import NAME, PAYLOAD, connect, empty, row
-from benchmarks.ours import BY_TOPIC
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import installation_on, running_replica, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, PAYLOAD, connect, fetch_row, truncate_outbox
+from benchmarks.ours import INSERT_BY_TOPIC
 from relay.local.sandbox import Sandbox
 from tests.support.installation import Replica
 from tests.support.postgres import Postgres
@@ -91,7 +91,7 @@ def strict_order(dsn: str, rows: int) -> list[Enqueue]:
     found = []
     with connect(dsn) as connection:
         for producers, durable, same in product((1, PRODUCERS), (False, True), (False, True)):
-            empty(connection)
+            truncate_outbox(connection)
             # By turns: what else this machine does, it does to both.
             turns = [
                 [
@@ -116,7 +116,7 @@ def _paced(
         while max(due_s := due_s + rng.expovariate(per_s / len(connections)), time.monotonic()) < ends_s:
             time.sleep(max(0.0, due_s - time.monotonic()))
             began_s = time.monotonic()
-            connection.execute(BY_TOPIC, (PAYLOAD, f"order-{rng.getrandbits(48)}"))
+            connection.execute(INSERT_BY_TOPIC, (PAYLOAD, f"order-{rng.getrandbits(48)}"))
             took_ms.append(1000 * (time.monotonic() - began_s))
         return took_ms
 
@@ -133,14 +133,14 @@ async def _turn(
     """Measures once the replica has set the idle flag for this rate, and waits until it has delivered everything."""
 
     def backends_s() -> float:
-        return sum(cpu.process_s(connection.info.backend_pid) for connection in connections)
+        return sum(cpu.process_cpu_s(connection.info.backend_pid) for connection in connections)
 
     _paced(connections, per_s, _SETTLING_S, lambda: None)
     raised: list[bool] = []
     before_s = backends_s()
-    took_ms = _paced(connections, per_s, seconds, lambda: raised.append(row(watcher, _RAISED)[0]))
+    took_ms = _paced(connections, per_s, seconds, lambda: raised.append(fetch_row(watcher, _RAISED)[0]))
     cpu_ms = 1000 * (backends_s() - before_s) / len(took_ms)
-    await drained(watcher, replica)
+    await wait_until_drained(watcher, replica)
     return Commits(len(took_ms) / seconds, statistics.mean(raised), cpu_ms, statistics.median(took_ms))
 
 
@@ -149,17 +149,17 @@ async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, l
     found: dict[int, dict[bool, list[Commits]]] = {per_s: {True: [], False: []} for per_s in RATES_PER_S}
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, receiver(0) as url:
         async with AsyncExitStack() as stack:
-            sides, destinations = {}, {NAME: {"url": url, "topics": ["bench"]}}
+            sides, destinations = {}, {DESTINATION: {"url": url, "topics": ["bench"]}}
             for is_on in (True, False):
-                installation = await stack.enter_async_context(installed_on(sandbox, postgres, f"notify_{is_on:d}"))
+                installation = await stack.enter_async_context(installation_on(sandbox, postgres, f"notify_{is_on:d}"))
                 replica = await stack.enter_async_context(
-                    serving(installation, destinations, replica={"notify": is_on})
+                    running_replica(installation, destinations, replica={"notify": is_on})
                 )
                 watcher, *connections = (
                     stack.enter_context(connect(installation.dsn)) for _ in range(1 + NOTIFYING_PRODUCERS)
                 )
                 for connection in connections * _WARM_UP_ROWS:
-                    connection.execute(BY_TOPIC, (PAYLOAD, None))
+                    connection.execute(INSERT_BY_TOPIC, (PAYLOAD, None))
                 sides[is_on] = replica, watcher, connections
             for per_s, turn in product(RATES_PER_S, range(turns)):
                 for is_on in (True, False) if turn % 2 else (False, True):
@@ -167,7 +167,7 @@ async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, l
     return found
 
 
-def table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
+def print_table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
     """Prints the medians of the turns, and the median and the range of what NOTIFY adds in a pair of turns."""
     print(f"\n{NOTIFYING_PRODUCERS} producers beside a replica, a row by topic in each commit:")
     print(f"{'offered/s':>10}{'notify':>8}{'commits/s':>11}{'flag raised':>13}{'CPU ms':>8}{'p50 ms':>8}")
@@ -184,7 +184,7 @@ def table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
 async def measure(*, seconds: Annotated[float, "of each turn"] = 2.0, turns: int = 5) -> Figures:
     """Prints what NOTIFY costs."""
     found = await notify(seconds, turns)
-    table(found)
+    print_table(found)
     rows = [
         {"offered_per_s": per_s, "notify": is_on, **each._asdict()}
         for per_s, sides in found.items()

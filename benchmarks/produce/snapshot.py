@@ -13,9 +13,9 @@ from pprint import pp
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import arrived, receiver
-from benchmarks.kit.installed import installed, serving
-from benchmarks.kit.jobs import NAME, connect, row
+from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
+from benchmarks.kit.installations import running_replica, temp_installation
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row
 from tests.support.installation import Installation
 from tests.support.program import environment_with
 from tests.support.waiting import eventually
@@ -64,7 +64,7 @@ async def send(
     def is_over() -> bool:
         if not command.is_alive:
             return True
-        sent, waiting, sessions = row(connection, _LOOK, table)
+        sent, waiting, sessions = fetch_row(connection, _LOOK, table)
         peaks.command = max(peaks.command, _kib(command.process.pid, "VmHWM"))
         peaks.session = max(peaks.session, 0, *(_kib(pid, "RssAnon") for pid in sessions))
         peaks.backlog = max(peaks.backlog, waiting)
@@ -82,10 +82,12 @@ async def send(
 async def measure(*, rows: int = 1_000_000) -> Figures:
     """Prints the figures, beside those of a table of 1,000 rows."""
     few, many = Peaks(), Peaks()
-    async with installed() as installation:
+    async with temp_installation() as installation:
         with connect(installation.dsn) as connection, receiver(0) as url:
-            async with serving(installation, {NAME: {"url": url, "topics": ["few.*", "many.*"], "max_in_flight": 64}}):
-                assert row(connection, _SUBSCRIBED) == (1,)
+            async with running_replica(
+                installation, {DESTINATION: {"url": url, "topics": ["few.*", "many.*"], "max_in_flight": 64}}
+            ):
+                assert fetch_row(connection, _SUBSCRIBED) == (1,)
                 connection.execute("CREATE ROLE shop LOGIN IN ROLE outbox_producer")
                 for name, size in (("few", _FEW), ("many", rows)):
                     connection.execute(_TABLE.format(name=name, rows=size).encode())
@@ -95,8 +97,8 @@ async def measure(*, rows: int = 1_000_000) -> Figures:
                 began_s = time.monotonic()
                 for kill_at in (*(share * rows for share in _KILLS), None):
                     await send(installation, connection, "many", many, kill_at)
-                jobs, keys = row(connection, _JOBS)
-                await eventually(lambda: arrived(url)[1] >= jobs + _FEW, within_s=None, every_s=0.2)
+                jobs, keys = fetch_row(connection, _JOBS)
+                await eventually(lambda: fetch_arrivals(url)[1] >= jobs + _FEW, within_s=None, every_s=0.2)
                 took_s = time.monotonic() - began_s
     figures = {
         "rows": rows,

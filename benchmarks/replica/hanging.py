@@ -14,11 +14,11 @@ from typing import Annotated
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.arrivals import HANGING, Arrivals
-from benchmarks.kit.installed import installed, serving
-from benchmarks.kit.jobs import connect, empty
+from benchmarks.kit.arrivals import HANGING_PATH, Arrivals
+from benchmarks.kit.installations import running_replica, temp_installation
+from benchmarks.kit.jobs import connect, truncate_outbox
 from tests.support.installation import Installation
-from tests.support.table import value
+from tests.support.queries import value
 from tests.support.waiting import eventually
 
 OTHERS = tuple(f"other-{number}" for number in range(19))
@@ -47,14 +47,16 @@ async def _waits_ms(arrivals: Arrivals, connection: psycopg.AsyncConnection, sec
 async def _run(installation: Installation, seconds: float, *, hang: bool) -> float:
     """The median of one run in ms."""
     with connect(installation.dsn) as connection:
-        empty(connection)
+        truncate_outbox(connection)
     async with (
         Arrivals() as arrivals,
         await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
     ):
         arrivals.hang = hang
-        urls = {"hanging": arrivals.url(HANGING), **dict.fromkeys(OTHERS, arrivals.url("/"))}
-        async with serving(installation, {name: {"url": url, "max_in_flight": SLOTS} for name, url in urls.items()}):
+        urls = {"hanging": arrivals.url(HANGING_PATH), **dict.fromkeys(OTHERS, arrivals.url("/"))}
+        async with running_replica(
+            installation, {name: {"url": url, "max_in_flight": SLOTS} for name, url in urls.items()}
+        ):
             if hang:
                 await connection.execute(_BACKLOG, (BACKLOG,))
                 await eventually(lambda: arrivals.hung >= SLOTS, "a request in each slot", every_s=_EVERY_S)
@@ -70,7 +72,7 @@ async def measure(
 ) -> Figures:
     """Prints the medians of each pair in ms. Its two runs take turns to be first."""
     medians: dict[bool, list[float]] = {True: [], False: []}
-    async with installed() as installation:
+    async with temp_installation() as installation:
         for number in range(pairs):
             for hang in (True, False) if number % 2 else (False, True):
                 medians[hang].append(await _run(installation, seconds, hang=hang))

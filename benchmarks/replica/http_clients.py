@@ -10,9 +10,9 @@ import psycopg
 
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import drained, installed, serving
-from benchmarks.kit.jobs import NAME, connect, empty
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import running_replica, temp_installation, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, connect, truncate_outbox
 from tests.support.installation import Installation
 
 WAYS: dict[str, dict[str, object]] = {
@@ -32,20 +32,22 @@ async def measured(
     installation: Installation, connection: psycopg.Connection, url: str, way: str, jobs: int
 ) -> tuple[float, float]:
     """Returns the replica's milliseconds of CPU time for a job, and the jobs a second."""
-    empty(connection)
-    async with serving(installation, {NAME: {"url": url, **WAYS[way]}}, log={"level": "warning"}) as replica:
+    truncate_outbox(connection)
+    async with running_replica(
+        installation, {DESTINATION: {"url": url, **WAYS[way]}}, log={"level": "warning"}
+    ) as replica:
         connection.execute(_INSERT, [WARM_UP])
-        await drained(connection, replica)
-        before_s, started_s = cpu.process_s(replica.process.pid), time.monotonic()
+        await wait_until_drained(connection, replica)
+        before_s, started_s = cpu.process_cpu_s(replica.process.pid), time.monotonic()
         connection.execute(_INSERT, [jobs])
-        await drained(connection, replica)
-        return 1000 * (cpu.process_s(replica.process.pid) - before_s) / jobs, jobs / (time.monotonic() - started_s)
+        await wait_until_drained(connection, replica)
+        return 1000 * (cpu.process_cpu_s(replica.process.pid) - before_s) / jobs, jobs / (time.monotonic() - started_s)
 
 
 async def measure(*, rounds: int = 5, jobs: int = 3_000) -> Figures:
     """Prints the medians."""
     found: dict[str, list[tuple[float, float]]] = {way: [] for way in WAYS}
-    async with installed() as installation:
+    async with temp_installation() as installation:
         with receiver(0) as url, connect(installation.dsn) as connection:
             for _ in range(rounds):
                 for way, figures in found.items():

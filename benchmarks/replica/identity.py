@@ -15,14 +15,14 @@ from typing import Annotated
 import uvloop
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
+from benchmarks.kit.counting_receiver import receiver
 from relay.http.sender import Sender
 from relay.model.delivery import Response
 from relay.model.destination import AwsIdentity, Destination, GoogleIdentity, StaticAuth
 from relay.operator.direct_delivery import synthetic_job
 from relay.rules.requests.headers import build_headers
-from tests.support.offline import foreign_variables, has_only_loopback, start_again_offline
-from tests.support.stand_ins import AwsStandIn, GoogleStandIn
+from tests.support.fake_clouds import FakeAws, FakeGoogle
+from tests.support.offline import cloud_and_proxy_variables, has_only_loopback, reexec_offline
 
 KINDS = {
     "none": None,
@@ -65,11 +65,11 @@ def measure(
 ) -> Figures:
     """Prints µs of CPU time for each request."""
     if not has_only_loopback():
-        start_again_offline()
+        reexec_offline()
     with tempfile.TemporaryDirectory() as folder, receiver(0) as url:
-        aws, google = AwsStandIn(Path(folder)), GoogleStandIn(Path(folder))
+        aws, google = FakeAws(Path(folder)), FakeGoogle(Path(folder))
         aws.fixed = "t" * 800  # about as long as a real session token
-        for name in foreign_variables():
+        for name in cloud_and_proxy_variables():
             del os.environ[name]
         nowhere = dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), f"{folder}/none")
         os.environ |= aws.environment | google.environment | nowhere | {"AWS_EC2_METADATA_DISABLED": "true"}

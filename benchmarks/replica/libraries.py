@@ -18,7 +18,7 @@ from psycopg.rows import namedtuple_row
 from starlette.applications import Starlette
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.stage import OPTIONS, watched
+from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres
 from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database
@@ -98,6 +98,6 @@ async def outage() -> int:
 
 
 def measure() -> Figures:
-    with Sandbox() as sandbox, watched(sandbox, options=OPTIONS) as postgres:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, options=OPTIONS) as postgres:
         cpu = uvloop.run(round_trips(postgres.dsn("postgres")))
     return {"cpu_us": cpu, "silent_clients": uvloop.run(silent_clients()), "warnings": uvloop.run(outage())}

@@ -11,8 +11,8 @@ import psycopg
 
 from benchmarks.kit.arrivals import Arrivals
 from benchmarks.kit.running import in_thread
+from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import RELAY, Side
-from benchmarks.kit.stage import Stage
 from relay.local.sandbox import Sandbox
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
@@ -65,7 +65,7 @@ async def _ms(
     return sorted(max(0.0, 1000 * (arrivals.at_s[job] - at_s)) for job, at_s in committed_s.items())
 
 
-async def _loaded(stage: Stage, way: str, seconds: float) -> list[Loaded]:
+async def _loaded(stage: SideRunner, way: str, seconds: float) -> list[Loaded]:
     async with (
         Arrivals() as arrivals,
         in_thread(stage.running(arrivals.url("/"))),
@@ -79,14 +79,14 @@ async def _loaded(stage: Stage, way: str, seconds: float) -> list[Loaded]:
 
 
 @contextlib.contextmanager
-def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, Stage]]:
+def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner]]:
     """A stage for each way to hear of jobs. No NOTIFY comes through PgBouncer: LISTEN goes past it, or not at all."""
 
-    def stage(settings: dict[str, object]) -> Stage:
+    def stage(settings: dict[str, object]) -> SideRunner:
         side: Side = replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)})
-        return Stage(sandbox, postgres, side)
+        return SideRunner(sandbox, postgres, side)
 
-    pooled, polling = Stage(sandbox, postgres, RELAY), Stage(sandbox, postgres, RELAY)
+    pooled, polling = SideRunner(sandbox, postgres, RELAY), SideRunner(sandbox, postgres, RELAY)
     with pgbouncer(sandbox, pooled.dsn) as dsn, pgbouncer(sandbox, polling.dsn) as polled_dsn:
         database = {"dsn": dsn, "listen_dsn": pooled.dsn, "prepared_statements": False}
         pooled.environment["BENCH_SETTINGS"] = json.dumps({"database": database})
@@ -100,7 +100,7 @@ def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, Stage]]:
         }
 
 
-def loaded(sandbox: Sandbox, postgres: Postgres, seconds: float) -> list[Loaded]:
+def measure_under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> list[Loaded]:
     """Each way at each share of what the replica can do that way."""
     with _ways(sandbox, postgres) as ways:
         return [each for way, stage in ways.items() for each in asyncio.run(_loaded(stage, way, seconds))]

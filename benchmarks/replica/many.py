@@ -17,10 +17,10 @@ import psycopg
 
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import drained, installed_on, serving
-from benchmarks.kit.jobs import NAME, connect, empty, row
-from benchmarks.kit.stage import watched
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import installation_on, running_replica, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row, truncate_outbox
+from benchmarks.kit.side_runner import instrumented_postgres
 from relay.local.sandbox import Sandbox
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
@@ -59,17 +59,17 @@ class Many:
 
 
 def _looks(connection: psycopg.Connection) -> tuple[int, int]:
-    calls, pages = row(connection, _LOOKS)
+    calls, pages = fetch_row(connection, _LOOKS)
     return calls, pages
 
 
 async def _many(postgres: Postgres, installation: Installation, destinations: int, seconds: float, probes: int) -> Many:
     assert postgres.pid is not None
     with receiver(0) as url, connect(installation.dsn) as connection:
-        empty(connection)
-        named = {NAME: {"url": url}, **{f"other-{n}": {"url": url} for n in range(destinations - 1)}}
+        truncate_outbox(connection)
+        named = {DESTINATION: {"url": url}, **{f"other-{n}": {"url": url} for n in range(destinations - 1)}}
         port = free_port()
-        async with serving(installation, named, web={"port": port}) as replica:
+        async with running_replica(installation, named, web={"port": port}) as replica:
             await eventually(lambda: _is_ready(port), "/readyz", within_s=None, every_s=0.05)
             await _at_rest(postgres, replica)
             calls, pages = _looks(connection)
@@ -84,7 +84,7 @@ async def _many(postgres: Postgres, installation: Installation, destinations: in
         pages_a_job = None
         if probes:
             # Polled rarely, so that hardly a job meets a look at all of them.
-            async with serving(installation, named, replica={"poll_s": 60}) as replica:
+            async with running_replica(installation, named, replica={"poll_s": 60}) as replica:
                 await _quiet(connection)
                 pages_a_job = statistics.median([await _pages_a_job(connection, replica) for _ in range(probes)])
     return Many(
@@ -139,11 +139,11 @@ async def _pages_a_job(connection: psycopg.Connection, replica: Replica) -> int:
     """Pages of what looked from a job's INSERT until it is delivered and recorded."""
     _, before = _looks(connection)
     connection.execute(_INSERT)
-    await drained(connection, replica, every_s=0.01)
+    await wait_until_drained(connection, replica, every_s=0.01)
     return _looks(connection)[1] - before
 
 
-async def many(
+async def measure_destinations(
     sandbox: Sandbox,
     postgres: Postgres,
     seconds: float,
@@ -152,14 +152,14 @@ async def many(
     probes: int = PROBES,
 ) -> list[Many]:
     """Each number of destinations; the pages for one job are the median of so many."""
-    async with installed_on(sandbox, postgres, "_".join(["many", *map(str, numbers)])) as installation:
+    async with installation_on(sandbox, postgres, "_".join(["many", *map(str, numbers)])) as installation:
         return [await _many(postgres, installation, destinations, seconds, probes) for destinations in numbers]
 
 
-async def crowd(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
+async def measure_scaling(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
     """How much more an idle replica and a scrape cost with 5,000 destinations than with 10."""
-    few, most = found = await many(sandbox, postgres, seconds, (FEW, MOST), probes=0)
-    table(found)
+    few, most = found = await measure_destinations(sandbox, postgres, seconds, (FEW, MOST), probes=0)
+    print_table(found)
     # A clock tick is the least that the operating system tells.
     tick_ms = 10 / seconds
     return {
@@ -168,7 +168,7 @@ async def crowd(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[st
     }
 
 
-def table(found: Sequence[Many]) -> None:
+def print_table(found: Sequence[Many]) -> None:
     """Prints what `many` found."""
     print("\ndestinations with nothing to do, each second, and one job for one of them:")
     print(
@@ -186,7 +186,7 @@ def table(found: Sequence[Many]) -> None:
 
 async def measure(*, seconds: Annotated[float, "of each idle time"] = 10.0) -> Figures:
     """Prints the table."""
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
-        found = await many(sandbox, postgres, seconds)
-    table(found)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
+        found = await measure_destinations(sandbox, postgres, seconds)
+    print_table(found)
     return {"rows": [asdict(each) for each in found]}

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from benchmarks.kit.counter import receiver
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import RELAY, SLOTS
-from benchmarks.kit.stage import Stage
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
@@ -35,7 +35,7 @@ def _rss_mib(pid: int, name: str) -> float:
 
 def _size(sandbox: Sandbox, postgres: Postgres, case: "_Case") -> Size:
     settings = {"replica": {"payload_budget_bytes": case.budget_mib * MIB}}
-    stage = Stage(sandbox, postgres, replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)}))
+    stage = SideRunner(sandbox, postgres, replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)}))
     with receiver(case.late_ms) as url, stage.running(url, case.in_flight, warm_up=1) as process:
         idle_mib = _rss_mib(process.pid, "VmRSS")
         process.send_signal(signal.SIGSTOP)
@@ -79,7 +79,7 @@ _CASES = (
 )
 
 
-def sizes(sandbox: Sandbox, postgres: Postgres) -> Iterator[Size]:
+def measure_memory(sandbox: Sandbox, postgres: Postgres) -> Iterator[Size]:
     """Backlogs of small jobs; many in flight; larger payloads, and those of 1 MiB under several budgets."""
     for case in _CASES:
         yield _size(sandbox, postgres, case)

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.side_runner import SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY
-from benchmarks.kit.stage import Stage, watched
 from relay.local.sandbox import Sandbox
 
 # The first part whose word is in a file's path has it.
@@ -53,10 +53,10 @@ def shares(stats: pstats.Stats) -> Counter[str]:
 
 def profile(lanes: str, jobs: int) -> pstats.Stats:
     """Delivers `jobs` of so many lanes; what was recorded."""
-    with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(0) as url:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(0) as url:
         path = sandbox.path / "profile"
         environment = {"BENCH_PROGRAM": "benchmarks.replica.profiled", "BENCH_PROFILE": str(path)}
-        stage = Stage(sandbox, postgres, replace(RELAY, lanes=lanes, environment=environment))
+        stage = SideRunner(sandbox, postgres, replace(RELAY, lanes=lanes, environment=environment))
         with stage.connect() as connection, stage.running(url) as process:
             process.send_signal(signal.SIGSTOP)
             stage.insert(jobs, 500)

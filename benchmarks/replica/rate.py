@@ -7,8 +7,8 @@ import psycopg
 
 from benchmarks.catalog import Figures
 from benchmarks.kit.arrivals import Arrivals
-from benchmarks.kit.installed import installed, serving
-from benchmarks.kit.jobs import NAME, connect, empty
+from benchmarks.kit.installations import running_replica, temp_installation
+from benchmarks.kit.jobs import DESTINATION, connect, truncate_outbox
 from tests.support.installation import Installation
 from tests.support.waiting import eventually
 
@@ -21,13 +21,13 @@ _BACKLOG = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s,
 async def measured_per_s(installation: Installation, rate_per_s: float, seconds: float) -> float:
     """Arrivals a second over `seconds`, with more due than can be sent."""
     with connect(installation.dsn) as connection:
-        empty(connection)
+        truncate_outbox(connection)
     async with (
         Arrivals() as arrivals,
         await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
     ):
-        await connection.execute(_BACKLOG, (NAME, int(rate_per_s * (seconds + 10 * _SKIPPED_S))))
-        async with serving(installation, {NAME: {"url": arrivals.url("/"), "rate_per_s": rate_per_s}}):
+        await connection.execute(_BACKLOG, (DESTINATION, int(rate_per_s * (seconds + 10 * _SKIPPED_S))))
+        async with running_replica(installation, {DESTINATION: {"url": arrivals.url("/"), "rate_per_s": rate_per_s}}):
             await eventually(lambda: arrivals.at_s, "the first request", every_s=0.01)
             since_s = time.monotonic() + _SKIPPED_S
             await asyncio.sleep(_SKIPPED_S + seconds)
@@ -38,7 +38,7 @@ async def measured_per_s(installation: Installation, rate_per_s: float, seconds:
 
 async def measure(*, seconds: float = 30.0) -> Figures:
     """Prints each measured rate as a share of its limit."""
-    async with installed() as installation:
+    async with temp_installation() as installation:
         ratios = {str(rate): round(await measured_per_s(installation, rate, seconds) / rate, 3) for rate in RATES_PER_S}
     for rate, ratio in ratios.items():
         print(f"with rate_per_s {rate}: {ratio} times the limit")

@@ -10,10 +10,10 @@ from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import arrived, receiver
-from benchmarks.kit.jobs import row
-from benchmarks.kit.sides import ONE_A_LANE
-from benchmarks.kit.stage import Stage, watched
+from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
+from benchmarks.kit.jobs import fetch_row
+from benchmarks.kit.side_runner import SideRunner, instrumented_postgres
+from benchmarks.kit.sides import ONE_JOB_PER_LANE
 from relay.local.sandbox import Sandbox
 from tests.support.waiting import eventually_sync
 
@@ -35,11 +35,13 @@ class Scaled:
 
 def scaled(replicas: int, seconds: float) -> Scaled:
     """Counts what arrives from a backlog of ordered jobs. The server is new, so no earlier run's garbage counts."""
-    with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(1000 * ANSWER_S) as url:
-        stage = Stage(sandbox, postgres, ONE_A_LANE)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(1000 * ANSWER_S) as url:
+        stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
         with stage.connect() as connection, contextlib.ExitStack() as stack:
             processes = [stack.enter_context(stage.running(url, SLOTS)) for _ in range(replicas)]
-            eventually_sync(lambda: row(connection, _STARTED) == (replicas,), "the start of all replicas", every_s=0.05)
+            eventually_sync(
+                lambda: fetch_row(connection, _STARTED) == (replicas,), "the start of all replicas", every_s=0.05
+            )
             for process in processes:
                 process.send_signal(signal.SIGSTOP)
             stage.insert(int(replicas * SLOTS / ANSWER_S * (_SETTLES_S + seconds + 1)), 500)
@@ -47,9 +49,9 @@ def scaled(replicas: int, seconds: float) -> Scaled:
             for process in processes:
                 process.send_signal(signal.SIGCONT)
             time.sleep(_SETTLES_S)
-            before, meter = arrived(url)[1], cpu.Meter(postgres, processes)
+            before, meter = fetch_arrivals(url)[1], cpu.Meter(postgres, processes)
             time.sleep(seconds)
-            jobs, spent = arrived(url)[1] - before, meter.spent()
+            jobs, spent = fetch_arrivals(url)[1] - before, meter.spent()
     return Scaled(jobs / spent.wall_s, 1000 * spent.postgres_s / jobs, 1000 * spent.client_s / jobs)
 
 

@@ -21,9 +21,9 @@ import psycopg
 from benchmarks.catalog import Figures
 from benchmarks.compare import traffic
 from benchmarks.kit import cpu
-from benchmarks.kit.counter import arrived, receiver
-from benchmarks.kit.installed import drained, installed, serving
-from benchmarks.kit.jobs import NAME, connect, empty
+from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
+from benchmarks.kit.installations import running_replica, temp_installation, wait_until_drained
+from benchmarks.kit.jobs import DESTINATION, connect, truncate_outbox
 from benchmarks.kit.sides import RELAY
 from tests.support.installation import Installation
 from tests.support.waiting import eventually
@@ -60,21 +60,21 @@ async def deliveries_per_cpu_s(
     installation: Installation, connection: psycopg.Connection, url: str, side: str, jobs: int, collector: str
 ) -> float:
     """One replica delivers so many jobs to `url`."""
-    empty(connection)
-    destinations = {NAME: {"url": url, "max_in_flight": SLOTS}}
+    truncate_outbox(connection)
+    destinations = {DESTINATION: {"url": url, "max_in_flight": SLOTS}}
     installation.environment = {
         **{name: value for name, value in installation.environment.items() if not name.startswith("OTEL_")},
         **variables(side, collector),
     }
-    async with serving(installation, destinations, log={"level": "warning"}) as replica:
+    async with running_replica(installation, destinations, log={"level": "warning"}) as replica:
         # What comes first opens connections, and the first batch that is full imports what exports it.
         connection.execute(_INSERT, {"share": 1.0, "jobs": WARM_UP})
-        await drained(connection, replica)
+        await wait_until_drained(connection, replica)
         if side != "off":
-            await eventually(lambda: arrived(collector, forget=True)[0], "the first spans", every_s=0.05)
-        before_s = _ended_children_s() + cpu.process_s(replica.process.pid)
+            await eventually(lambda: fetch_arrivals(collector, forget=True)[0], "the first spans", every_s=0.05)
+        before_s = _ended_children_s() + cpu.process_cpu_s(replica.process.pid)
         connection.execute(_INSERT, {"share": SHARES[side], "jobs": jobs})
-        await drained(connection, replica)
+        await wait_until_drained(connection, replica)
     return jobs / (_ended_children_s() - before_s)
 
 
@@ -88,7 +88,7 @@ async def backlog(rounds: int, jobs: int) -> dict[str, list[float]]:
     """Each side's deliveries per CPU second in each round. The sides begin a round in turn."""
     found: dict[str, list[float]] = {side: [] for side in SHARES}
     order = list(SHARES)
-    async with installed() as installation:
+    async with temp_installation() as installation:
         with receiver(0) as url, receiver(0) as collector, connect(installation.dsn) as connection:
             for _ in range(rounds):
                 for side in order:
@@ -106,14 +106,14 @@ async def steady(rounds: int) -> dict[str, list[float]]:
         running = {}
         for side, collector in collectors.items():
             relay = replace(RELAY, environment=variables(side, collector))
-            running[side] = await stack.enter_async_context(traffic.started(relay, commit_ms=0, processes=1))
+            running[side] = await stack.enter_async_context(traffic.start_side(relay, commit_ms=0, processes=1))
         for _ in range(rounds):
             for side in order:
-                turn = await traffic.turn(running[side], RATE_PER_S, TURN_S)
+                turn = await traffic.run_round(running[side], RATE_PER_S, TURN_S)
                 found[side].append(1000 / turn.client_ms)
             order = [*order[1:], order[0]]
         for side, collector in collectors.items():
-            exports, _ = arrived(collector)
+            exports, _ = fetch_arrivals(collector)
             assert (exports == 0) == (side == "off"), f"the side {side} has exported {exports} times"
     return found
 

@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.backlog import Start, Turn, numbered, summary, turn
+from benchmarks.kit.backlog import RoundResult, SenderFactory, numbered_jobs, run_round, summarize
 from benchmarks.kit.sides import SLOTS
 from benchmarks.peers import runtimes
 from benchmarks.senders import sides
@@ -45,26 +45,28 @@ CASES = {
 }
 
 
-def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, Turn]:
+def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, RoundResult]:
     """Lets the senders that this machine has take turns. One with several ways to start keeps its fastest."""
-    starts: dict[str, list[Start]] = {"relay": [functools.partial(sides.relay, ulak)]}
+    starts: dict[str, list[SenderFactory]] = {"relay": [functools.partial(sides.relay, ulak)]}
     if ulak:
         starts["ulak"] = [functools.partial(sides.ulak, ulak)]
     if runtimes.pgrelay_python():
         starts["pgrelay"] = [functools.partial(sides.pgrelay, ulak, slots=slots) for slots in case.pgrelay_slots]
-    turns: dict[str, list[Turn]] = {name: [] for name in starts}
+    turns: dict[str, list[RoundResult]] = {name: [] for name in starts}
     for _ in range(1 if quick else _TURNS):
         for name, found in turns.items():
             count = case.pgrelay_jobs if name == "pgrelay" else case.jobs
-            jobs = numbered(count // _QUICK_SHARE if quick else count, case.entities)
-            tried = {each: turn(each, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S) for each in starts[name]}
+            jobs = numbered_jobs(count // _QUICK_SHARE if quick else count, case.entities)
+            tried = {
+                each: run_round(each, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S) for each in starts[name]
+            }
             best = max(tried, key=lambda each: tried[each].per_s)
             starts[name] = [best]
             found.append(tried[best])
-    return {name: summary(each) for name, each in turns.items()}
+    return {name: summarize(each) for name, each in turns.items()}
 
 
-def table(case: str, found: dict[str, Turn]) -> None:
+def table(case: str, found: dict[str, RoundResult]) -> None:
     """Prints a row for each sender."""
     print(
         f"\n{case:12}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'in all':>8}"

@@ -9,10 +9,10 @@ from pathlib import Path
 import psycopg
 from psycopg.types.json import Jsonb
 
-from benchmarks.kit.backlog import Sender, numbered, staged
-from benchmarks.kit.jobs import row
+from benchmarks.kit.backlog import Sender, numbered_jobs, start_sender
+from benchmarks.kit.jobs import fetch_row
+from benchmarks.kit.side_runner import ENVIRONMENT, OPTIONS, WARM_UP, SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY, SLOTS, Side
-from benchmarks.kit.stage import ENVIRONMENT, OPTIONS, WARM_UP, Stage, watched
 from benchmarks.peers import runtimes
 from benchmarks.peers.verbs import Job
 from relay.local.sandbox import Sandbox
@@ -48,7 +48,7 @@ SELECT e.id, j.payload::jsonb, j.entity, 'pending', now(), clock_timestamp()
 @contextmanager
 def relay(binaries: Path | None, url: str) -> Iterator[Sender]:
     """One replica with default settings."""
-    with _server(binaries) as (sandbox, postgres), staged(sandbox, postgres, RELAY, url) as sender:
+    with _server(binaries) as (sandbox, postgres), start_sender(sandbox, postgres, RELAY, url) as sender:
         yield sender
 
 
@@ -57,7 +57,7 @@ def pgrelay(binaries: Path | None, url: str, *, slots: int) -> Iterator[Sender]:
     """One worker. Its queue is paused for the INSERTs, which would wait for a lock of a stopped process."""
     side = replace(_PGRELAY, python=runtimes.pgrelay_python(), environment={"BENCH_URL": url})
     with _server(binaries) as (sandbox, postgres):
-        stage = Stage(sandbox, postgres, side)
+        stage = SideRunner(sandbox, postgres, side)
         with stage.running(url, slots, warm_up=2) as process, stage.connect() as connection:
 
             def pause(*, paused: bool) -> None:
@@ -86,13 +86,16 @@ def ulak(binaries: Path | None, url: str) -> Iterator[Sender]:
         def release() -> None:
             connection.execute("UPDATE ulak.endpoints SET enabled = true")
 
-        load(numbered(WARM_UP * SLOTS, 0))
+        load(numbered_jobs(WARM_UP * SLOTS, 0))
         release()
-        eventually_sync(lambda: row(connection, _ULAK_LEFT) == (0,), "ulak's first deliveries", every_s=0.05)
+        eventually_sync(lambda: fetch_row(connection, _ULAK_LEFT) == (0,), "ulak's first deliveries", every_s=0.05)
         yield Sender(postgres, connection, _ULAK_LEFT, [], load, release)
 
 
 @contextmanager
 def _server(binaries: Path | None, options: Mapping[str, str] | None = None) -> Iterator[tuple[Sandbox, Postgres]]:
-    with Sandbox() as sandbox, watched(sandbox, binaries=binaries, options={**_OPTIONS, **(options or {})}) as postgres:
+    with (
+        Sandbox() as sandbox,
+        instrumented_postgres(sandbox, binaries=binaries, options={**_OPTIONS, **(options or {})}) as postgres,
+    ):
         yield sandbox, postgres

@@ -16,7 +16,7 @@ _AUTHORIZED = re.compile(r"connection authorized: user=(\w+) database=(db\d+)")
 _REFUSED = re.compile(r"too many clients already|remaining connection slots are reserved")
 
 
-class Watch:
+class ConnectionMonitor:
     """Counts from its creation on. Each replica has a role of its own, so every kind of connection counts."""
 
     def __init__(self, connection: AsyncConnection, log: Path) -> None:
@@ -51,6 +51,6 @@ class Watch:
         return self._opened.copy()
 
 
-def refused(log: Path) -> int:
+def count_rejected(log: Path) -> int:
     """How many connections, of anyone, the server has refused for lack of room."""
     return len(_REFUSED.findall(log.read_text(errors="replace")))

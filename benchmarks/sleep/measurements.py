@@ -11,37 +11,37 @@ from operator import contains
 
 import psycopg
 
-from benchmarks.databases.backlogs import uncommitted
 from benchmarks.kit import cpu
 from benchmarks.kit.ledger import Job
-from benchmarks.kit.stage import without_autovacuum
+from benchmarks.kit.side_runner import without_autovacuum
+from benchmarks.multidb.backlogs import uncommitted_backlogs
 from benchmarks.sleep.plan import BUSY_PER_S, HERD, REPLICAS, SLEEP_AFTER_S
-from benchmarks.sleep.server import Listed
+from benchmarks.sleep.server import ListedDatabases
 
 # A request without effect would otherwise hold up the run until the next visit, for each database.
 _WOKEN_WITHIN_S = 5.0
 
 
-async def visit_cpu(listed: Listed) -> tuple[float, float]:
+async def visit_cpu(listed: ListedDatabases) -> tuple[float, float]:
     """The CPU time in ms of the replicas and of the server while all databases sleep, for each visit."""
     with psycopg.connect(listed.postgres.dsn(), autocommit=True) as connection, without_autovacuum(connection):
-        before, watching_s = listed.watch.opened().total(), cpu.process_s(listed.watch.pid)
+        before, watching_s = listed.watch.opened().total(), cpu.process_cpu_s(listed.watch.pid)
         meter = cpu.Meter(listed.postgres, [replica.process for replica in listed.ledger.replicas])
         await asyncio.sleep(listed.plan.idle_s)
         assert await listed.until(lambda: listed.watch.opened().total() > before), "the replicas visit no database"
         spent, visits = meter.spent(), listed.watch.opened().total() - before
-        watching_s = cpu.process_s(listed.watch.pid) - watching_s
+        watching_s = cpu.process_cpu_s(listed.watch.pid) - watching_s
     print(f"  {visits} visits in {spent.wall_s:.0f} s")
     return 1000 * spent.client_s / visits, 1000 * (spent.postgres_s - watching_s) / visits
 
 
-async def deliveries(listed: Listed) -> float:
+async def deliveries(listed: ListedDatabases) -> float:
     """Jobs a second with a backlog in each busy database, after a warm-up."""
     await _drain(listed, listed.plan.backlog // 8)
     return await _drain(listed, listed.plan.backlog)
 
 
-async def wake(listed: Listed) -> float:
+async def wake(listed: ListedDatabases) -> float:
     """The p50 in ms from commit to receiver, with a wake request after the commit."""
     committed = {}
     async with _busy(listed):
@@ -55,7 +55,7 @@ async def wake(listed: Listed) -> float:
     return 1000 * statistics.median(waits_s)
 
 
-async def visit(listed: Listed) -> float:
+async def visit(listed: ListedDatabases) -> float:
     """The longest time in seconds from commit to receiver, without a request."""
     committed = {}
     async with _busy(listed):
@@ -67,7 +67,7 @@ async def visit(listed: Listed) -> float:
     return max(waits_s)
 
 
-async def herd(listed: Listed) -> float:
+async def herd(listed: ListedDatabases) -> float:
     """The seconds from the first INSERT until the jobs of all databases have arrived, without a request."""
     began_s = time.monotonic()
     await asyncio.gather(*(listed.commit(name, HERD) for name in listed.names))
@@ -76,23 +76,23 @@ async def herd(listed: Listed) -> float:
     return time.monotonic() - began_s
 
 
-async def _drain(listed: Listed, jobs: int) -> float:
+async def _drain(listed: ListedDatabases, jobs: int) -> float:
     """Divides jobs among the busy databases, commits them at once, and wakes both replicas. Returns jobs a second."""
     before = listed.ledger.arrived
-    async with uncommitted(listed.busy, listed.ledger, jobs):
+    async with uncommitted_backlogs(listed.busy, listed.ledger, jobs):
         began_s = time.monotonic()
     await _wake_busy(listed)
     await listed.ledger.drained(listed.plan.deadline_s)
     return (listed.ledger.arrived - before) / (time.monotonic() - began_s)
 
 
-async def _wake_busy(listed: Listed) -> None:
+async def _wake_busy(listed: ListedDatabases) -> None:
     for name in listed.busy:
         await asyncio.gather(*(listed.wake(name, turn) for turn in range(len(REPLICAS))))
 
 
 @contextlib.asynccontextmanager
-async def _busy(listed: Listed) -> AsyncIterator[None]:
+async def _busy(listed: ListedDatabases) -> AsyncIterator[None]:
     """Meanwhile each busy database gets single jobs, each with a wake request, as a producer sends it."""
     over = asyncio.Event()
 
@@ -114,5 +114,5 @@ async def _busy(listed: Listed) -> AsyncIterator[None]:
     await listed.ledger.drained(listed.plan.deadline_s)
 
 
-async def _waits_s(listed: Listed, committed: Mapping[Job, float]) -> Collection[float]:
+async def _waits_s(listed: ListedDatabases, committed: Mapping[Job, float]) -> Collection[float]:
     return (await listed.ledger.waits_s(committed, listed.plan.deadline_s)).values()

@@ -9,15 +9,15 @@ The short form has 100 databases, and does not wait for the disk.
 from collections.abc import Sequence
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.ledger import verdict
-from benchmarks.sleep import parts
+from benchmarks.kit.ledger import report_totals
+from benchmarks.sleep import measurements
+from benchmarks.sleep.connection_monitor import count_rejected
 from benchmarks.sleep.plan import LONG, MAX_CONNECTIONS, SHORT
 from benchmarks.sleep.server import Server
-from benchmarks.sleep.watch import refused
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.scenario import Length
-from tests.support.sink import allow_all_files
+from tests.support.sink import raise_open_file_limit
 
 PARTS = ("cpu", "deliveries", "wake", "visit", "herd", "memory")
 _OPTIONS = {
@@ -31,7 +31,7 @@ _OPTIONS = {
 async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
     """Prints the figures, and returns them."""
     plan = length(SHORT, LONG)
-    allow_all_files()
+    raise_open_file_limit()
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as postgres:
         server = Server(sandbox, postgres, plan)
         await server.prepare()
@@ -39,7 +39,7 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         print(f"  {plan.databases} databases are created", flush=True)
         figures = await _measured(server, only)
         postgres.kill()  # its files are removed next, so there is nothing to write out
-    return {"databases": plan.databases, **figures, "logged": server.logged, **verdict(server.totals)}
+    return {"databases": plan.databases, **figures, "logged": server.logged, **report_totals(server.totals)}
 
 
 async def _measured(server: Server, only: Sequence[str]) -> Figures:
@@ -57,22 +57,22 @@ async def _measured(server: Server, only: Sequence[str]) -> Figures:
     async with server.listed(server.plan.names) as listed:
         print(f"  both replicas have visited all, and {len(listed.watch.awake_s)} were seen awake", flush=True)
         if "cpu" in only:
-            replica_ms, server_ms = await parts.visit_cpu(listed)
+            replica_ms, server_ms = await measurements.visit_cpu(listed)
             add("visit_cpu_replica", replica_ms, "ms")
             add("visit_cpu_server", server_ms, "ms")
         if baseline is not None:
-            case = await parts.deliveries(listed)
+            case = await measurements.deliveries(listed)
             add("deliveries", case / baseline, "x", case, baseline)
         if "wake" in only:
-            add("wake", await parts.wake(listed), "ms")
+            add("wake", await measurements.wake(listed), "ms")
         if "visit" in only:
-            add("visit", await parts.visit(listed), "s")
+            add("visit", await measurements.visit(listed), "s")
         if "herd" in only or "memory" in only:
-            add("herd", await parts.herd(listed), "s")
+            add("herd", await measurements.herd(listed), "s")
             peaks = [replica.peak_mib() for replica in listed.ledger.replicas]
             add("memory", max(peaks), "MiB", *peaks)
     add("connections", max(server.connections.values()), "", *server.connections.values())
-    add("refused", refused(server.log))
+    add("refused", count_rejected(server.log))
     return figures
 
 
@@ -80,7 +80,7 @@ async def _baseline(server: Server) -> float:
     """Jobs a second with only the busy databases listed."""
     busy = server.plan.names[: server.plan.busy]
     async with server.listed(busy) as listed:
-        per_s = await parts.deliveries(listed)
+        per_s = await measurements.deliveries(listed)
     assert per_s, "the baseline has delivered nothing"
     await server.copy(busy)  # so that the case, too, begins with empty tables
     return per_s

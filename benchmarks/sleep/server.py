@@ -14,20 +14,20 @@ import httpx
 from psycopg import AsyncConnection, sql
 from psycopg.conninfo import make_conninfo
 
-from benchmarks.databases.ledger import DatabaseLedger
-from benchmarks.databases.plan import SLOTS
-from benchmarks.kit.installed import deployed
-from benchmarks.kit.jobs import NAME
+from benchmarks.kit.installations import make_installation
+from benchmarks.kit.jobs import DESTINATION
 from benchmarks.kit.ledger import Job
+from benchmarks.multidb.ledger import DatabaseLedger
+from benchmarks.multidb.plan import SLOTS
+from benchmarks.sleep.connection_monitor import ConnectionMonitor
 from benchmarks.sleep.plan import POOL_SIZE, REPLICAS, SLEEP_AFTER_S, Plan
-from benchmarks.sleep.watch import Watch
 from relay.local.sandbox import Sandbox
-from tests.support.configuration import SINGLE, serving
+from tests.support.configuration import SINGLE, database_settings
 from tests.support.databases import connected
 from tests.support.installation import Installation, Replica
-from tests.support.ports import free_port, listens
+from tests.support.ports import free_port, wait_for_port
 from tests.support.postgres import Postgres
-from tests.support.table import rows
+from tests.support.queries import rows
 
 _TEMPLATE = "synced"
 _TOKEN = secrets.token_urlsafe()
@@ -41,7 +41,7 @@ RETURNING id
 
 
 @dataclass
-class Listed:
+class ListedDatabases:
     """The databases that both replicas list. `busy` has a connection to each busy one."""
 
     postgres: Postgres
@@ -50,7 +50,7 @@ class Listed:
     busy: Mapping[str, AsyncConnection]
     ports: Sequence[int]
     ledger: DatabaseLedger
-    watch: Watch
+    watch: ConnectionMonitor
     client: httpx.AsyncClient
     _passing: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_PASSING))
 
@@ -60,7 +60,7 @@ class Listed:
             if (connection := self.busy.get(database)) is None:
                 await stack.enter_async_context(self._passing)
                 connection = await stack.enter_async_context(connected(self.postgres.dsn(database)))
-            jobs = [(database, job) for (job,) in await rows(connection, _JOBS, database, NAME, number)]
+            jobs = [(database, job) for (job,) in await rows(connection, _JOBS, database, DESTINATION, number)]
             self.ledger.expect(jobs)
             return jobs[0], time.monotonic()
 
@@ -103,7 +103,7 @@ class Server:
         """Creates a migrated and synced template, the replicas' roles, and the table that lists databases."""
         dsn = await asyncio.to_thread(self.postgres.create_database, _TEMPLATE)
         # Neither command sends a request.
-        async with self._installation("http://127.0.0.1/", **serving({SINGLE: dsn})) as installation:
+        async with self._installation("http://127.0.0.1/", **database_settings({SINGLE: dsn})) as installation:
             for verb in ("migrate", "sync"):
                 await installation.succeed(verb)
         async with connected(self.postgres.dsn()) as connection:
@@ -129,7 +129,7 @@ class Server:
                 await connection.execute("SELECT pg_reload_conf()")
 
     @contextlib.asynccontextmanager
-    async def listed(self, names: Sequence[str]) -> AsyncIterator[Listed]:
+    async def listed(self, names: Sequence[str]) -> AsyncIterator[ListedDatabases]:
         """Starts two replicas that list these databases, and yields once all of them sleep."""
         async with contextlib.AsyncExitStack() as stack:
             enter, ledger = stack.enter_async_context, DatabaseLedger(named=True)
@@ -138,16 +138,16 @@ class Server:
             await control.execute("INSERT INTO listed SELECT unnest(%s::text[])", [list(names)])
             busy = {name: await enter(connected(self.postgres.dsn(name))) for name in names[: self.plan.busy]}
             client = httpx.AsyncClient(trust_env=False, timeout=60, headers={"Authorization": f"Bearer {_TOKEN}"})
-            url, watch = await enter(ledger.served()), Watch(control, self.log)
+            url, watch = await enter(ledger.served()), ConnectionMonitor(control, self.log)
             ports = [free_port() for _ in REPLICAS]
             for name, port in zip(REPLICAS, ports, strict=True):
                 ledger.replicas.append(await enter(self._replica(name, url, port)))
-            listed = Listed(self.postgres, self.plan, names, busy, ports, ledger, watch, await enter(client))
+            listed = ListedDatabases(self.postgres, self.plan, names, busy, ports, ledger, watch, await enter(client))
             group = await enter(asyncio.TaskGroup())
             stack.callback(group.create_task(watch.sample()).cancel)
             await listed.settled()
             for port in ports:
-                await listens(port)
+                await wait_for_port(port)
             yield listed
         self.totals.update(ledger.counts())
         for name in REPLICAS:
@@ -162,7 +162,9 @@ class Server:
         }
         sleep = {"sleep_after_s": SLEEP_AFTER_S, "visit_s": self.plan.visit_s, "max_awake": self.plan.max_awake}
         web = {"port": port, "wake_token": {"env": "WAKE_TOKEN"}}
-        async with self._installation(url, **serving({}, listed, pool_size=POOL_SIZE, **sleep), web=web) as made:
+        async with self._installation(
+            url, **database_settings({}, listed, pool_size=POOL_SIZE, **sleep), web=web
+        ) as made:
             made.environment["WAKE_TOKEN"] = _TOKEN
             replica = await made.spawn(name)
             yield replica
@@ -172,6 +174,6 @@ class Server:
             self.logged[event["event"]] += 1
 
     def _installation(self, url: str, **groups: Mapping[str, object]) -> Installation:
-        installation = deployed(self.sandbox)
-        installation.configure({NAME: {"url": url, "max_in_flight": SLOTS}}, **groups, log={"level": "warning"})
+        installation = make_installation(self.sandbox)
+        installation.configure({DESTINATION: {"url": url, "max_in_flight": SLOTS}}, **groups, log={"level": "warning"})
         return installation

@@ -9,7 +9,7 @@ from typing import Annotated
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.installed import migrated
+from benchmarks.kit.installations import create_migrated_db
 from relay.local.sandbox import Sandbox
 from tests.support.engine import claim_cost as claims
 from tests.support.engine.jobs import ranges
@@ -32,7 +32,7 @@ OPTIONS = {"max_wal_size": "8GB"}
 
 async def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str, int]:
     """Pages of each situation's dearest claim, whatever the planner knows of the table."""
-    dsn = await migrated(postgres, name)
+    dsn = await create_migrated_db(postgres, name)
     found = await claims.costs(dsn, sizes)
     planner = Planner(dsn)
     found |= claims.measure(planner, BACKLOG, ranges("broken"))
@@ -47,13 +47,13 @@ async def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dic
     return dearest
 
 
-async def flatness(postgres: Postgres, sizes: Mapping[str, int]) -> dict[str, tuple[int, int]]:
+async def measure_claim_pages(postgres: Postgres, sizes: Mapping[str, int]) -> dict[str, tuple[int, int]]:
     """Of each situation the pages in a small table, and at these sizes."""
     small, large = await _costs(postgres, "flat_small", SMALL), await _costs(postgres, "flat_large", sizes)
     return {situation: (small[situation], pages) for situation, pages in large.items()}
 
 
-def table(found: Mapping[str, tuple[int, int]]) -> None:
+def print_table(found: Mapping[str, tuple[int, int]]) -> None:
     """Prints what `flatness` found."""
     print(f"{'':56}{'small':>7}{'large':>7}{'ratio':>7}")
     for situation, (small, large) in found.items():
@@ -63,7 +63,7 @@ def table(found: Mapping[str, tuple[int, int]]) -> None:
 async def measure(*, jobs: Annotated[int, "of the backlog"] = 10_000_000) -> Figures:
     """Prints the table."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
-        found = await flatness(postgres, {**QUICK, "broken": jobs})
+        found = await measure_claim_pages(postgres, {**QUICK, "broken": jobs})
     print(f"pages a claim of 64 touches, with a backlog of {jobs:,}:")
-    table(found)
+    print_table(found)
     return {"pages": found}

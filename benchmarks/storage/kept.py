@@ -17,10 +17,10 @@ from itertools import cycle
 from typing import NamedTuple
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.cpu import process_s
-from benchmarks.kit.installed import migrated
-from benchmarks.kit.jobs import connect, row
-from benchmarks.storage.retain import JOBS, OLD, OPTIONS, SLOTS, claim_cost, fill
+from benchmarks.kit.cpu import process_cpu_s
+from benchmarks.kit.installations import create_migrated_db
+from benchmarks.kit.jobs import connect, fetch_row
+from benchmarks.storage.retain import INSERT_OLD_JOBS, JOBS, OPTIONS, SLOTS, claim_cost, fill
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
@@ -50,9 +50,9 @@ class Table:
     """A table with delivered jobs, and a session that claims others from it."""
 
     def __init__(self, dsn: str, jobs: int, payload_bytes: int) -> None:
-        fill(dsn, OLD, payload_bytes, jobs)
+        fill(dsn, INSERT_OLD_JOBS, payload_bytes, jobs)
         with connect(dsn) as connection:
-            self.sizes = row(connection, _BYTES)
+            self.sizes = fetch_row(connection, _BYTES)
             # A claim that is taken back leaves dead index entries, so the next one gets other jobs.
             names = [f"probe-{number}" for number in range(_ROUNDS * _CLAIMS)]
             for name in names:
@@ -70,9 +70,9 @@ class Table:
         """Claims several times."""
         found = []
         for _ in range(_CLAIMS):
-            began_s = process_s(self._pid)
+            began_s = process_cpu_s(self._pid)
             pages, ms = claim_cost(self.planner, next(self._names))
-            found.append(Cost(pages, ms, 1000 * (process_s(self._pid) - began_s)))
+            found.append(Cost(pages, ms, 1000 * (process_cpu_s(self._pid) - began_s)))
         return found
 
 
@@ -105,8 +105,8 @@ async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], flo
 async def measure(*, jobs: int = 2_000_000, payload_bytes: int = 500) -> Figures:
     """Prints the figures."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
-        none = Table(await migrated(postgres, "none"), 0, payload_bytes)
-        kept = Table(await migrated(postgres, "kept"), jobs, payload_bytes)
+        none = Table(await create_migrated_db(postgres, "none"), 0, payload_bytes)
+        kept = Table(await create_migrated_db(postgres, "kept"), jobs, payload_bytes)
         costs, deleting_s = await by_turns(none, kept)
         [[left]] = kept.planner.fetch("SELECT count(*) FROM outbox.job WHERE status = 'done'")
         none.planner.close()

@@ -6,12 +6,12 @@ Filling the table takes half a minute, or half an hour and 20 GB with `--jobs 50
 import asyncio
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.installed import migrated
+from benchmarks.kit.installations import create_migrated_db
 from relay.local.sandbox import Sandbox
 from tests.support.databases import run
 from tests.support.engine.backlog import fill
+from tests.support.environment import OPTIONS
 from tests.support.postgres import Postgres
-from tests.support.surroundings import OPTIONS
 from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in, site
 
@@ -88,7 +88,7 @@ async def _one(dsn: str, query: str) -> int:
 async def measure(*, jobs: int = 2_000_000) -> Figures:
     """Prints the buffers of each page."""
     with Sandbox() as sandbox, Postgres(sandbox, options=OPTIONS, tcp=True) as postgres:
-        dsn = await migrated(postgres, "pages")
+        dsn = await create_migrated_db(postgres, "pages")
         await asyncio.to_thread(fill, dsn, jobs // 14)
         await run(dsn, _TRAFFIC)
         ids = {name: await _one(dsn, query) for name, query in _IDS.items()}

@@ -2,8 +2,8 @@
 
 from benchmarks.catalog import Figures
 from relay.local.sandbox import Sandbox
+from tests.support.environment import OPTIONS
 from tests.support.postgres import Postgres
-from tests.support.surroundings import OPTIONS
 from tests.support.web.portal_buffers import meter
 
 # The tenant's jobs lie so far apart that each is on a page of its own.

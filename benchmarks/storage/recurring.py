@@ -10,9 +10,9 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.installed import migrated
-from benchmarks.kit.jobs import NAME, PAYLOAD, empty
-from benchmarks.kit.stage import watched
+from benchmarks.kit.installations import create_migrated_db
+from benchmarks.kit.jobs import DESTINATION, PAYLOAD, truncate_outbox
+from benchmarks.kit.side_runner import instrumented_postgres
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import MAX_CHAIN_LENGTH
 from relay.local.sandbox import Sandbox
@@ -61,12 +61,14 @@ async def pages(dsn: str, case: Case, *, held: bool) -> list[float]:
         async with Database(dsn, name="bench") as database:
             store, after, running, found = Store(database, locked_by="bench", lease_s=600), START, list[Job](), []
             for _ in range(case.backlog):
-                producer.execute(_ROUND, (NAME, PAYLOAD, ENTITIES))
+                producer.execute(_ROUND, (DESTINATION, PAYLOAD, ENTITIES))
             for _ in range(4):
                 [(before,)] = producer.execute(_PAGES).fetchall()
                 for _ in range(QUARTER):
-                    producer.execute(_ROUND, (NAME, PAYLOAD, ENTITIES))
-                    claimed = await store.claim([ClaimRange(NAME, 1, ENTITIES, 4096, after)], payload_bytes=1 << 30)
+                    producer.execute(_ROUND, (DESTINATION, PAYLOAD, ENTITIES))
+                    claimed = await store.claim(
+                        [ClaimRange(DESTINATION, 1, ENTITIES, 4096, after)], payload_bytes=1 << 30
+                    )
                     after, running = claimed.scanned[0].last, running + claimed.jobs
                     assert len(running) == ENTITIES, f"{len(running)} of {ENTITIES} entities have a running job"
                     done = [
@@ -83,13 +85,13 @@ async def measure() -> Figures:
     print(f"\npages for each job of {ENTITIES} recurring entities, in four times {QUARTER} rounds:")
     print(f"{'':34}{'no snapshot':>12}{'first':>8}{'second':>8}{'third':>8}{'fourth':>8}{'for each earlier job':>22}")
     growths = {}
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
-        dsn = await migrated(postgres, "recurring")
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
+        dsn = await create_migrated_db(postgres, "recurring")
         for case in CASES:
             runs = []
             for held in (False, True):
                 with psycopg.connect(dsn, autocommit=True, user="watcher") as connection:
-                    empty(connection)
+                    truncate_outbox(connection)
                 runs.append(await pages(dsn, case, held=held))
             free, quarters = runs
             growth = growths[case.name] = (quarters[3] - quarters[1]) / (2 * QUARTER)

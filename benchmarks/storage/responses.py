@@ -12,16 +12,16 @@ from dataclasses import replace
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.jobs import NAME, row
+from benchmarks.kit.jobs import DESTINATION, fetch_row
+from benchmarks.kit.side_runner import OPTIONS, MajorOption, SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY, SLOTS
-from benchmarks.kit.stage import OPTIONS, Major, Stage, watched
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import prune_jobs
 from relay.model.claim import ClaimRange
 from relay.model.delivery import Response
 from relay.rules.outcomes.response_body import sanitize_body
-from tests.support.engine.jobs import BUDGET, LEASE_S, done
+from tests.support.engine.jobs import LEASE_S, PAYLOAD_BUDGET, done
 from tests.support.engine.store import Store
 
 _OPTIONS = {**OPTIONS, "fsync": "off", "autovacuum": "off", "full_page_writes": "off"}
@@ -29,19 +29,19 @@ _SIZE = "SELECT pg_total_relation_size('outbox.response')"
 _REDACTIONS = 1_000
 
 
-async def _costs(stage: Stage, batches: int, body: bytes | None) -> dict[str, float]:
+async def _costs(stage: SideRunner, batches: int, body: bytes | None) -> dict[str, float]:
     jobs = batches * SLOTS
     stage.insert(jobs, 500)
     with stage.connect() as watcher:
         watcher.execute("ANALYZE outbox.job")
         async with Database(stage.dsn, name="responses", pool_size=1) as database:
             store = Store(database, locked_by="responses", lease_s=LEASE_S)
-            [empty], before = row(watcher, _SIZE), stage.used(watcher)
+            [empty], before = fetch_row(watcher, _SIZE), stage.used(watcher)
             for _ in range(batches):
-                claimed = await store.claim([ClaimRange(NAME, 1, SLOTS, SLOTS)], payload_bytes=BUDGET)
+                claimed = await store.claim([ClaimRange(DESTINATION, 1, SLOTS, SLOTS)], payload_bytes=PAYLOAD_BUDGET)
                 await store.settle([replace(done(job), response=body) for job in claimed.jobs])
-            delivery, [full] = stage.used(watcher).since(before), row(watcher, _SIZE)
-            assert row(watcher, "SELECT count(*) FROM outbox.response") == (0 if body is None else jobs,)
+            delivery, [full] = stage.used(watcher).since(before), fetch_row(watcher, _SIZE)
+            assert fetch_row(watcher, "SELECT count(*) FROM outbox.response") == (0 if body is None else jobs,)
             assert (await prune_jobs(database, 0.0, limit=jobs)).rows == jobs
             total = stage.used(watcher).since(before)
     return {
@@ -61,14 +61,14 @@ def _redaction_us(body: bytes) -> float:
     return (time.process_time() - began_s) / _REDACTIONS * 1e6
 
 
-def measure(*, postgres: Major = "embedded", batches: Annotated[int, "per response size"] = 50) -> Figures:
+def measure(*, postgres: MajorOption = "embedded", batches: Annotated[int, "per response size"] = 50) -> Figures:
     """Prints one line per response size."""
     figures: Figures = {}
-    with Sandbox() as sandbox, watched(sandbox, major=postgres, options=_OPTIONS) as server:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres, options=_OPTIONS) as server:
         for size in (None, 0, 200, 4096):
             name = "off" if size is None else f"{size} bytes"
             body = None if size is None else random.Random(0).randbytes(size // 2).hex().encode()
-            costs = asyncio.run(_costs(Stage(sandbox, server, RELAY), batches, body))
+            costs = asyncio.run(_costs(SideRunner(sandbox, server, RELAY), batches, body))
             figures[name] = round(costs["WAL bytes"])
             print(f"{name:12}{', '.join(f'{value:.1f} {unit}' for unit, value in costs.items())}", flush=True)
     return figures

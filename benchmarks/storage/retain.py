@@ -13,9 +13,9 @@ from contextlib import closing
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.installed import installed_on, migrated, serving
-from benchmarks.kit.jobs import NAME, connect, empty, row
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.installations import create_migrated_db, installation_on, running_replica
+from benchmarks.kit.jobs import DESTINATION, connect, fetch_row, truncate_outbox
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import claim_parameters
 from relay.local.sandbox import Sandbox
@@ -33,7 +33,7 @@ from relay.operator.status.snapshot import (
     MIN_CAP_PER_DESTINATION,
     per_destination,
 )
-from tests.support.engine.backlog import freeze
+from tests.support.engine.backlog import disable_autovacuum
 from tests.support.engine.plan import Planner, buffers
 from tests.support.engine.store import Store
 from tests.support.installation import Installation
@@ -67,7 +67,7 @@ SELECT j.id, 1, 1, 'r', 'status', 'answered 503', 0.1 FROM outbox.job j WHERE j.
 INSERT INTO outbox.operation (actor, verb, job_id, destination)
 SELECT 'ada', 'redrive', j.id, j.destination FROM outbox.job j WHERE j.status = 'dead';
 """
-OLD = b"""
+INSERT_OLD_JOBS = b"""
 INSERT INTO outbox.job (destination, topic, payload, claims, status, holds_lane, finished_at)
 SELECT 'bench', 't', to_json(repeat('x', %s)), 1, 'done', false, now() - interval '2 h' - n * interval '1 ms'
   FROM generate_series(1, %s) AS n
@@ -120,7 +120,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
 def fill(dsn: str, statement: bytes, *values: int) -> None:
     """Writes rows past the triggers, and lets the planner know."""
     with connect(dsn) as connection:
-        empty(connection)
+        truncate_outbox(connection)
         connection.execute("SET session_replication_role = replica")
         connection.execute(statement, values)
         connection.execute("ANALYZE outbox.job")
@@ -136,7 +136,7 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
         connection.execute("ANALYZE outbox.attempt, outbox.operation")
     print(f"\npages that a look reads of {jobs:,} jobs for {destinations} destinations")
     figures = {}
-    with closing(Planner(dsn)) as planner, planner.knowing("analysed"):
+    with closing(Planner(dsn)) as planner, planner.use_statistics("analysed"):
         for command, statements in {"relay status": _status(destinations), **_LOOKS}.items():
             pages = {
                 name: buffers(planner.explain(name, values, "custom", analyze=True)) for name, values in statements
@@ -160,7 +160,7 @@ def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float
         "lease_s": 60.0,
         "payload_bytes": 1 << 28,
     }
-    with planner.knowing("analysed"):
+    with planner.use_statistics("analysed"):
         started_s = time.perf_counter()
         pages = buffers(planner.explain("claim", parameters, "custom", analyze=True))
         return pages, 1000 * (time.perf_counter() - started_s)
@@ -169,16 +169,16 @@ def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float
 async def _deliver(connection: psycopg.Connection, planner: Planner, jobs: int) -> tuple[float, int, float]:
     """Delivers so many jobs; how many each second, and what a claim of another destination costs half-way."""
     started_s = time.monotonic()
-    connection.execute(JOBS, (NAME, jobs))
+    connection.execute(JOBS, (DESTINATION, jobs))
     cost = claim_cost(planner)
-    await eventually(lambda: not row(connection, _UNSENT.decode())[0], "the deliveries", every_s=0.02)
+    await eventually(lambda: not fetch_row(connection, _UNSENT.decode())[0], "the deliveries", every_s=0.02)
     return jobs / (time.monotonic() - started_s), *cost
 
 
 async def clean(installation: Installation, old: int, jobs: int) -> Figures:
     """Deletes so many finished rows while others are delivered, beside the same deliveries with nothing to delete."""
     dsn = installation.dsn
-    fill(dsn, OLD, _BYTES, old)
+    fill(dsn, INSERT_OLD_JOBS, _BYTES, old)
     bursts: dict[bool, list[tuple[float, int, float]]] = {False: [], True: []}
     took_s = 0.0
     with connect(dsn) as connection, closing(Planner(dsn)) as planner, receiver(0) as url:
@@ -186,8 +186,10 @@ async def clean(installation: Installation, old: int, jobs: int) -> Figures:
         for cleaning, found in bursts.items():
             retention = {"done_s": 3600 if cleaning else 30 * 86_400, "batch": 5_000, "sweep_s": 1}
             started_s = time.monotonic()
-            async with serving(installation, {NAME: {"url": url, "max_in_flight": SLOTS}}, retention=retention):
-                while row(connection, _ANY_OLD.decode())[0] if cleaning else len(found) < _PROBES:
+            async with running_replica(
+                installation, {DESTINATION: {"url": url, "max_in_flight": SLOTS}}, retention=retention
+            ):
+                while fetch_row(connection, _ANY_OLD.decode())[0] if cleaning else len(found) < _PROBES:
                     found.append(await _deliver(connection, planner, jobs))
             took_s = time.monotonic() - started_s
     medians = {cleaning: list(map(statistics.median, zip(*found, strict=True))) for cleaning, found in bursts.items()}
@@ -223,11 +225,11 @@ async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tup
     Vacuum runs after a fixed number of jobs. Autovacuum follows the clock, so the sizes would depend on how many jobs
     the machine finishes in a second. The soak test watches the sizes under autovacuum.
     """
-    fill(dsn, OLD, _BYTES, live)
+    fill(dsn, INSERT_OLD_JOBS, _BYTES, live)
     sizes: list[dict[str, int]] = []
     with connect(dsn) as connection:
-        freeze(connection)
-        log = row(connection, "SELECT pg_current_wal_insert_lsn()")[0]
+        disable_autovacuum(connection)
+        log = fetch_row(connection, "SELECT pg_current_wal_insert_lsn()")[0]
         async with Database(dsn, name="turnover", pool_size=1) as database:
             store = Store(database, locked_by="turnover", lease_s=600.0, keep_done=keep_done)
             for _ in range(turns):
@@ -235,7 +237,7 @@ async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tup
                     await _replace(store, connection, live // _VACUUMS_A_TURN, keep_done=keep_done)
                     connection.execute("VACUUM (ANALYZE) outbox.job")
                 sizes.append(dict(connection.execute(_SIZES.encode()).fetchall()))
-        [wal] = row(connection, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), %s)", log)
+        [wal] = fetch_row(connection, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), %s)", log)
     return sizes, float(wal) / (turns * live)
 
 
@@ -269,8 +271,8 @@ async def measure(*, length: Length) -> Figures:
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}")
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
         # The turnovers switch autovacuum off, so they have a database of their own.
-        figures = await turn_over(await migrated(postgres, "turnover"), length(10_000, 50_000), length(5, 20))
-        async with installed_on(sandbox, postgres, "cleaned") as installation:
+        figures = await turn_over(await create_migrated_db(postgres, "turnover"), length(10_000, 50_000), length(5, 20))
+        async with installation_on(sandbox, postgres, "cleaned") as installation:
             figures |= await clean(installation, length(30_000, 400_000), length(300, 1_000))
         for destinations in (10, 100):
             figures |= looks(installation.dsn, length(200_000, 2_000_000), destinations)

@@ -15,10 +15,10 @@ from collections.abc import Callable, Sequence
 from typing import Annotated
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.jobs import row
-from benchmarks.kit.sides import ONE_A_LANE
-from benchmarks.kit.stage import OPTIONS, Major, Stage, watched
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.jobs import fetch_row
+from benchmarks.kit.side_runner import OPTIONS, MajorOption, SideRunner, instrumented_postgres
+from benchmarks.kit.sides import ONE_JOB_PER_LANE
 from relay.local.sandbox import Sandbox
 
 # Data checksums, which PostgreSQL 18 and the managed services turn on, log hint bits as `wal_log_hints` does.
@@ -42,7 +42,7 @@ def _payload(rng: random.Random) -> str:
     return json.dumps({"order_id": id_(), "customer_id": id_(), "status": "paid", "currency": "EUR", "lines": lines})
 
 
-def _life(stage: Stage, url: str, jobs: int, *, waits: bool) -> list[float]:
+def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]:
     """Returns the bytes of WAL for each job, in each of the steps."""
     rng = random.Random(0)
     with stage.connect() as connection, stage.running(url) as replica, stage.producer() as put:
@@ -52,9 +52,9 @@ def _life(stage: Stage, url: str, jobs: int, *, waits: bool) -> list[float]:
 
         def after_checkpoint(step: Callable[[], None]) -> float:
             connection.execute("CHECKPOINT")
-            [before] = row(connection, _WAL)
+            [before] = fetch_row(connection, _WAL)
             step()
-            return float(row(connection, _WAL)[0] - before) / jobs
+            return float(fetch_row(connection, _WAL)[0] - before) / jobs
 
         def insert_and_deliver() -> None:
             if waits:
@@ -70,14 +70,14 @@ def _life(stage: Stage, url: str, jobs: int, *, waits: bool) -> list[float]:
         stage.retain()  # the jobs of the warm-up
         vacuum()
         found = [after_checkpoint(step) for step in (insert_and_deliver, vacuum, stage.retain, vacuum)]
-        assert row(connection, "SELECT count(*) FROM outbox.job") == (0,), "retention has left jobs"
+        assert fetch_row(connection, "SELECT count(*) FROM outbox.job") == (0,), "retention has left jobs"
     return found
 
 
 def measure(
     *,
     only: Sequence[str] = tuple(SERVERS),
-    postgres: Major = "embedded",
+    postgres: MajorOption = "embedded",
     jobs: Annotated[int, "of each row"] = 3_000,
 ) -> Figures:
     """Prints two rows for each server."""
@@ -86,11 +86,11 @@ def measure(
     for name in only:
         with (
             Sandbox() as sandbox,
-            watched(sandbox, major=postgres, options=SERVERS[name]) as server,
+            instrumented_postgres(sandbox, major=postgres, options=SERVERS[name]) as server,
             receiver(0) as url,
         ):
             for way, waits in (("at once", False), ("from a backlog", True)):
-                steps = _life(Stage(sandbox, server, ONE_A_LANE), url, jobs, waits=waits)
+                steps = _life(SideRunner(sandbox, server, ONE_JOB_PER_LANE), url, jobs, waits=waits)
                 figures[f"{name}, {way}"] = round(sum(steps))
                 print(f"{f'{name}, {way}':28}{''.join(f'{each:21.0f}' for each in (*steps, sum(steps)))}", flush=True)
     return figures

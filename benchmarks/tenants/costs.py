@@ -11,12 +11,12 @@ import httpx
 import psycopg
 
 from benchmarks.kit import cpu
-from benchmarks.kit.comparison import Comparison, by_turns, of_turns
+from benchmarks.kit.comparison import Comparison, compare_pairs, run_alternating
 from benchmarks.kit.jobs import PAYLOAD
 from benchmarks.produce import insert
-from benchmarks.tenants.database import QUIET, Tenants, addressed
+from benchmarks.tenants.database import QUIET, Tenants, routing_fields
 from benchmarks.tenants.plan import Plan
-from tests.support.table import value
+from tests.support.queries import value
 from tests.support.waiting import eventually
 
 _INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, %s, %s)"
@@ -49,7 +49,7 @@ async def inserts(_plan: Plan, case: Tenants, _baseline: Tenants) -> list[Compar
 
 def _insert_cost(side: Tenants) -> insert.Cost:
     entities = (f"inserted-{number}" for number in count())
-    tenants = cycle([addressed(f"solo-{number}") for number in range(side.population.solos)])
+    tenants = cycle([routing_fields(f"solo-{number}") for number in range(side.population.solos)])
     with psycopg.connect(side.installation.dsn, autocommit=True) as connection:
         connection.execute(
             "SET synchronous_commit = off; SET pg_stat_statements.track = none; SET ROLE outbox_producer"
@@ -61,16 +61,16 @@ def _insert_cost(side: Tenants) -> insert.Cost:
             os.sched_setaffinity(pid, {max(cores)})
 
         def turn(*, for_tenant: bool) -> float:
-            targets = [next(tenants) if for_tenant else addressed(QUIET) for _ in range(_ROWS_A_TURN)]
+            targets = [next(tenants) if for_tenant else routing_fields(QUIET) for _ in range(_ROWS_A_TURN)]
             rows = [(each["tenant"], each["topic"], next(entities), PAYLOAD) for each in targets]
-            before_s = cpu.process_s(backend)
+            before_s = cpu.process_cpu_s(backend)
             for row in rows:
                 connection.execute(*((_INSERT, row) if for_tenant else (_INSERT_BY_TOPIC, row[1:])), prepare=True)
-            return 1e6 * (cpu.process_s(backend) - before_s) / len(rows)
+            return 1e6 * (cpu.process_cpu_s(backend) - before_s) / len(rows)
 
         try:
             pair = (partial(turn, for_tenant=True), partial(turn, for_tenant=False))
-            return insert.by_turns({"insert": pair}, _INSERT_TURNS)["insert"]
+            return insert.compare_alternating({"insert": pair}, _INSERT_TURNS)["insert"]
         finally:
             os.sched_setaffinity(0, cores)
 
@@ -84,7 +84,7 @@ async def starts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compariso
         await side.start()
         return time.monotonic() - began_s
 
-    return [of_turns("start", "s", await by_turns(case, baseline, plan.process_turns, start_s))]
+    return [compare_pairs("start", "s", await run_alternating(case, baseline, plan.process_turns, start_s))]
 
 
 async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
@@ -95,7 +95,7 @@ async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compari
         await side.installation.succeed("status")
         return time.monotonic() - began_s
 
-    return [of_turns("status", "s", await by_turns(case, baseline, plan.process_turns, status_s))]
+    return [compare_pairs("status", "s", await run_alternating(case, baseline, plan.process_turns, status_s))]
 
 
 async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
@@ -116,7 +116,7 @@ async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Compari
         for side in (case, baseline):
             await side.start()
             await eventually(partial(is_sampled, side), every_s=0.1)
-        return [of_turns("scrape", "ms", await by_turns(case, baseline, _SCRAPES, scrape_ms))]
+        return [compare_pairs("scrape", "ms", await run_alternating(case, baseline, _SCRAPES, scrape_ms))]
 
 
 async def idle(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
@@ -131,4 +131,4 @@ async def idle(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]
     for side in (case, baseline):
         await side.connection.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     ours, other = await asyncio.gather(per_minute(case), per_minute(baseline))
-    return [of_turns("idle_statements", "/min", [(ours, other)])]
+    return [compare_pairs("idle_statements", "/min", [(ours, other)])]

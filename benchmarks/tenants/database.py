@@ -7,14 +7,14 @@ from itertools import count
 
 from psycopg import AsyncConnection
 
-from benchmarks.kit.installed import deployed
+from benchmarks.kit.installations import make_installation
 from benchmarks.kit.ledger import Job
-from benchmarks.tenants.ledger import TenantLedger, job_at, secret_of
+from benchmarks.tenants.ledger import TenantLedger, job_at, webhook_secret
 from benchmarks.tenants.receivers import Receivers
 from benchmarks.tenants.seed import PROBE_CAP_S, TOPIC, Population, plan_probes, seed
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.support.databases import connected, copy_of
+from tests.support.databases import connected, temporary_database
 from tests.support.endpoints.installation import KEY
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
@@ -30,13 +30,13 @@ VALUES (%(tenant)s, %(topic)s, %(entity)s::text,
 """
 
 
-def addressed(owner: str) -> dict[str, str | None]:
+def routing_fields(owner: str) -> dict[str, str | None]:
     """The tenant and the topic of a job for a configured destination, or for a tenant."""
     configured = owner in {BUSY, QUIET}
     return {"owner": owner, "tenant": None if configured else owner, "topic": f"{owner}.paid" if configured else TOPIC}
 
 
-def path_of(owner: str) -> str:
+def receiver_path(owner: str) -> str:
     """The path of a configured destination, or of a tenant's first endpoint."""
     return f"/{owner}/{0 if owner in {BUSY, QUIET} else 1}"
 
@@ -61,9 +61,9 @@ class Tenants:
     async def commit(self, owner: str) -> Job:
         """Commits a job of a new entity for an owner with one receiver."""
         entity = f"single-{next(_NUMBERS)}"
-        job = job_at(path_of(owner), entity)
+        job = job_at(receiver_path(owner), entity)
         self.ledger.expect([job])
-        await self.connection.execute(_INSERT, {**addressed(owner), "entity": entity})
+        await self.connection.execute(_INSERT, {**routing_fields(owner), "entity": entity})
         return job
 
     async def start(self) -> None:
@@ -97,7 +97,7 @@ class Template:
         """A copy whose broken endpoints have their first probes now."""
         name, port = f"{self.database}_{next(_NUMBERS)}", free_port()
         async with (
-            copy_of(self.postgres, self.database, name) as dsn,
+            temporary_database(self.postgres, self.database, name) as dsn,
             connected(dsn) as connection,
             self.installation(dsn, port) as installation,
         ):
@@ -110,14 +110,14 @@ class Template:
     def installation(self, dsn: str, port: int) -> Installation:
         """An installation that delivers to the receivers, and serves HTTP on `port`."""
         destinations = {
-            name: {"url": origin + path_of(name)}
+            name: {"url": origin + receiver_path(name)}
             for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)
         }
-        installation = deployed(self.sandbox, dsn)
+        installation = make_installation(self.sandbox, dsn)
         destinations |= self.receivers.destinations
         for name, own in destinations.items():
             destinations[name] = {"topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}], **own}
-            installation.environment[name.upper()] = secret_of(f"/{name}/0")
+            installation.environment[name.upper()] = webhook_secret(f"/{name}/0")
         endpoints = {
             "keys": [{"env": "ENDPOINT_KEY"}],
             "topics": {TOPIC: {}},

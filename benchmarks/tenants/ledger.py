@@ -16,7 +16,7 @@ def key_of(path: str) -> bytes:
     return hashlib.sha256(path.encode()).digest()
 
 
-def secret_of(path: str) -> str:
+def webhook_secret(path: str) -> str:
     """The same key as a secret of Standard Webhooks."""
     return "whsec_" + base64.b64encode(key_of(path)).decode()
 

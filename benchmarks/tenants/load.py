@@ -6,15 +6,15 @@ import time
 from collections.abc import Callable, Sequence
 
 from benchmarks.kit import cpu
-from benchmarks.kit.comparison import Comparison, by_turns, of_turns
-from benchmarks.kit.ledger import Job, singles
-from benchmarks.tenants.database import BUSY, QUIET, Tenants, addressed, path_of
+from benchmarks.kit.comparison import Comparison, compare_pairs, run_alternating
+from benchmarks.kit.ledger import Job, commit_at_rate
+from benchmarks.tenants.database import BUSY, QUIET, Tenants, receiver_path, routing_fields
 from benchmarks.tenants.ledger import job_at
 from benchmarks.tenants.plan import Plan
-from benchmarks.tenants.seed import TOPIC, without_triggers
+from benchmarks.tenants.seed import TOPIC, insert_without_triggers
 from tests.support.percentile import p99
-from tests.support.table import rows
-from tests.support.waiting import PATIENCE_S
+from tests.support.queries import rows
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
 _QUIET_PER_S = 100
@@ -74,24 +74,24 @@ async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compa
             side.ledger.expect(job_at(f"/t-{each}/{slot}", "order", n) for each, slot, n in copies)
         else:
             inserted = [(BUSY, f"{each}-{slot}", n) for each, slot, n in copies]
-            side.ledger.expect(job_at(path_of(BUSY), entity, n) for _, entity, n in inserted)
+            side.ledger.expect(job_at(receiver_path(BUSY), entity, n) for _, entity, n in inserted)
         owners, entities, numbers = map(list, zip(*inserted, strict=True))
         columns = {"owners": owners, "entities": entities, "numbers": numbers}
-        await side.connection.execute(_SPREAD, {**addressed(owners[0]), **columns})
+        await side.connection.execute(_SPREAD, {**routing_fields(owners[0]), **columns})
         began_s = time.monotonic()
         await side.ledger.drained()
         assert side.ledger.last_s > began_s, "no job has arrived"
         return len(copies) / (side.ledger.last_s - began_s)
 
     await asyncio.gather(case.start(), baseline.start())
-    return [of_turns("deliveries", "/s", await by_turns(case, baseline, plan.turns, per_s))]
+    return [compare_pairs("deliveries", "/s", await run_alternating(case, baseline, plan.turns, per_s))]
 
 
 async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """A tenant with five endpoints drains a backlog, or a destination does. A replica is frozen between its turns."""
 
     async def prepare(side: Tenants, owner: str) -> None:
-        await without_triggers(side.connection, _BACKLOG, **addressed(owner), jobs=plan.backlog)
+        await insert_without_triggers(side.connection, _BACKLOG, **routing_fields(owner), jobs=plan.backlog)
         jobs = await _jobs_of_backlog(side, "pending")
         assert len(jobs) == plan.backlog
         side.ledger.expect(jobs)
@@ -110,7 +110,7 @@ async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparis
 
     await asyncio.gather(prepare(case, _BUSY_TENANT), prepare(baseline, BUSY))
     before = [side.ledger.awaited for side in (case, baseline)]
-    turns = await by_turns(case, baseline, plan.turns, p99s_ms)
+    turns = await run_alternating(case, baseline, plan.turns, p99s_ms)
     drained = []
     for side, earlier in zip((case, baseline), before, strict=True):
         await side.stop()
@@ -121,8 +121,8 @@ async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparis
         side.ledger.excuse(waiting + await _jobs_of_backlog(side, "running"))
     print(f"  drained meanwhile: {drained[0]} jobs of the tenant, {drained[1]} of the destination", flush=True)
     return [
-        of_turns("quiet_tenant_p99", "ms", [(tenant, other) for (_, tenant), (other,) in turns]),
-        of_turns("quiet_destination_p99", "ms", [(destination, other) for (destination, _), (other,) in turns]),
+        compare_pairs("quiet_tenant_p99", "ms", [(tenant, other) for (_, tenant), (other,) in turns]),
+        compare_pairs("quiet_destination_p99", "ms", [(destination, other) for (destination, _), (other,) in turns]),
     ]
 
 
@@ -137,17 +137,17 @@ async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison
         numbers = range(turn * jobs, (turn + 1) * jobs)
         if side is case:
             insert, target = EACH_HOST, {"topic": TOPIC}
-            side.ledger.expect(job_at(path_of(f"host-{n}"), "news") for n in numbers)
+            side.ledger.expect(job_at(receiver_path(f"host-{n}"), "news") for n in numbers)
         else:
-            insert, target = _ONE_HOST, addressed(BUSY)
-            side.ledger.expect(job_at(path_of(BUSY), f"news-{n}") for n in numbers)
-        before_s = cpu.process_s(pid)
+            insert, target = _ONE_HOST, routing_fields(BUSY)
+            side.ledger.expect(job_at(receiver_path(BUSY), f"news-{n}") for n in numbers)
+        before_s = cpu.process_cpu_s(pid)
         await side.connection.execute(insert, {**target, "first": numbers.start, "jobs": jobs})
         await side.ledger.drained()
-        return 1000 * (cpu.process_s(pid) - before_s) / jobs
+        return 1000 * (cpu.process_cpu_s(pid) - before_s) / jobs
 
     await asyncio.gather(case.start(), baseline.start())
-    return [of_turns("hosts", "ms", await by_turns(case, baseline, plan.turns, ms_a_job))]
+    return [compare_pairs("hosts", "ms", await run_alternating(case, baseline, plan.turns, ms_a_job))]
 
 
 async def waits_ms(
@@ -162,8 +162,8 @@ async def waits_ms(
         rounds, rest = divmod(jobs, len(owners))
         return not rest and until(rounds)
 
-    committed = await singles(side.commit, owners, per_s * len(owners), until=is_over)
-    waits = [1000 * each for each in (await side.ledger.waits_s(committed, PATIENCE_S)).values()]
+    committed = await commit_at_rate(side.commit, owners, per_s * len(owners), until=is_over)
+    waits = [1000 * each for each in (await side.ledger.waits_s(committed, WAIT_TIMEOUT_S)).values()]
     return [waits[number :: len(owners)] for number in range(len(owners))]
 
 

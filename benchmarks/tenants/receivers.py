@@ -6,9 +6,9 @@ import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.tls import CertChain
 from benchmarks.tenants.ledger import TenantLedger
-from tests.support.sink import ANSWER, LAST_ANSWER, Sink, header, listening
+from tests.support.sink import CLOSING_RESPONSE, RESPONSE, Sink, header, listening
 
 _ORIGINS = 16
 _SIGNING = (b"webhook-id", b"webhook-timestamp", b"webhook-signature")
@@ -26,7 +26,7 @@ class Receivers:
     hanging: str = ""
     refusing: str = ""
     ledger: TenantLedger = field(default_factory=TenantLedger)
-    chain: Chain | None = None
+    chain: CertChain | None = None
     hosts_port: int = 0
     destinations: dict[str, dict[str, object]] = field(default_factory=dict)
     closes: bool = False
@@ -36,11 +36,11 @@ class Receivers:
         sent, body = request[: len(head)], request[len(head) :]  # a signature does not survive lower case
         headers = {name: header(sent, name) for name in _SIGNING}
         self.ledger.take(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
-        sink.transport.write(LAST_ANSWER if self.closes else ANSWER)
+        sink.transport.write(CLOSING_RESPONSE if self.closes else RESPONSE)
 
 
 @contextlib.asynccontextmanager
-async def receivers(chain: Chain | None = None, *, closes: bool = False) -> AsyncIterator[Receivers]:
+async def receivers(chain: CertChain | None = None, *, closes: bool = False) -> AsyncIterator[Receivers]:
     """Listens on 127.0.0.1. If it `closes` each connection, it also resumes no session."""
     found, loop = Receivers(chain=chain, closes=closes), asyncio.get_running_loop()
     context = chain.server(resumes=not closes) if chain else None

@@ -17,17 +17,17 @@ from dataclasses import asdict, dataclass, field
 
 from benchmarks.catalog import Figures
 from benchmarks.kit.comparison import HEADING, Comparison, as_figures
-from benchmarks.kit.ledger import verdict
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.ledger import report_totals
+from benchmarks.kit.tls import CertChain
 from benchmarks.tenants import costs, load
 from benchmarks.tenants.database import Template, template
 from benchmarks.tenants.plan import LONG, SHORT, Plan
 from benchmarks.tenants.receivers import receivers
-from benchmarks.tenants.seed import TEN, Population
+from benchmarks.tenants.seed import TEN_ENDPOINTS, Population
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.scenario import Length
-from tests.support.sink import allow_all_files
+from tests.support.sink import raise_open_file_limit
 
 _MEASUREMENTS = {
     "idle": costs.idle,
@@ -71,7 +71,7 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
     """Prints the figures, and returns them."""
     plan = length(SHORT, LONG)
     results, options = _Results(plan), {**_OPTIONS, "fsync": "off" if plan.noisy else "on"}
-    allow_all_files()
+    raise_open_file_limit()
     print(HEADING, flush=True)
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
         if plain := [name for name in only if name != "hosts"]:
@@ -83,13 +83,13 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
     for name, mib in memory.items():
         if mib:
             print(f"{name:22}{mib:10}")
-    return {**asdict(plan.population), **as_figures(results.comparisons), **memory, **verdict(results.totals)}
+    return {**asdict(plan.population), **as_figures(results.comparisons), **memory, **report_totals(results.totals)}
 
 
 async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgres, names: Sequence[str]) -> None:
     async with receivers() as of_many, receivers() as of_ten, asyncio.TaskGroup() as group:
         many = await template(sandbox, postgres, "many", results.plan.population, of_many)
-        ten = await template(sandbox, postgres, "ten", TEN, of_ten)
+        ten = await template(sandbox, postgres, "ten", TEN_ENDPOINTS, of_ten)
         # Idle replicas disturb nobody, and their statements are counted, not timed. So the others need not wait.
         if "idle" in names:
             begun = asyncio.Event()
@@ -101,8 +101,8 @@ async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgr
 
 
 async def _on_hosts_of_their_own(results: _Results, sandbox: Sandbox, postgres: Postgres) -> None:
-    chain = Chain.issue(sandbox.path)
+    chain = CertChain.issue(sandbox.path)
     population = Population(tenants=0, solos=1, broken=False, hosts=results.plan.hosts)
     async with receivers(chain) as keeping, receivers(chain, closes=True) as closing:
         hosts = await template(sandbox, postgres, "hosts", population, keeping)
-        await results.add("hosts", hosts, await template(sandbox, postgres, "one_host", TEN, closing))
+        await results.add("hosts", hosts, await template(sandbox, postgres, "one_host", TEN_ENDPOINTS, closing))

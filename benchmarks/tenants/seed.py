@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from psycopg import AsyncConnection
 
-from benchmarks.kit.tls import host
-from benchmarks.tenants.ledger import secret_of
+from benchmarks.kit.tls import hostname
+from benchmarks.tenants.ledger import webhook_secret
 from benchmarks.tenants.receivers import Receivers
 from relay.config.endpoints.keyring import Keyring
 from relay.model.endpoints import Credentials, SigningSecret
@@ -69,7 +69,7 @@ class Population:
 
 
 #: The ten endpoints that the crowd is compared with.
-TEN = Population(tenants=1, solos=5, broken=False)
+TEN_ENDPOINTS = Population(tenants=1, solos=5, broken=False)
 
 
 async def seed(connection: AsyncConnection, population: Population, receivers: Receivers) -> None:
@@ -79,10 +79,10 @@ async def seed(connection: AsyncConnection, population: Population, receivers: R
         for tenant, slot, origin in _endpoints(population, receivers):
             path = f"/{tenant}/{slot}"
             name = "ep." + hashlib.sha1(path.encode(), usedforsecurity=False).hexdigest()[:20]
-            sealed = keyring.seal(name, tenant, Credentials(origin + path, (), (SigningSecret(secret_of(path)),)))
+            sealed = keyring.seal(name, tenant, Credentials(origin + path, (), (SigningSecret(webhook_secret(path)),)))
             await copy.write_row((name, tenant, slot, "{*}", origin, *sealed))
     await connection.execute(_BREAK, ([receivers.hanging, receivers.refusing],))
-    await without_triggers(connection, _BACKLOGS, topic=TOPIC, jobs=_BACKLOG)
+    await insert_without_triggers(connection, _BACKLOGS, topic=TOPIC, jobs=_BACKLOG)
 
 
 async def plan_probes(connection: AsyncConnection) -> None:
@@ -90,7 +90,7 @@ async def plan_probes(connection: AsyncConnection) -> None:
     await connection.execute(_PLAN_PROBES, {"steps": PROBE_CAP_S // PROBE_STEP_S, "step_s": PROBE_STEP_S})
 
 
-async def without_triggers(connection: AsyncConnection, insert: str, **parameters: object) -> None:
+async def insert_without_triggers(connection: AsyncConnection, insert: str, **parameters: object) -> None:
     """Inserts jobs that are routed already, and leaves the tables as autovacuum would."""
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
@@ -109,4 +109,4 @@ def _endpoints(population: Population, receivers: Receivers) -> Iterator[tuple[s
     for number in range(population.solos):
         yield f"solo-{number}", 1, origins[number % len(origins)]
     for number in range(population.hosts):
-        yield f"host-{number}", 1, f"https://{host(number)}:{receivers.hosts_port}"
+        yield f"host-{number}", 1, f"https://{hostname(number)}:{receivers.hosts_port}"

@@ -141,7 +141,7 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     settings = await select_database(context)
     max_attempts = settings.max_attempts_by_destination()
     async with open_database(settings) as database:
-        details = await DeadLetters(database, actor=current_actor()).show(job_id, budgets=max_attempts)
+        details = await DeadLetters(database, actor=current_actor()).show(job_id, attempt_limits=max_attempts)
     details = await add_request_preview(details, settings.destinations_without_secrets(), settings.database.name)
     click.echo(output.as_json(details) if as_json else dead_letter_text(details))
 

@@ -91,7 +91,12 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
         with ProgressDisplay() as progress:
             jobs = Jobs(database, actor=current_actor())
             async for matches in jobs.search(
-                id_or_key, by_key=by_key, budgets=max_attempts, content=content, in_id_order=as_json, progress=progress
+                id_or_key,
+                by_key=by_key,
+                attempt_limits=max_attempts,
+                content=content,
+                in_id_order=as_json,
+                progress=progress,
             ):
                 for match in matches:
                     details = scope_job_commands(await add_request_preview(match, destinations, settings.database.name))

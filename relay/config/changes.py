@@ -15,7 +15,7 @@ from relay.errors import ConfigError
 from relay.model import destination as model
 
 # A replica uses these sections only when it starts.
-NEED_RESTART = ("database", "endpoints", "portal", "replica", "tracing", "web")
+RESTART_SECTIONS = ("database", "endpoints", "portal", "replica", "tracing", "web")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ def changed_keys(old: Configuration, new: Configuration) -> list[str]:
 def keys_needing_restart(running: Settings, wanted: Settings) -> list[str]:
     """Return the paths of the changed keys that take effect only after a restart."""
     old, new = (Configuration(settings, ()) for settings in (running, wanted))
-    changed = [path for path in changed_keys(old, new) if path.split(".", 1)[0] in NEED_RESTART]
+    changed = [path for path in changed_keys(old, new) if path.split(".", 1)[0] in RESTART_SECTIONS]
     return [path for path in changed if not _is_reread_on_connect(path, running, wanted)]
 
 
@@ -77,7 +77,7 @@ def merge_reloadable(wanted: Settings, running: Settings) -> Settings:
         change = "from database.dsn to databases" if wanted.databases.is_present else "from databases to database.dsn"
         text = f"the change {change} needs a restart; restart this replica, or undo the change"
         raise wanted.origin.error([KeyProblem((), text)])
-    kept = {section: getattr(running, section) for section in NEED_RESTART}
+    kept = {section: getattr(running, section) for section in RESTART_SECTIONS}
     if wanted.endpoints.is_present and running.endpoints.is_present:
         # If `relay sync` missed a database, the replica syncs that database under the reloaded `registry.generation`.
         # The endpoint settings that it writes must belong to the same generation.

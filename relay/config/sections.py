@@ -213,7 +213,7 @@ class ReplicaSection(Section):
 
     @property
     def has_explicit_drain(self) -> bool:
-        """Whether `drain_s` is set explicitly. `Settings.stop_times` computes the effective drain time."""
+        """Whether `drain_s` is set explicitly. `Settings.shutdown_deadlines` computes the effective drain time."""
         return "drain_s" in self.model_fields_set
 
     @property

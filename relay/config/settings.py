@@ -158,7 +158,7 @@ class Settings(BaseSettings):
         deadlines_s += [self.endpoints.deadline_s] if self.endpoints.is_present else []
         return max(deadlines_s, default=self.defaults.deadline_s)
 
-    def stop_times(self) -> ShutdownDeadlines:
+    def shutdown_deadlines(self) -> ShutdownDeadlines:
         """Return the deadlines for the stages of a graceful shutdown, within `replica.termination_grace_s`."""
         # An explicit `drain_s` is never adjusted here: validation ensures that it exceeds every request timeout and
         # fits in the grace period.

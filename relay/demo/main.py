@@ -72,7 +72,7 @@ class Demo:
     postgres: Postgres
     view: View
     seconds: int
-    tally: Counters = field(default_factory=Counters)
+    counters: Counters = field(default_factory=Counters)
     orphaned: int = 0
 
     async def run(self) -> Summary:
@@ -87,7 +87,7 @@ class Demo:
             await fleet.start_replicas(connection, VICTIM, "replica-2")
             start_s = time.monotonic()
             quiet_s = min(QUIET_FRACTION * self.seconds, MAX_QUIET_S)
-            producer = Producer(dsn, self.tally, start_s + self.seconds - quiet_s)
+            producer = Producer(dsn, self.counters, start_s + self.seconds - quiet_s)
             writers = asyncio.create_task(producer.run())
             try:
                 await self._watch(fleet, connection, start_s, writers)
@@ -95,7 +95,7 @@ class Demo:
                 writers.cancel()
             await fleet.stop_replicas()
             self._collect(fleet)
-            return self.tally.summary(
+            return self.counters.summary(
                 await _fetch_jobs(connection),
                 killed_replicas=1,
                 postgres=await _fetch_value(connection, "SHOW server_version"),
@@ -138,11 +138,11 @@ class Demo:
             if remaining == 0:
                 self.view.note(f"the other replicas have taken over {pluralize(self.orphaned, 'job')} from {VICTIM}")
                 self.orphaned = 0
-        self.view.show(elapsed_s, self.tally, jobs)
+        self.view.show(elapsed_s, self.counters, jobs)
 
     def _collect(self, fleet: Fleet) -> None:
         for request in fleet.read_requests():
-            self.tally.record_request(request)
+            self.counters.record_request(request)
 
     async def _finished(self, connection: Connection) -> bool:
         return "unfinished" not in job_states(await _fetch_jobs(connection)).values()

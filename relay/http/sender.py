@@ -162,7 +162,7 @@ class Sender:
         body: bytes,
         expires_s: float = math.inf,
         wait: CpuWait | None = None,
-        form: RequestTemplate = DEFAULT_TEMPLATE,
+        template: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
         """Sends `body` unmodified, with `headers` (ASCII), `Host` and `Content-Length`. Does not follow redirects.
 
@@ -187,7 +187,7 @@ class Sender:
         except OSError as error:
             raise_if_exhausted(error)
             return _tls_file_error(destination.tls, error)
-        preamble = prepared.head if form is DEFAULT_TEMPLATE else prepared.head_for(form)
+        preamble = prepared.head if template is DEFAULT_TEMPLATE else prepared.head_for(template)
         wait = wait or CpuWait(destination)
         try:
             if prepared.authenticator is None:

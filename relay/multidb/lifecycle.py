@@ -65,7 +65,7 @@ class DatabaseLoad(NamedTuple):
     last_progress_s: float = -math.inf
     #: Whether any destination is unable to send this database's jobs soon, and whether a claimed job is waiting for a
     #: slot. Both are O(destinations), so they are evaluated only while another database is waiting for a permit.
-    is_held_back: Callable[[], bool] = bool
+    has_blocked_destination: Callable[[], bool] = bool
     has_waiting: Callable[[], bool] = bool
     #: Whether the maintenance loops have nothing more to do for now.
     maintenance_done: bool = True
@@ -390,7 +390,7 @@ class DatabaseLifecycle:
     def _should_yield(self, now_s: float, load: DatabaseLoad) -> bool:
         """Whether the database seems stalled on a blocked destination, while other databases need its permit."""
         is_stalled = not load.extension_s and self._progress.is_idle(now_s, has_waiters=True)
-        return is_stalled and self._server.awake.has_urgent_waiters(now_s) and load.is_held_back()
+        return is_stalled and self._server.awake.has_urgent_waiters(now_s) and load.has_blocked_destination()
 
     def _drain(self, now_s: float) -> None:
         self.state = "draining"

@@ -75,7 +75,7 @@ async def send(
     destination: Destination,
     job: Job,
     extra_headers: Sequence[tuple[str, str]] = (),
-    form: RequestTemplate = DEFAULT_TEMPLATE,
+    template: RequestTemplate = DEFAULT_TEMPLATE,
     via: Sender | None = None,
 ) -> DirectDeliveryResult:
     """Sends the job as a replica would, but on a new connection.
@@ -87,20 +87,20 @@ async def send(
             await sender.preload_tls_context(destination.tls)
         now_epoch_s, started_s = time.time(), time.monotonic()
         sent_headers = [*build_headers(job, destination, int(now_epoch_s)), *extra_headers]
-        result = await sender.send(destination, sent_headers, job.body, form=form)
+        result = await sender.send(destination, sent_headers, job.body, template=template)
         duration_s = time.monotonic() - started_s
     if destination.endpoint_context is not None:
         result = redact_address(result)
     redactions = list(attempt_redactions(destination, result))
-    url = append_path(destination.url, form.path)
+    url = append_path(destination.url, template.path)
     # `success_statuses` describes the receiver's responses to jobs, so it does not apply to an OPTIONS ping.
-    statuses = replace(destination.statuses, success=frozenset()) if form == PING_TEMPLATE else destination.statuses
+    statuses = replace(destination.statuses, success=frozenset()) if template == PING_TEMPLATE else destination.statuses
     permanent = destination.permanent_statuses
-    outcome = classify(result, permanent, now_epoch_s, redactions, url, form.also_delivered, statuses)
+    outcome = classify(result, permanent, now_epoch_s, redactions, url, template.also_delivered, statuses)
     if (
         isinstance(result, Response)
         and isinstance(outcome, Delivered)
-        and (body_error := check_body(result, destination, form))
+        and (body_error := check_body(result, destination, template))
     ):
         outcome = classify_body_error(result.status, body_error)
     response = sanitize_body(result, redactions) if isinstance(result, Response) else b""

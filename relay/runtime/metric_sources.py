@@ -103,7 +103,7 @@ def _list_sources(process: Process, databases: DatabaseSupervisor) -> DatabaseLi
         poll_age_s=lambda: {name: each.poll_age_s for name, each in databases.by_name.items()},
         unusable=lambda: process.directory.list_error is not None,
         invalid_rows=lambda: len(process.directory.row_errors),
-        abandoned=lambda: databases.left_unfinished,
+        abandoned=lambda: databases.abandoned_count,
     )
 
 

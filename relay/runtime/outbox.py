@@ -259,7 +259,7 @@ class Outbox:
             has_jobs=has_jobs or (not has_error and engine.retries.is_busy),
             settled_s=self._counters.last_settle_s,
             last_progress_s=max(each.last_progress_s for each in (self._port, self.endpoints) if each is not None),
-            is_held_back=lambda: bool(scheduler.blocked_destinations(self._name, retry=True)),
+            has_blocked_destination=lambda: bool(scheduler.blocked_destinations(self._name, retry=True)),
             has_waiting=lambda: scheduler.has_waiting(self._name),
             maintenance_done=has_error
             or all(each.planned_wait_s >= done_s for each in self.loops if each.name in wake_delays.MAINTENANCE_LOOPS),

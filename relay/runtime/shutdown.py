@@ -24,7 +24,7 @@ _SAMPLE_S = 1.0
 async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
     """Stops an outbox and cancels its `tasks`. Requests still in flight after the drain timeout are aborted."""
     began_s = time.monotonic()
-    drain_s, settle_s = process.settings.stop_times()
+    drain_s, settle_s = process.settings.shutdown_deadlines()
     outbox.stop()
     if aborted := await outbox.drain(began_s + drain_s):
         event(logging.WARNING, "drain_cut_off", jobs=aborted, drain_s=drain_s)

@@ -27,7 +27,7 @@ class Instrument:
     """The definition of a counter or a gauge. `unit` is a UCUM unit.
 
     `values` returns the process-wide (label values, value) pairs. `outbox_values` returns the pairs for one database,
-    without the leading `database` label. If set, `others_values` is used instead for databases that are aggregated
+    without the leading `database` label. If set, `aggregated_values` is used instead for databases that are aggregated
     under the label `(others)`. `combine` merges two values that end up with the same labels.
 
     `sleep_value` computes the value from a database's sleep state. If `awake_only` is true, the gauge is omitted for a
@@ -42,7 +42,7 @@ class Instrument:
     values: Callable[[MetricSources], Values] = lambda _sources: ()
     combine: Callable[[float, float], float] = operator.add
     outbox_values: Callable[[OutboxSources], Values] | None = None
-    others_values: Callable[[OutboxSources], Values] | None = None
+    aggregated_values: Callable[[OutboxSources], Values] | None = None
     sleep_value: Callable[[SleepState], float] | None = None
     awake_only: bool = False
 
@@ -455,7 +455,7 @@ INSTRUMENTS = (
         _sampled_gauge(
             "relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, from its insertion or run_at."
         ),
-        others_values=_age_unless_paused,
+        aggregated_values=_age_unless_paused,
     ),
     Instrument(
         "gauge",

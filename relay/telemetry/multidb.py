@@ -57,8 +57,8 @@ class DatabaseMetrics:
             return
         for database, outbox in self._served(awake_only=instrument.awake_only):
             read = (
-                instrument.others_values
-                if instrument.others_values and database == OTHERS_LABEL
+                instrument.aggregated_values
+                if instrument.aggregated_values and database == OTHERS_LABEL
                 else instrument.outbox_values
             )
             yield from (((database, *labels), value) for labels, value in read(outbox))

@@ -7,17 +7,17 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.maintenance.deletion import prune_jobs
 from tests.support import oracle
-from tests.support.answers import Hold, first_attempt_of
 from tests.support.databases import connected
-from tests.support.distance import Distance
 from tests.support.engine.jobs import Jobs, claim, dead, retry
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 from tests.support.installation import Installation
+from tests.support.latency_proxy import LatencyProxy
 from tests.support.modes import Mode, modes
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, counts, rows, until, value
 from tests.support.receiver import Receiver, accept, status
-from tests.support.table import Connection, counts, rows, until, value
+from tests.support.responders import ResponseBarrier, first_attempt_of
 from tests.support.waiting import eventually
 
 AGE = """
@@ -34,7 +34,7 @@ async def test_every_committed_job_is_delivered_although_the_database_crashes(
 ) -> None:
     lanes = 4
     await mode.configure("shop", max_in_flight=lanes)
-    receiver.answer = hold = Hold(first_attempt_of(*range(1, lanes + 1)))
+    receiver.answer = hold = ResponseBarrier(first_attempt_of(*range(1, lanes + 1)))
     replicas = await mode.installation.start_two()
     committed = await mode.insert("shop", 12, entities=lanes)
     await receiver.wait_arrived(lanes)
@@ -51,7 +51,7 @@ async def test_every_committed_job_is_delivered_although_the_database_crashes(
     async with connected(database) as connection:
         await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
         assert await counts(connection) == {"done": len(committed)}
-    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
     assert len(receiver.arrivals) <= len(committed) + lanes
     assert [await replica.stop() for replica in replicas] == [0, 0]
 
@@ -76,7 +76,7 @@ async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_i
     # A dead letter is not sent again.
     receiver.answer = accept
     [later] = await mode.insert("shop")
-    await mode.go_on()
+    await mode.restart_if_run()
     assert len(await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == later)) == 5
 
 
@@ -97,7 +97,10 @@ async def test_a_job_that_commits_late_is_delivered_in_steady_traffic_from_a_dis
 
     installation = mode.installation
     await mode.configure("shop")
-    async with Distance(int(conninfo_to_dict(installation.dsn)["port"]), 0, 50) as far, connected(database) as producer:
+    async with (
+        LatencyProxy(int(conninfo_to_dict(installation.dsn)["port"]), 0, 50) as far,
+        connected(database) as producer,
+    ):
         installation.environment["RELAY_DATABASE_DSN"] = make_conninfo(installation.dsn, port=far.port)
         replica = await mode.start()
         async with producer.transaction():

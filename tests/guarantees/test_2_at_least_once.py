@@ -9,11 +9,11 @@ from collections import Counter
 from aiohttp import web
 
 from tests.support import oracle
-from tests.support.answers import never
 from tests.support.modes import Mode, modes
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.retries import let_wait
-from tests.support.table import Connection, rows, until
+from tests.support.responders import never_respond
+from tests.support.retries import put_in_backoff
 
 # An endpoint gets no more requests at once before it has answered.
 SLOTS = 4
@@ -24,7 +24,7 @@ async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", max_in_flight=SLOTS)
-    receiver.answer = never
+    receiver.answer = never_respond
     committed = await mode.insert("shop", 30, entities=10)
     killed = await mode.start("killed")
     in_flight = {arrival.sequence for arrival in await receiver.wait_arrived(SLOTS)}
@@ -37,7 +37,7 @@ async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
     other = await mode.start("other")
     await mode.delivered()
 
-    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
     assert Counter(each.sequence for each in receiver.arrivals) == Counter([*committed, *in_flight])
     assert len({(each.sequence, each.key, each.body) for each in receiver.arrivals}) == len(committed)
     # The unfinished attempt is charged, and the log names the replica that had it.
@@ -71,8 +71,8 @@ async def test_an_early_try_that_a_crash_has_cut_off_is_repeated_with_the_same_k
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")
-    receiver.answer = never
-    await let_wait(connection, await mode.insert("shop"))
+    receiver.answer = never_respond
+    await put_in_backoff(connection, await mode.insert("shop"))
     killed = await mode.start("killed")
     await receiver.wait_arrived(1)
 

@@ -17,9 +17,9 @@ from tests.support.engine.jobs import Jobs
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 from tests.support.modes import Mode, modes
+from tests.support.queries import Connection, value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.retries import let_recover
-from tests.support.table import Connection, value
+from tests.support.retries import stage_recovery
 
 JOBS, ENTITIES = 480, 24
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
@@ -48,8 +48,8 @@ async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode
     replicas = await asyncio.gather(mode.start("one"), mode.start("two"))
     await mode.delivered()
 
-    requests, databases = oracle.seen(receiver.arrivals), len(mode.connections)
-    assert oracle.faults(requests, committed) == []
+    requests, databases = oracle.from_arrivals(receiver.arrivals), len(mode.connections)
+    assert oracle.find_violations(requests, committed) == []
     assert oracle.duplicates(requests) == []
     assert Counter(each.status for each in receiver.arrivals) == {204: databases * JOBS, 500: databases * (JOBS // 9)}
     assert [await replica.stop() for replica in replicas] == [0, 0]
@@ -66,10 +66,10 @@ async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(
 
     async with connection.transaction():
         paths = {job: f"/{name}" for name in names for job in await mode.insert(name, 6, entities=2)}
-    await mode.go_on()
+    await mode.restart_if_run()
     await mode.delivered()
 
-    assert oracle.faults(oracle.seen(receiver.arrivals), paths) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), paths) == []
     assert sorted((each.sequence, each.path) for each in receiver.arrivals) == sorted(paths.items())
 
 
@@ -97,11 +97,11 @@ async def test_an_early_try_passes_no_earlier_job_of_its_entity(
     # The second job has failed before the first was committed, which is not due yet.
     [scheduled, behind] = await mode.insert("shop", 2, entity_key="late")
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 day' WHERE id = %s", [scheduled])
-    await let_recover(connection, [*waiting, behind])
+    await stage_recovery(connection, [*waiting, behind])
     committed = waiting + await mode.insert("shop", 20, entities=10)
 
     await mode.start()
     await receiver.wait_for(len(committed))
 
-    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
     assert await value(connection, "SELECT claims FROM outbox.job WHERE id = %s", behind) == 3

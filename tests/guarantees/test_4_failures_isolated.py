@@ -7,11 +7,11 @@ from aiohttp import web
 
 from relay.engine.flow.fair_slots import SLOW_S
 from tests.support import oracle
-from tests.support.answers import Hold
-from tests.support.installation import UNTIL_DUE, Installation
+from tests.support.installation import NO_EARLY_TRIES, Installation
 from tests.support.modes import Mode, modes
+from tests.support.queries import Connection, counts, rows, until, value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, counts, rows, until, value
+from tests.support.responders import ResponseBarrier
 
 DONE = "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'"
 
@@ -22,7 +22,7 @@ async def test_a_receiver_that_hangs_uses_only_its_own_slots(
 ) -> None:
     others = [f"other-{number}" for number in range(19)]
     await mode.configure("hanging", *others, max_in_flight=4)
-    receiver.answer = hold = Hold(lambda arrival: arrival.path == "/hanging")
+    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path == "/hanging")
     await mode.insert("hanging", 200, entities=200)
     await mode.start()
     await receiver.wait_arrived(4)
@@ -30,7 +30,7 @@ async def test_a_receiver_that_hangs_uses_only_its_own_slots(
     healthy = [job for name in others for job in await mode.insert(name, 40, entities=10)]
     await until(connection, DONE, len(healthy))
 
-    assert oracle.faults(oracle.seen(receiver.arrivals), healthy) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), healthy) == []
     assert len(receiver.arrivals) == len(healthy) + 4
     assert await counts(connection) == {"done": len(healthy), "running": 4, "pending": 196}
     assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status <> 'done' AND attempts > 0") == 4
@@ -42,7 +42,7 @@ async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     insert = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
-    receiver.answer = hold = Hold(lambda arrival: arrival.path == "/hangs")
+    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path == "/hangs")
     hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
@@ -80,14 +80,14 @@ async def test_slow_receivers_hold_three_quarters_of_the_slots_and_delay_no_othe
     await mode.installation.succeed("sync")
     await mode.start()
     # The replica learns that they are slow. With one job each, all of them get their first request at once.
-    receiver.answer = first_round = Hold()
+    receiver.answer = first_round = ResponseBarrier()
     for number, name in enumerate(slow, start=1):
         await mode.insert(name)
         await receiver.wait_arrived(number)
     asyncio.get_running_loop().call_later(1.1 * SLOW_S, first_round.release)
     await mode.delivered()
 
-    receiver.answer = second_round = Hold(lambda arrival: arrival.path != "/healthy")
+    receiver.answer = second_round = ResponseBarrier(lambda arrival: arrival.path != "/healthy")
     for name in slow:
         await mode.insert(name, 10)
     await receiver.wait_arrived(len(slow) + slots * 3 // 4)
@@ -106,14 +106,14 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     async def refuse_one(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500 if arrival.headers["Relay-Entity-Key"] == "refused" else 204)
 
-    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE})
+    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES})
     receiver.answer = refuse_one
     [refused, _] = await mode.insert("shop", 2, entity_key="refused")
     await mode.start()
     await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt)")
 
     others = await mode.insert("shop", 2, entity_key="other")
-    await mode.go_on()
+    await mode.restart_if_run()
     await until(connection, DONE, len(others))
 
     assert [each.sequence for each in receiver.arrivals] == [refused, *others]
@@ -123,7 +123,7 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
 @modes("single", without=["endpoint"])
 async def test_different_entities_and_unordered_jobs_run_in_parallel(mode: Mode, receiver: Receiver) -> None:
     await mode.configure("shop", max_in_flight=32)
-    receiver.answer = hold = Hold()
+    receiver.answer = hold = ResponseBarrier()
     await mode.insert("shop", 20, entities=10)
     await mode.insert("shop", 10)
 

@@ -11,9 +11,9 @@ from relay import __version__
 from tests.support.installation import SECRET, Installation
 from tests.support.modes import Mode, modes
 from tests.support.payloads import BYTES, JSON
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.retries import let_recover
-from tests.support.table import Connection, rows, until
+from tests.support.retries import stage_recovery
 
 
 async def test_an_inserted_row_arrives_as_a_signed_post_with_its_bytes(
@@ -77,7 +77,7 @@ async def test_every_payload_and_body_arrives_unchanged_and_signed(
         [job] = await mode.insert("shop", body=body, content_type="image/x-raw")
         inserted[job] = name, ("image/x-raw", body)
     if attempt == "early":
-        await let_recover(connection, [*inserted])
+        await stage_recovery(connection, [*inserted])
 
     await mode.start()
     await mode.delivered()

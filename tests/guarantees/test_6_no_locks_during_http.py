@@ -4,11 +4,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.support.answers import Hold
 from tests.support.modes import Mode, modes
+from tests.support.queries import Connection, counts, until
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, counts, until
-from tests.support.waiting import PATIENCE_S
+from tests.support.responders import ResponseBarrier
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 pytestmark = modes("single")
 
@@ -23,9 +23,9 @@ NO_TRANSACTION = (
 @pytest.fixture(autouse=True)
 async def _receivers(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
     """Only `quick` answers. No timeout ends a request, or a transaction, while a test waits."""
-    database = {"pool_size": POOL_SIZE, "statement_timeout_s": PATIENCE_S + 10}
-    await mode.configure("unordered", "ordered", "quick", deadline_s=PATIENCE_S + 10, groups={"database": database})
-    receiver.answer = hold = Hold(lambda arrival: arrival.path != "/quick")
+    database = {"pool_size": POOL_SIZE, "statement_timeout_s": WAIT_TIMEOUT_S + 10}
+    await mode.configure("unordered", "ordered", "quick", deadline_s=WAIT_TIMEOUT_S + 10, groups={"database": database})
+    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path != "/quick")
     yield
     hold.release()
 

@@ -3,12 +3,12 @@
 import signal
 from pathlib import Path
 
-from tests.support.answers import Hold, first_attempt_of
 from tests.support.engine.jobs import Jobs
 from tests.support.engine.lane import EXPIRED
 from tests.support.modes import Mode, modes
+from tests.support.queries import until
 from tests.support.receiver import Receiver
-from tests.support.table import until
+from tests.support.responders import ResponseBarrier, first_attempt_of
 
 A_DAY_AHEAD = "import time\nright = time.time\ntime.time = lambda: right() + 86400\n"
 DONE = "SELECT status = 'done' FROM outbox.job WHERE id = %s"
@@ -24,7 +24,7 @@ async def test_a_wrong_clock_on_a_replica_changes_no_schedule(
     head, second = await mode.insert("shop", 2, entity_key="now")
     [later] = await mode.insert("shop", entity_key="later")
     await jobs.change(later, "run_at = now() + interval '1 hour'")
-    receiver.answer = hold = Hold(first_attempt_of(head))
+    receiver.answer = hold = ResponseBarrier(first_attempt_of(head))
 
     await mode.start()
 
@@ -45,7 +45,7 @@ async def test_the_job_of_a_killed_replica_is_reclaimed_when_its_lease_has_expir
 ) -> None:
     await mode.configure("shop")
     head, second = await mode.insert("shop", 2, entity_key="held")
-    receiver.answer = Hold(first_attempt_of(head))
+    receiver.answer = ResponseBarrier(first_attempt_of(head))
     killed = await mode.start("killed")
     await receiver.wait_arrived(1)
     killed.signal(signal.SIGKILL)
@@ -56,7 +56,7 @@ async def test_the_job_of_a_killed_replica_is_reclaimed_when_its_lease_has_expir
     assert await jobs.statuses(head, second) == ["running", "blocked"]
 
     await jobs.change(head, EXPIRED)
-    await mode.go_on()
+    await mode.restart_if_run()
 
     await mode.delivered()
     assert [each.sequence for each in receiver.arrivals] == [head, quiet, head, second]

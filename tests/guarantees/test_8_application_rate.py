@@ -17,13 +17,13 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.databases import connected, run
+from tests.support.environment import POOLER, new_sandbox
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
-from tests.support.surroundings import POOLER, new_sandbox
-from tests.support.table import until, value
+from tests.support.queries import until, value
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to another server")
 
@@ -75,7 +75,7 @@ async def producing(*dsns):
 
 
 async def start_on_all(installation, receiver, dsns):
-    installation.configure({"shop": {"url": receiver.url()}}, databases=named(dsns))
+    installation.configure({"shop": {"url": receiver.url()}}, databases=named_databases(dsns))
     await installation.start()
     for dsn in dsns.values():
         async with connected(dsn) as connection:

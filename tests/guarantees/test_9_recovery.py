@@ -12,9 +12,9 @@ from aiohttp import web
 
 from tests.support import oracle
 from tests.support.modes import Mode, modes
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.retries import insert_planned, insert_waiting
-from tests.support.table import Connection, rows, until
 
 
 # A quiet endpoint waits for its next retry or new job, and no sleeping database is woken for these jobs.
@@ -31,7 +31,7 @@ async def test_entities_arrive_that_an_earlier_release_has_left_waiting_for_an_h
     await asyncio.gather(mode.start("one"), mode.start("two"))
     await mode.delivered()
 
-    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
     assert len(receiver.arrivals) == len(committed)
 
 
@@ -70,7 +70,7 @@ async def test_an_open_breaker_closes_and_the_jobs_of_every_database_arrive(mode
 
     accepted = Counter(each.sequence for each in receiver.arrivals if each.status == 204)
     assert accepted == dict.fromkeys(committed, len(mode.connections))
-    assert oracle.faults(oracle.seen(receiver.arrivals)) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals)) == []
 
 
 # A run leaves the early try to the next run (tests/system/runtime/test_retries.py).

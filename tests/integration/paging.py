@@ -16,4 +16,4 @@ class SmallPages(Database):
 
 
 # How many hours ago the transaction of each job began, by id. The long ones are 7, 8, 12 and 16.
-BEGAN = [20, 19, 18, 17, 16, 15, 30, 30, 14, 13, 12, 17, 11, 10, 9, 17, 8, 7]
+TRANSACTION_AGES_H = [20, 19, 18, 17, 16, 15, 30, 30, 14, 13, 12, 17, 11, 10, 9, 17, 8, 7]

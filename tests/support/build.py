@@ -11,22 +11,22 @@ from tests.support.repository import ROOT
 
 
 @dataclass(frozen=True)
-class Built:
+class Distributions:
     """A wheel and an sdist built from the same sources."""
 
     wheel: Path
     sdist: Path
 
 
-def build(sources: Path, folder: Path) -> Built:
+def build(sources: Path, folder: Path) -> Distributions:
     """Builds both from `sources` into `folder`, with the installed build backend and without network access."""
     argv = [sys.executable, "-m", "hatchling", "build", "-d", str(folder)]
     done = subprocess.run(argv, cwd=sources, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    return Built(next(folder.glob("*.whl")), next(folder.glob("*.tar.gz")))
+    return Distributions(next(folder.glob("*.whl")), next(folder.glob("*.tar.gz")))
 
 
-def unpack(built: Built, folder: Path) -> Path:
+def unpack(built: Distributions, folder: Path) -> Path:
     """Unpacks the sdist into an empty folder, and returns the root of its sources."""
     # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
     subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(folder)], check=True)
@@ -34,5 +34,5 @@ def unpack(built: Built, folder: Path) -> Path:
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Built:
+def built(tmp_path_factory: pytest.TempPathFactory) -> Distributions:
     return build(ROOT, tmp_path_factory.mktemp("dist"))

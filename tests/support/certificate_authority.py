@@ -9,7 +9,7 @@ import trustme
 YESTERDAY = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
 
 
-class Authority:
+class CertificateAuthority:
     """A certificate authority and its file."""
 
     def __init__(self, folder: Path) -> None:

@@ -37,7 +37,7 @@ def skip_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     return skip
 
 
-def jump_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
+def jump_wall_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets `Clock` find this machine's time an hour ahead of the monotonic clock, as after a suspension."""
     later = SimpleNamespace(time=lambda: time.time() + 3_600, monotonic=time.monotonic)
     monkeypatch.setattr(clock, "time", later)

@@ -22,8 +22,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import relay
-from tests.support.forks import NUMBER
-from tests.support.guard.program_guard import guarded
+from tests.support.forkserver_core import INT_STRUCT
+from tests.support.guard.program_guard import guard_environment
 
 ROOT = Path(relay.__file__).parents[1]
 # The interpreter and the C library read the variables with these prefixes only when a process starts.
@@ -38,7 +38,7 @@ def can_fork(environment: Mapping[str, str]) -> bool:
     )
 
 
-class Forked:
+class ForkedProcess:
     """A `relay` command with exactly these environment variables, used like a `subprocess.Popen`.
 
     It has a session of its own, and is killed when this process ends, even by SIGKILL. The descriptors for its streams
@@ -65,7 +65,7 @@ class Forked:
         with theirs, Path(os.devnull).open() as null:
             streams = [null.fileno() if stdin is None else stdin, stdout, stderr]
             socket.send_fds(_warm(release), [b"!"], [theirs.fileno(), *streams])
-        request = {"arguments": list(arguments), "environment": guarded(environment), "folder": str(folder)}
+        request = {"arguments": list(arguments), "environment": guard_environment(environment), "folder": str(folder)}
         self._channel.sendall(json.dumps(request).encode() + b"\n")
         self.pid = self._read()
 
@@ -106,16 +106,16 @@ class Forked:
                 self._channel.close()
 
     def _read(self) -> int:
-        data = self._channel.recv(NUMBER.size, socket.MSG_WAITALL)
-        assert data, "tests.support.warm has ended; its error is in the output of the first test that used it"
-        return NUMBER.unpack(data)[0]
+        data = self._channel.recv(INT_STRUCT.size, socket.MSG_WAITALL)
+        assert data, "tests.support.forkserver has ended; its error is in the output of the first test that used it"
+        return INT_STRUCT.unpack(data)[0]
 
 
 @dataclass(frozen=True)
-class Started:
+class RunningCommand:
     """A command whose standard output and standard error are pipes."""
 
-    process: Forked
+    process: ForkedProcess
     stdout: asyncio.StreamReader
     stderr: asyncio.StreamReader
 
@@ -131,17 +131,17 @@ class Started:
 
 async def start_relay(
     arguments: Sequence[str], environment: Mapping[str, str], folder: Path, release: Path | None = None, **streams: int
-) -> Started:
+) -> RunningCommand:
     """Starts a command. A descriptor given as `stdin`, `stdout` or `stderr` replaces that stream."""
     (out, stdout), (err, stderr) = os.pipe(), os.pipe()
     try:
-        process = Forked(
+        process = ForkedProcess(
             arguments, environment, folder, release=release, **{"stdout": stdout, "stderr": stderr, **streams}
         )
     finally:
         os.close(stdout)
         os.close(stderr)
-    return Started(process, await read_pipe(out), await read_pipe(err))
+    return RunningCommand(process, await read_pipe(out), await read_pipe(err))
 
 
 async def run_relay(
@@ -152,12 +152,12 @@ async def run_relay(
     return await started.ended()
 
 
-def completed(
+def run_relay_sync(
     arguments: Sequence[str], environment: Mapping[str, str], release: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Runs a command in the current folder and blocks until it ends, as `subprocess.run` does."""
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
-        code = Forked(
+        code = ForkedProcess(
             arguments, environment, Path.cwd(), stdout=out.fileno(), stderr=err.fileno(), release=release
         ).wait()
         out.seek(0)
@@ -176,9 +176,9 @@ async def read_pipe(descriptor: int) -> asyncio.StreamReader:
 @functools.cache
 def _warm(release: Path | None) -> socket.socket:
     if release:
-        argv = [release / ".venv/bin/python", "-m", "tests.support.warm_release", release]
+        argv = [release / ".venv/bin/python", "-m", "tests.support.forkserver_release", release]
     else:
-        argv = [sys.executable, "-m", "tests.support.warm"]
+        argv = [sys.executable, "-m", "tests.support.forkserver"]
     ours, theirs = socket.socketpair()
     with theirs:
         process = subprocess.Popen(

@@ -13,7 +13,7 @@ SECRET = "whsec_" + "QUJD" * 8
 DSN = "postgresql://relay:hunter2@127.0.0.1/app"
 
 Load = Callable[..., Settings]
-Refused = Callable[..., list[str]]
+LoadErrors = Callable[..., list[str]]
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def loaded(tmp_path: Path) -> Load:
 
 
 @pytest.fixture
-def refused(loaded: Load, tmp_path: Path) -> Refused:
+def refused(loaded: Load, tmp_path: Path) -> LoadErrors:
     """Return the lines of the error from loading the file or reading the secrets, without the folder."""
 
     def run(text: str | bytes, /, **environ: str) -> list[str]:

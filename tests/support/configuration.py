@@ -11,29 +11,31 @@ SINGLE = ""
 Groups = dict[str, dict[str, Any]]
 
 
-def named(dsns: Mapping[str, object]) -> dict[str, Any]:
+def named_databases(dsns: Mapping[str, object]) -> dict[str, Any]:
     """The section `databases` that names these databases. A value is a connection string, or a reference to one."""
     return {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}}
 
 
-def serving(dsns: Mapping[str, object], listed: Mapping[str, object] | None = None, **database: object) -> Groups:
+def database_settings(
+    dsns: Mapping[str, object], listed: Mapping[str, object] | None = None, **database: object
+) -> Groups:
     """The groups for a `SINGLE` database, or for these named ones and the section `databases.listed`.
 
     `database` has the keys that hold for each of them, such as `sleep_after_s`.
     """
     if SINGLE in dsns:
         return {"database": {**database, "dsn": dsns[SINGLE]}}
-    return {"database": database, "databases": named(dsns) | ({"listed": listed} if listed else {})}
+    return {"database": database, "databases": named_databases(dsns) | ({"listed": listed} if listed else {})}
 
 
-def referred(variables: dict[str, str], dsn: str) -> dict[str, str]:
+def dsn_reference(variables: dict[str, str], dsn: str) -> dict[str, str]:
     """Adds a connection string to `variables`, and returns a reference to it. A file may hold no password."""
     name = f"DSN_{len(variables)}"
     variables[name] = dsn
     return {"env": name}
 
 
-def merged(usual: Mapping[str, Mapping[str, object]], groups: Mapping[str, Mapping[str, object]]) -> Groups:
+def merge_groups(usual: Mapping[str, Mapping[str, object]], groups: Mapping[str, Mapping[str, object]]) -> Groups:
     """The groups of both. A key in `groups` replaces the usual one."""
     return {group: {**usual.get(group, {}), **groups.get(group, {})} for group in {**usual, **groups}}
 

@@ -9,7 +9,7 @@ from tests.support.databases import dbname, run
 QUERY = "SELECT name, dbname FROM tenants ORDER BY place"
 
 
-class Control:
+class ControlDatabase:
     """The database with the list."""
 
     def __init__(self, dsn: str) -> None:
@@ -27,8 +27,8 @@ class Control:
 
 
 @pytest.fixture
-async def control(several: Callable[..., dict[str, str]]) -> Control:
+async def control(several: Callable[..., dict[str, str]]) -> ControlDatabase:
     """An empty list in a database of the test's own."""
-    control = Control(several("control")["control"])
+    control = ControlDatabase(several("control")["control"])
     await control.create()
     return control

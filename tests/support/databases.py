@@ -16,7 +16,7 @@ PASSWORD = "hunter2-of-the-database"
 
 
 @contextlib.asynccontextmanager
-async def copy_of(postgres: Postgres, template: str, name: str) -> AsyncIterator[str]:
+async def temporary_database(postgres: Postgres, template: str, name: str) -> AsyncIterator[str]:
     """The DSN of a new database. It is dropped afterwards, or autovacuum would visit it during later measurements."""
     yield await asyncio.to_thread(postgres.create_database, name, template=template)
     await run(postgres.dsn(), f'DROP DATABASE "{name}" WITH (FORCE)')
@@ -55,13 +55,13 @@ async def insert(dsn: str, jobs: int = 1, *, entities: int = 0, topic: str = "or
     )
 
 
-def origins(arrivals: list[Arrival]) -> list[str]:
+def database_headers(arrivals: list[Arrival]) -> list[str]:
     """The header Relay-Database of each request."""
     return [each.headers["Relay-Database"] for each in arrivals]
 
 
 @dataclass
-class Silent:
+class SilentServer:
     """A server that accepts connections, and never answers."""
 
     dsn: str = ""
@@ -75,9 +75,9 @@ class Silent:
 
 
 @contextlib.asynccontextmanager
-async def silent_server() -> AsyncIterator[Silent]:
+async def silent_server() -> AsyncIterator[SilentServer]:
     """Listens while the context is open."""
-    silent = Silent()
+    silent = SilentServer()
 
     def accept(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         silent.connections.append(writer)

@@ -18,7 +18,7 @@ import pytest
 from tests.support.guard import program_guard
 
 #: The bare machine's programs that tests use. tools/bare.sh fails if it lacks one.
-BARE = (
+BASE_PROGRAMS = (
     *("bash", "env", "make", "sh", "timeout", "xargs"),
     *("awk", "cat", "cut", "echo", "grep", "head", "sed", "sort", "tail", "tee", "tr", "wc"),
     *("basename", "chmod", "cp", "dirname", "gzip", "ls", "mkdir", "mktemp", "mv", "rm", "stat", "tar", "touch"),
@@ -45,31 +45,31 @@ def find(name: str) -> Path | None:
     return Path(place) if place and Path(place).exists() else None
 
 
-def program(name: str) -> str:
+def require(name: str) -> str:
     """Returns what `find` does. Raises FileNotFoundError if the machine lacks the program."""
     if not (place := find(name)):
         raise FileNotFoundError(f"{name} is not installed (Debian: apt-get install {PACKAGES.get(name, name)})")
     return str(place)
 
 
-def unavailable(reason: str) -> NoReturn:
+def skip_or_fail(reason: str) -> NoReturn:
     """Skips the test. Under CI, where nobody reads a skip, it fails."""
     if os.environ.get("CI"):
         pytest.fail(reason, pytrace=False)
     pytest.skip(reason)
 
 
-def link_bare(folder: Path) -> None:
+def link_base_programs(folder: Path) -> None:
     """Makes an empty folder the guard's."""
     folder.chmod(0o755)  # root starts servers as `nobody`
     (folder / "python3").symlink_to(Path(sys.executable).resolve())
-    _link(folder, BARE)
+    _link(folder, BASE_PROGRAMS)
 
 
 @contextlib.contextmanager
-def only(folder: Path, needed: Iterable[str]) -> Iterator[None]:
+def allow_only(folder: Path, needed: Iterable[str]) -> Iterator[None]:
     """Turns the guard on, with the bare machine's programs and the needed ones."""
-    links = _link(folder, set(needed) - set(BARE))
+    links = _link(folder, set(needed) - set(BASE_PROGRAMS))
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv(program_guard.VARIABLE, str(folder))

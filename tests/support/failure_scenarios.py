@@ -25,7 +25,7 @@ OK, HANGS, RESETS = Reply(204), Reply("hangs"), Reply("resets")
 _FAULTS = {"hangs": ErrorClass.DEADLINE, "resets": ErrorClass.READ}
 
 
-def result_of(reply):
+def to_send_result(reply):
     """Returns what the sender makes of a `Reply`, whose status may also be an error class."""
     if isinstance(reply.status, str):
         return RequestError(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
@@ -46,12 +46,12 @@ def steady(every_s: float, until_s: float, *, entities: int = 0, is_bad: bool = 
     return [Insert(n * every_s, is_bad, n % entities if entities else None) for n in range(int(until_s / every_s))]
 
 
-def by_chance(every_s: float, until_s: float, rng: random.Random, *, is_bad: bool = False) -> list[Insert]:
+def random_inserts(every_s: float, until_s: float, rng: random.Random, *, is_bad: bool = False) -> list[Insert]:
     return [Insert(rng.uniform(0, until_s), is_bad) for _ in range(int(until_s / every_s))]
 
 
 @dataclass(frozen=True)
-class Trouble:
+class FailureScenario:
     """Every job gets `down` during the `outages`, and a bad one otherwise gets `bad` until `bad_until_s`.
 
     The receiver fails the share `flaky` of the other requests with 500. It takes `quota` jobs in each `period_s`, and
@@ -76,10 +76,10 @@ class Trouble:
         return self.outages[-1][1] if self.outages else self.bad_until_s
 
 
-class Troubled:
+class SimulatedReceiver:
     """A receiver with a trouble. It knows a job by its position among the inserts."""
 
-    def __init__(self, trouble: Trouble, seed: int) -> None:
+    def __init__(self, trouble: FailureScenario, seed: int) -> None:
         self.trouble = trouble
         #: When each job got its requests, and when it was first accepted.
         self.requests_s: list[list[float]] = [[] for _ in trouble.inserts]
@@ -122,7 +122,7 @@ class Troubled:
         waits_s = [min(at_s, end_s) - job.at_s for job, at_s in jobs if not job.is_bad]
         return sum(waits_s) / len(waits_s)
 
-    def most_requests_of_bad_job(self) -> int:
+    def max_bad_job_requests(self) -> int:
         jobs = zip(self.trouble.inserts, self.requests_s, strict=True)
         return max((len(requests) for job, requests in jobs if job.is_bad), default=0)
 
@@ -134,26 +134,28 @@ REPLIES = (
     HANGS,
     RESETS,
 )
-TWINS_END_S = 1_800
+COMPARISON_END_S = 1_800
 
 
-def for_twins(seed: int, every_s: float, gap_s: float = 40) -> dict[str, Trouble]:
+def comparison_scenarios(seed: int, every_s: float, gap_s: float = 40) -> dict[str, FailureScenario]:
     """The troubles in which healthy jobs must not be later with early tries. One comes `every_s` on average.
 
     An outage that returns does so after `gap_s`.
     """
-    rng, until_s, found = random.Random(seed), TWINS_END_S - 300, {}
-    healthy = by_chance(every_s, until_s, rng)
+    rng, until_s, found = random.Random(seed), COMPARISON_END_S - 300, {}
+    healthy = random_inserts(every_s, until_s, rng)
     for reply in REPLIES:
         found |= {
-            f"one-{reply}": Trouble(healthy + burst(30, is_bad=True), bad=reply),
-            f"many-{reply}": Trouble(healthy + burst(30, 12, is_bad=True), bad=reply),
-            f"account-{reply}": Trouble(healthy + by_chance(8 * every_s, until_s, rng, is_bad=True), bad=reply),
-            f"all-{reply}": Trouble(healthy, reply, ((60, 660),)),
-            f"returns-{reply}": Trouble(healthy, reply, ((60, 500), (500 + gap_s, 900))),
+            f"one-{reply}": FailureScenario(healthy + burst(30, is_bad=True), bad=reply),
+            f"many-{reply}": FailureScenario(healthy + burst(30, 12, is_bad=True), bad=reply),
+            f"account-{reply}": FailureScenario(
+                healthy + random_inserts(8 * every_s, until_s, rng, is_bad=True), bad=reply
+            ),
+            f"all-{reply}": FailureScenario(healthy, reply, ((60, 660),)),
+            f"returns-{reply}": FailureScenario(healthy, reply, ((60, 500), (500 + gap_s, 900))),
         }
     for name, tells_wait in (("quota", False), ("quota-after", True)):
-        found[name] = Trouble(healthy, Reply(401), ((60, 660),), quota=180 / every_s, tells_wait=tells_wait)
+        found[name] = FailureScenario(healthy, Reply(401), ((60, 660),), quota=180 / every_s, tells_wait=tells_wait)
     return found
 
 

@@ -27,7 +27,7 @@ ACCOUNT = "relay@project.iam.gserviceaccount.com"
 TENANT = "11111111-1111-1111-1111-111111111111"
 CLIENT = "22222222-2222-2222-2222-222222222222"
 
-Answer = tuple[int, str]
+TokenResponse = tuple[int, str]
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Call:
     headers: Message
 
 
-class StandIn:
+class FakeTokenServer:
     """A token server. A test may set these, and `reset` restores them:
 
     - `lifetime_s`: of the tokens that it issues;
@@ -63,7 +63,7 @@ class StandIn:
     def reset(self) -> None:
         self.lifetime_s = 3600
         self.refusing = False
-        self.answer: Answer | None = None
+        self.answer: TokenResponse | None = None
         self.fixed: str | None = None
         self.calls: list[Call] = []
         self.issued: list[str] = []
@@ -97,14 +97,14 @@ class StandIn:
         self._server.shutdown()
         self._server.server_close()
 
-    def _describe(self, _call: Call) -> Answer | None:
+    def _describe(self, _call: Call) -> TokenResponse | None:
         """Answers a request that is not for a token."""
         return None
 
-    def _grant(self, call: Call) -> Answer:
+    def _grant(self, call: Call) -> TokenResponse:
         raise NotImplementedError
 
-    def _refuse(self, call: Call) -> Answer:
+    def _refuse(self, call: Call) -> TokenResponse:
         raise NotImplementedError
 
     def _issue(self, token: str | None = None) -> str:
@@ -112,7 +112,7 @@ class StandIn:
         self.issued.append(token)
         return token
 
-    def _respond(self, call: Call) -> Answer:
+    def _respond(self, call: Call) -> TokenResponse:
         if described := self._describe(call):
             return described
         with self._arrived:
@@ -152,7 +152,7 @@ class StandIn:
         threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
 
 
-class AwsStandIn(StandIn):
+class FakeAws(FakeTokenServer):
     """STS, as for IAM roles for service accounts. With `container_environment`, the agent of EKS Pod Identity.
 
     A test may set `access_key` and `secret_key`. The token is the session token.
@@ -176,7 +176,7 @@ class AwsStandIn(StandIn):
     def _common(self) -> dict[str, str]:
         return {"AWS_REGION": REGION, "AWS_ENDPOINT_URL_STS": f"http://127.0.0.1:{self.port}"}
 
-    def _grant(self, call: Call) -> Answer:
+    def _grant(self, call: Call) -> TokenResponse:
         action = call.fields.get("Action")
         proof = call.fields.get("WebIdentityToken") if action else call.headers["Authorization"]
         if action != "AssumeRole" and proof != self.token_file.read_text():
@@ -189,12 +189,12 @@ class AwsStandIn(StandIn):
         result = f"<{action}Result><Credentials>{fields}</Credentials></{action}Result>"
         return 200, f'<{action}Response xmlns="https://sts.amazonaws.com/doc/2011-06-15/">{result}</{action}Response>'
 
-    def _refuse(self, _call: Call) -> Answer:
+    def _refuse(self, _call: Call) -> TokenResponse:
         error = f"<Type>Sender</Type><Code>AccessDenied</Code><Message>Not authorized: {POD_TOKEN}</Message>"
         return 403, f"<ErrorResponse><Error>{error}</Error></ErrorResponse>"
 
 
-class GoogleStandIn(StandIn):
+class FakeGoogle(FakeTokenServer):
     """The metadata server. google-auth reads its address once, when it is imported, so a process has one of these.
 
     At /token, it also renews the token of a user's login.
@@ -204,7 +204,7 @@ class GoogleStandIn(StandIn):
     def environment(self) -> dict[str, str]:
         return dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), f"127.0.0.1:{self.port}")
 
-    def _describe(self, call: Call) -> Answer | None:
+    def _describe(self, call: Call) -> TokenResponse | None:
         if call.path != "/token" and call.headers["Metadata-Flavor"] != "Google":
             return 403, "Missing Metadata-Flavor:Google header."
         if call.path.endswith(("/identity", "/token")):
@@ -213,7 +213,7 @@ class GoogleStandIn(StandIn):
             return 200, json.dumps({"email": ACCOUNT, "aliases": ["default"], "scopes": []})
         return {"/": (200, ""), "/computeMetadata/v1/project/project-id": (200, "project")}.get(call.path, (404, ""))
 
-    def _grant(self, call: Call) -> Answer:
+    def _grant(self, call: Call) -> TokenResponse:
         if call.path.endswith("/token"):
             token = {"access_token": self._issue(), "expires_in": self.lifetime_s, "token_type": "Bearer"}
             return 200, json.dumps(token)
@@ -221,11 +221,11 @@ class GoogleStandIn(StandIn):
         parts = (json.dumps({"alg": "RS256"}), json.dumps(claims), f"signature {len(self.issued)}")
         return 200, self._issue(".".join(base64.urlsafe_b64encode(x.encode()).decode().rstrip("=") for x in parts))
 
-    def _refuse(self, _call: Call) -> Answer:
+    def _refuse(self, _call: Call) -> TokenResponse:
         return 403, f"Permission 'iam.serviceAccounts.getOpenIdToken' denied for {POD_TOKEN}"
 
 
-class AzureStandIn(StandIn):
+class FakeAzure(FakeTokenServer):
     """The token endpoint of Microsoft Entra, as for a workload identity. azure-identity insists on TLS."""
 
     def __init__(self, folder: Path) -> None:
@@ -246,14 +246,14 @@ class AzureStandIn(StandIn):
             "REQUESTS_CA_BUNDLE": str(self.ca_file),
         }
 
-    def _describe(self, call: Call) -> Answer | None:
+    def _describe(self, call: Call) -> TokenResponse | None:
         return None if call.path == f"/{TENANT}/oauth2/v2.0/token" else (404, "")
 
-    def _grant(self, call: Call) -> Answer:
+    def _grant(self, call: Call) -> TokenResponse:
         if call.fields.get("client_assertion") != self.token_file.read_text():
             return self._refuse(call)
         return 200, json.dumps({"access_token": self._issue(), "expires_in": self.lifetime_s, "token_type": "Bearer"})
 
-    def _refuse(self, _call: Call) -> Answer:
+    def _refuse(self, _call: Call) -> TokenResponse:
         description = f"AADSTS700213: No matching federated identity record found for {POD_TOKEN}."
         return 401, json.dumps({"error": "invalid_client", "error_description": description})

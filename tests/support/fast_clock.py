@@ -16,11 +16,11 @@ from typing import Any, TypeVar
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.support import outside
+from tests.support import external_tools
+from tests.support.environment import OPTIONS, new_sandbox
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.program import ended, environment_with
-from tests.support.surroundings import OPTIONS, new_sandbox
+from tests.support.program import environment_with, wait_for_exit
 from tests.support.waiting import eventually
 
 Result = TypeVar("Result")
@@ -42,10 +42,19 @@ async def on_fast_clock(
             await migrate(postgres.create_database("relay"), endpoints=endpoints)
         file, log = sandbox.path / "scenario", sandbox.path / "scenario.log"
         file.write_bytes(pickle.dumps((postgres.binaries, postgres.data_dir, scenario, arguments)))
-        argv = [str(outside.program("faketime")), "-m", "-f", f"+0 x{speed}", sys.executable, "-m", __name__, str(file)]
+        argv = [
+            str(external_tools.require("faketime")),
+            "-m",
+            "-f",
+            f"+0 x{speed}",
+            sys.executable,
+            "-m",
+            __name__,
+            str(file),
+        ]
         process = sandbox.start(argv, log=log, env=environment_with())
         try:
-            assert await ended(sandbox, process) == 0, log.read_text()[-5_000:]
+            assert await wait_for_exit(sandbox, process) == 0, log.read_text()[-5_000:]
         finally:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)  # faketime passes no signal on to its child
@@ -92,11 +101,11 @@ async def _run(binaries: Path, home: Path, scenario: Callable[..., Awaitable[Res
         postgres.data_dir = home
         postgres.start()
         installation = Installation(sandbox, sandbox.path, postgres.dsn("relay"), fresh=True)
-        installation.usual = {}
+        installation.base_settings = {}
         try:
             result = await scenario(installation, *arguments)
         except Exception as error:
-            error.add_note(installation.last_words())
+            error.add_note(installation.log_tails())
             raise
         for replica in installation.replicas:
             if not replica.logged("replica_started"):

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
+from tests.support.environment import POOLER
 from tests.support.installation import Installation
-from tests.support.surroundings import POOLER
 
 
 class _BehindPooler(Installation):

@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 
 from tests.support import stacks
 
-NUMBER = struct.Struct("i")
+INT_STRUCT = struct.Struct("i")
 
 
 def serve(modules: Iterable[str], main: Callable[[], object]) -> None:
@@ -57,9 +57,9 @@ def _supervise(channel: socket.socket, streams: list[int], main: Callable[[], ob
             os.close(stream)
         threading.Thread(target=_kill_when_closed, args=(channel, pid), daemon=True).start()
         with contextlib.suppress(ConnectionError):
-            channel.sendall(NUMBER.pack(pid))
+            channel.sendall(INT_STRUCT.pack(pid))
         status = os.waitpid(pid, 0)[1]
-        channel.sendall(NUMBER.pack(os.waitstatus_to_exitcode(status)))
+        channel.sendall(INT_STRUCT.pack(os.waitstatus_to_exitcode(status)))
     finally:
         os._exit(0)
 
@@ -82,7 +82,7 @@ def _become(request: dict[str, Any], streams: list[int], main: Callable[[], obje
         os.chdir(request["folder"])
         os.environ.clear()
         os.environ.update(request["environment"])
-        stacks.print_on_request()
+        stacks.install_dump_handler()
         sys.argv = ["relay", *request["arguments"]]
         main()
     except SystemExit as ending:

@@ -4,7 +4,7 @@ import pkgutil
 import runpy
 import sys
 
-from tests.support import forks
+from tests.support import forkserver_core
 
 if __name__ == "__main__":
     release = sys.argv[1]
@@ -14,4 +14,4 @@ if __name__ == "__main__":
         for package in ("cli", "runtime")
         for module in pkgutil.iter_modules([f"{release}/relay/{package}"], f"relay.{package}.")
     ]
-    forks.serve(modules, lambda: runpy.run_module("relay", run_name="__main__"))
+    forkserver_core.serve(modules, lambda: runpy.run_module("relay", run_name="__main__"))

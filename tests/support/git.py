@@ -3,14 +3,14 @@
 import subprocess
 from pathlib import Path
 
-from tests.support import outside
+from tests.support import external_tools
 
 
 def git(folder: Path, *arguments: str) -> bytes:
     """Returns git's output. If git fails, the test is skipped; under CI, where nobody reads a skip, it fails."""
     done = subprocess.run(["git", *arguments], cwd=folder, capture_output=True, check=False)
     if done.returncode:
-        outside.unavailable(
+        external_tools.skip_or_fail(
             f"needs a checkout with its whole history (`git fetch --unshallow`), and `git {' '.join(arguments)}` "
             f"says: {done.stderr.decode(errors='replace').strip()}"
         )

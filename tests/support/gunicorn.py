@@ -7,19 +7,19 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.support import outside
-from tests.support.ports import free_port, listens
+from tests.support import external_tools
+from tests.support.ports import free_port, wait_for_port
 
 
 @contextlib.asynccontextmanager
-async def four_workers(folder: Path, application: str, port: int = 0) -> AsyncIterator[int]:
+async def run_gunicorn(folder: Path, application: str, port: int = 0) -> AsyncIterator[int]:
     """Serves a WSGI application of `folder`, and yields its port. Requests wait for a worker in the socket's queue."""
     port = port or free_port()
     options = ("--workers=4", f"--bind=127.0.0.1:{port}", "--backlog=2048", f"--chdir={folder}", "--graceful-timeout=1")
-    argv = [outside.program("gunicorn"), *options, application]
+    argv = [external_tools.require("gunicorn"), *options, application]
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "gunicorn.log", stop_signal=signal.SIGTERM)
-        await listens(port)
+        await wait_for_port(port)
         try:
             yield port
         finally:

@@ -2,10 +2,10 @@
 
 from tests.support.receiver import Connection
 
-LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
+CLOSING_RESPONSE = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
 TOKEN = b'{"access_token": "abc"}'
 
 
-async def answer_and_close(connection: Connection) -> None:
+async def respond_and_close(connection: Connection) -> None:
     await connection.request()
-    await connection.write(LAST % (len(TOKEN), TOKEN))
+    await connection.write(CLOSING_RESPONSE % (len(TOKEN), TOKEN))

@@ -13,7 +13,7 @@ _BEAT = "UPDATE outbox.replica SET seen_at = now() WHERE seen_at BETWEEN now() -
 
 
 @contextlib.asynccontextmanager
-async def beating(*dsns: str) -> AsyncIterator[None]:
+async def keep_replicas_alive(*dsns: str) -> AsyncIterator[None]:
     """Keeps the live replicas of these databases alive, however long the test takes."""
 
     async def beat() -> None:

@@ -7,11 +7,11 @@ from typing import Any
 
 import httpx
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.telemetry.scrape import Scrape
 
 #: By destination and number. The endpoints are `ep.*`, and the unrouted jobs have the destination "".
-Numbers = dict[tuple[str, str], object]
+Counts = dict[tuple[str, str], object]
 
 STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
 _COLUMNS = {"Waiting": "backlog", "Dead": "dead"}
@@ -34,15 +34,15 @@ SELECT CASE WHEN destination LIKE 'ep.%' THEN 'ep.*' ELSE coalesce(destination, 
 """
 
 
-async def truth(connection: Connection) -> Numbers:
+async def query_counts(connection: Connection) -> Counts:
     cursor = await connection.execute(_TRUTH)
     columns = [each.name for each in cursor.description or ()][1:]
     return {(name, key): n for name, *row in await cursor.fetchall() for key, n in zip(columns, row, strict=True)}
 
 
-def of_json(status: Mapping[str, Any]) -> Numbers:
+def parse_json(status: Mapping[str, Any]) -> Counts:
     """Reads the output of `relay status --json`, or the response of the API. A lower bound equals no number."""
-    found: Numbers = {("", "unrouted"): _marked(status["unrouted"], more=status["unrouted_more"])}
+    found: Counts = {("", "unrouted"): _marked(status["unrouted"], more=status["unrouted_more"])}
     for view in status["destinations"]:
         each = view.get("status", view)
         for key in (*STATES, "later", "standing_lanes"):
@@ -53,7 +53,7 @@ def of_json(status: Mapping[str, Any]) -> Numbers:
     return found
 
 
-def of_text(text: str) -> Numbers:
+def parse_text(text: str) -> Counts:
     """Reads the output of `relay status`."""
     [table] = [each for each in text.split("\n\n") if each.startswith("DESTINATION")]
     head, *rows = (re.split("  +", line) for line in table.splitlines())
@@ -64,15 +64,15 @@ def of_text(text: str) -> Numbers:
     return found
 
 
-def of_overview(page: httpx.Response) -> Numbers:
+def parse_overview(page: httpx.Response) -> Counts:
     text = re.sub(r"At least ([\d,]+)", r"\1+", page.text)
     found = _of_unrouted(text, r"([\d,+]+) jobs have no destination")
-    return found | of_table(page, "Destinations")
+    return found | parse_table(page, "Destinations")
 
 
-def of_table(page: httpx.Response, caption: str) -> Numbers:
+def parse_table(page: httpx.Response, caption: str) -> Counts:
     """Reads a table of a page that has a row for each destination."""
-    found: Numbers = {}
+    found: Counts = {}
     for row in page.text.split(f">{caption}</caption>")[1].split("</table>")[0].split('scope="row">')[1:]:
         name = _plain(row.split("</th>")[0]).replace("All endpoints", "ep.*")
         cells = dict(re.findall(r'data-label="(\w+)"[^>]*>(.*?)</td>', row, re.DOTALL))
@@ -80,7 +80,7 @@ def of_table(page: httpx.Response, caption: str) -> Numbers:
     return found
 
 
-def of_databases(listed: Mapping[str, Any]) -> Numbers:
+def parse_databases(listed: Mapping[str, Any]) -> Counts:
     [database] = listed["databases"]
     return {
         (each["name"], key): _marked(each["backlog"][key], more=key in each["backlog"]["capped"])
@@ -90,10 +90,10 @@ def of_databases(listed: Mapping[str, Any]) -> Numbers:
     }
 
 
-def of_metrics(scrape: Scrape) -> Numbers:
+def parse_metrics(scrape: Scrape) -> Counts:
     keys = {f"relay_backlog_{key}": key for key in ("due", "later", "retrying", "scheduled", "blocked")}
     keys["relay_dead_letters"] = "dead"
-    found: Numbers = {
+    found: Counts = {
         (dict(labels)["destination"], keys[name]): value
         for (name, labels), value in scrape.series.items()
         if name in keys
@@ -104,18 +104,18 @@ def of_metrics(scrape: Scrape) -> Numbers:
     return found
 
 
-def of_chart(name: str, traffic: Mapping[str, Any]) -> Numbers:
+def parse_chart(name: str, traffic: Mapping[str, Any]) -> Counts:
     """Reads the newest step with a sample from the response of `/v1/traffic`."""
     step = [each for each in traffic["steps"] if each["sampled"]][-1]
     keys = {"waiting": "backlog", "dead": "dead"}
     return {(name, key): _marked(step[column], more=step["capped"]) for key, column in keys.items()}
 
 
-def lines_of(output: str) -> list[Any]:
+def parse_json_lines(output: str) -> list[Any]:
     return [json.loads(line) for line in output.splitlines()]
 
 
-def _of_unrouted(text: str, pattern: str) -> Numbers:
+def _of_unrouted(text: str, pattern: str) -> Counts:
     return {("", "unrouted"): _number(re.findall(pattern, text)[0])}
 
 

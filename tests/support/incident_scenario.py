@@ -12,17 +12,17 @@ import httpx
 import psycopg
 import pytest
 
-from tests.support import incident_surfaces as surfaces
+from tests.support import incident_counts as surfaces
 from tests.support.endpoints import installation as endpoints
 from tests.support.incident import DESTINATIONS
-from tests.support.incident_surfaces import Numbers
+from tests.support.incident_counts import Counts
 from tests.support.installation import Installation
 from tests.support.ports import free_port
-from tests.support.sink import ANSWER, Sink, listening
-from tests.support.table import Connection
-from tests.support.telemetry.scrape import Web
+from tests.support.queries import Connection
+from tests.support.sink import RESPONSE, Sink, listening
+from tests.support.telemetry.scrape import ReplicaClient
 from tests.support.waiting import eventually
-from tests.support.web.dashboard import TOKENS, log_in, site, site_of
+from tests.support.web.dashboard import TOKENS, log_in, multidb_site, site
 
 _ANSWER_S = 0.05
 _OF_ENDPOINT = """
@@ -44,7 +44,7 @@ class Incident:
 
     installation: Installation
     connection: Connection
-    web: Web
+    web: ReplicaClient
     dashboard: httpx.AsyncClient
     databases: httpx.AsyncClient
     patience_s: float
@@ -69,7 +69,7 @@ class Incident:
         """Polls the status of billing, since nothing signals a new count."""
 
         async def is_enough() -> object:
-            return enough(billing_in(await self.api("/status")))
+            return enough(billing_status(await self.api("/status")))
 
         await eventually(is_enough, within_s=self.patience_s, every_s=self.patience_s / 200)
 
@@ -79,16 +79,18 @@ class Incident:
 
     async def check_every_number(self) -> None:
         """Compares all surfaces with the table, in which nothing changes."""
-        true = await surfaces.truth(self.connection)
-        shown: dict[str, Callable[[], Awaitable[Numbers]]] = {
-            "status": lambda: _read(surfaces.of_text, self.relay("status")),
-            "status --json": lambda: _read(lambda out: surfaces.of_json(json.loads(out)), self.relay("status --json")),
-            "API": lambda: _read(surfaces.of_json, self.api("/status")),
-            "overview": lambda: _read(surfaces.of_overview, self.dashboard.get("/admin/")),
-            "metrics": lambda: _read(surfaces.of_metrics, self.web.scrape()),
-            "API of databases": lambda: _read(surfaces.of_databases, self.api("/databases", self.databases)),
+        true = await surfaces.query_counts(self.connection)
+        shown: dict[str, Callable[[], Awaitable[Counts]]] = {
+            "status": lambda: _read(surfaces.parse_text, self.relay("status")),
+            "status --json": lambda: _read(
+                lambda out: surfaces.parse_json(json.loads(out)), self.relay("status --json")
+            ),
+            "API": lambda: _read(surfaces.parse_json, self.api("/status")),
+            "overview": lambda: _read(surfaces.parse_overview, self.dashboard.get("/admin/")),
+            "metrics": lambda: _read(surfaces.parse_metrics, self.web.scrape()),
+            "API of databases": lambda: _read(surfaces.parse_databases, self.api("/databases", self.databases)),
             "list of databases": lambda: _read(
-                lambda page: surfaces.of_table(page, "Destinations in all databases"), self.databases.get("/admin/")
+                lambda page: surfaces.parse_table(page, "Destinations in all databases"), self.databases.get("/admin/")
             ),
         }
         for name, read in shown.items():
@@ -96,9 +98,9 @@ class Incident:
             assert len(found) >= 2 * len(DESTINATIONS), name
             assert found == {key: true[key] for key in found}, name
         for name in ("billing", "archive", "ep.*"):
-            found = surfaces.of_chart(name, await self.api(f"/traffic?destination={name}"))
+            found = surfaces.parse_chart(name, await self.api(f"/traffic?destination={name}"))
             assert found == {key: true[key] for key in found}
-        groups = surfaces.lines_of(await self.relay("dead groups --json"))
+        groups = surfaces.parse_json_lines(await self.relay("dead groups --json"))
         assert sum(each["jobs"] for each in groups) == true["archive", "dead"]
         cancelled = json.loads(await self.relay("job cancel --destination billing --dry-run --json"))
         assert cancelled["changed"] == true["billing", "waiting"]
@@ -123,7 +125,7 @@ class Incident:
         """Compares the size and the lateness of billing with what the table says about the time of their count."""
         for status in (json.loads(await self.relay("status --json")), await self.api("/status")):
             jobs, late_s = await self.then(datetime.fromisoformat(status["counted_at"]))
-            billing = billing_in(status)
+            billing = billing_status(status)
             outlook, parts = billing["outlook"], [billing[each] for each in _UNFINISHED]
             assert (outlook["jobs"], outlook["late_s"]) == pytest.approx((jobs, late_s), rel=0.05)
             assert (sum(parts), {*billing["capped"]} - {"done_per_s"}) == (outlook["jobs"], set())
@@ -131,7 +133,9 @@ class Incident:
             assert ("jobs_overdue", "billing") in {(each["code"], each["subject"]) for each in status["findings"]}
         assert "in about" in await self.relay("status")
         assert "in about" in (await self.dashboard.get("/admin/")).text
-        scrape = await self.web.scraped(lambda s: s.value("relay_backlog_lateness_seconds", destination="billing") > 0)
+        scrape = await self.web.wait_for_scrape(
+            lambda s: s.value("relay_backlog_lateness_seconds", destination="billing") > 0
+        )
         age_s = scrape.value("relay_sample_age_seconds") + scrape.value("relay_count_age_seconds")
         [(at,)] = await (await self.connection.execute("SELECT now() - %s * interval '1 s'", (age_s,))).fetchall()
         waiting = sum(scrape.value(f"relay_backlog_{each}", destination="billing") for each in ("due", "blocked"))
@@ -147,11 +151,11 @@ SELECT entity_key, idempotency_key FROM outbox.job
 """
 
 
-async def _read(parse: Callable[[Any], Numbers], shown: Awaitable[Any]) -> Numbers:
+async def _read(parse: Callable[[Any], Counts], shown: Awaitable[Any]) -> Counts:
     return parse(await shown)
 
 
-def billing_in(status: dict[str, Any]) -> dict[str, Any]:
+def billing_status(status: dict[str, Any]) -> dict[str, Any]:
     [found] = [each for view in status["destinations"] if (each := view.get("status", view))["name"] == "billing"]
     return found
 
@@ -159,7 +163,7 @@ def billing_in(status: dict[str, Any]) -> dict[str, Any]:
 def _answer_soon(sink: Sink, _head: bytes, _request: bytes) -> None:
     def answer() -> None:
         if not sink.transport.is_closing():
-            sink.transport.write(ANSWER)
+            sink.transport.write(RESPONSE)
 
     asyncio.get_running_loop().call_later(_ANSWER_S, answer)
 
@@ -167,14 +171,14 @@ def _answer_soon(sink: Sink, _head: bytes, _request: bytes) -> None:
 @contextlib.asynccontextmanager
 async def incident(installation: Installation, *, max_in_flight: int, patience_s: float) -> AsyncIterator[Incident]:
     """Starts everything on the filled database of `installation`, and waits for the first count."""
-    dsn, web = installation.dsn, Web(free_port())
+    dsn, web = installation.dsn, ReplicaClient(free_port())
     installation.environment["RELAY_WEB_PORT"] = str(web.port)
     async with (
         listening(_answer_soon) as port,
         await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
         site(dsn) as one,
         one.browser() as dashboard,
-        site_of({"main": dsn}) as several,
+        multidb_site({"main": dsn}) as several,
         several.browser() as databases,
     ):
         # An early try would deliver the waiting retries while the test compares their number.
@@ -190,5 +194,7 @@ async def incident(installation: Installation, *, max_in_flight: int, patience_s
         found = Incident(installation, connection, web, dashboard, databases, patience_s)
         await found.relay("pause billing --why outage")
         await installation.start()
-        await web.scraped(lambda s: "relay_backlog_due" in s.names and "relay_count_capped" not in s.names, patience_s)
+        await web.wait_for_scrape(
+            lambda s: "relay_backlog_due" in s.names and "relay_count_capped" not in s.names, patience_s
+        )
         yield found

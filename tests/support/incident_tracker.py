@@ -5,7 +5,7 @@ from relay.database.connection.pool import Database
 from relay.maintenance.incidents.tracker import IncidentTracker
 
 
-def tracker(database: Database, name: str = "") -> IncidentTracker:
+def make_tracker(database: Database, name: str = "") -> IncidentTracker:
     """Returns a tracker that opens or closes an incident at the second check."""
     settings = Settings.model_validate({"database": {"dsn": "dbname=unused"}, "defaults": {"failing_after_s": 1e-4}})
     return IncidentTracker(database, name, lambda: settings)
@@ -14,4 +14,4 @@ def tracker(database: Database, name: str = "") -> IncidentTracker:
 async def check_twice(database: Database, name: str = "") -> None:
     """Sends the events that the current findings call for."""
     for _ in range(2):
-        assert (await tracker(database, name).check()).status
+        assert (await make_tracker(database, name).check()).status

@@ -16,21 +16,21 @@ from typing import Any, Self
 
 from relay.local.sandbox import Sandbox
 from relay.model.fleet import HEARTBEAT_S
-from tests.support.command import Forked, can_fork, read_pipe, run_relay
-from tests.support.configuration import Groups, merged, write
-from tests.support.program import Done, Program, environment_with
-from tests.support.waiting import PATIENCE_S
-from tests.support.warm import HEARTBEAT
+from tests.support.command import ForkedProcess, can_fork, read_pipe, run_relay
+from tests.support.configuration import Groups, merge_groups, write
+from tests.support.forkserver import HEARTBEAT_VARIABLE
+from tests.support.program import CommandResult, Program, environment_with
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 SECRET = "whsec_" + "QUJD" * 8
 #: Retries come soon and timeouts late, so that a test neither waits long nor races a busy machine.
-PATIENT: Groups = {
+TEST_SETTINGS: Groups = {
     "replica": {"lease_s": 90, "drain_s": 80, "termination_grace_s": 90, "poll_s": 0.5},
     "retention": {"sweep_s": 0.5},
     "defaults": {"deadline_s": 60, "retry": {"base_s": 0.05, "factor": 2, "cap_s": 1}},
 }
 #: A part of `retry`, for a test that needs a failed job to wait for its planned time, however slow the machine is.
-UNTIL_DUE = {"early": False}
+NO_EARLY_TRIES = {"early": False}
 
 Event = dict[str, Any]
 
@@ -39,7 +39,7 @@ Event = dict[str, Any]
 class Replica:
     """One `relay run`. `events` are the events it has logged, `stray` all other lines."""
 
-    process: subprocess.Popen[bytes] | Forked
+    process: subprocess.Popen[bytes] | ForkedProcess
     name: str = ""
     events: list[Event] = field(default_factory=list)
     stray: list[str] = field(default_factory=list)
@@ -77,7 +77,7 @@ class Replica:
 
     async def event(self, name: str, **fields: object) -> Event:
         """Waits for an event with this name and these fields; raises AssertionError if the process ends without it."""
-        async with asyncio.timeout(PATIENCE_S), self._changed:
+        async with asyncio.timeout(WAIT_TIMEOUT_S), self._changed:
             await self._changed.wait_for(lambda: self._ended or self.logged(name, **fields))
         found = self.logged(name, **fields)
         assert found, f"the replica ended without logging {name} {fields}: {self.events} {self.stray}"
@@ -92,9 +92,9 @@ class Replica:
         _, _, rest = Path(f"/proc/{self.process.pid}/status").read_text().partition("VmHWM:")
         return int(rest.split()[0]) / 1024
 
-    async def cut_off(self, number: int = SIGTERM) -> None:
+    async def force_stop(self, number: int = SIGTERM) -> None:
         """Signals a stopping replica until it cuts off its requests, since it ignores a signal for a second."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not self.logged("stopping", at_once=True):
                 self.process.send_signal(number)
                 with contextlib.suppress(TimeoutError):
@@ -102,8 +102,8 @@ class Replica:
 
     async def ended(self) -> int:
         """Waits until the process and its log have ended; the exit code."""
-        code = await asyncio.to_thread(self.process.wait, PATIENCE_S)
-        async with asyncio.timeout(PATIENCE_S), self._changed:
+        code = await asyncio.to_thread(self.process.wait, WAIT_TIMEOUT_S)
+        async with asyncio.timeout(WAIT_TIMEOUT_S), self._changed:
             await self._changed.wait_for(lambda: self._ended)
         return code
 
@@ -143,7 +143,7 @@ class Installation:
         #: The pause between the heartbeats of a forked replica. Its row counts as alive for as long as usual.
         self.heartbeat_s = HEARTBEAT_S
         #: The settings that differ from the relay's defaults. A scenario or a benchmark empties this.
-        self.usual: Groups = PATIENT
+        self.base_settings: Groups = TEST_SETTINGS
         #: Whether early tries stay on although the test has delays of its own, unless it sets `retry.early`.
         self.keeps_early_tries = python == sys.executable
         #: Settings that `configure` adds to each configuration.
@@ -152,7 +152,7 @@ class Installation:
         #: The replica that was started last under each name.
         self.latest: dict[str, Replica] = {}
         #: What the commands printed.
-        self.said: list[str] = []
+        self.outputs: list[str] = []
         self.environment = environment_with(RELAY_CONFIG=str(folder / "relay.yaml"), SECRET=SECRET)
         self._python = python
         self._sandbox = sandbox
@@ -175,9 +175,9 @@ class Installation:
     def _content(
         self, destinations: Mapping[str, Mapping[str, object]], groups: Mapping[str, Mapping[str, object]]
     ) -> Groups:
-        groups = merged(self.groups, groups)
+        groups = merge_groups(self.groups, groups)
         database = {} if "databases" in groups else {"dsn": self.dsn}
-        content = merged({"database": database, **self.usual}, groups)
+        content = merge_groups({"database": database, **self.base_settings}, groups)
         if content.get("replica", {}).get("drain_s", 0) is None:
             del content["replica"]["drain_s"]
         for group in (content.get("defaults", {}), content.get("endpoints", {})):
@@ -197,18 +197,18 @@ class Installation:
         """What all replicas have printed so far."""
         return "".join(replica.log for replica in self.replicas)
 
-    def last_words(self) -> str:
+    def log_tails(self) -> str:
         """The end of the log of each latest replica, for the message of a failure."""
         return "\n".join(f"{name}: {replica.log[-1500:]}" for name, replica in self.latest.items())
 
-    async def command(self, *arguments: str, within_s: float | None = PATIENCE_S) -> Done:
+    async def command(self, *arguments: str, within_s: float | None = WAIT_TIMEOUT_S) -> CommandResult:
         """Runs a relay command until it ends."""
         async with asyncio.timeout(within_s):
             if self._forks():
-                done = Done(*await run_relay(arguments, self.environment, Path.cwd(), self.release))
+                done = CommandResult(*await run_relay(arguments, self.environment, Path.cwd(), self.release))
             else:
                 done = await Program(self._sandbox, self.environment, python=self._python).run(*arguments)
-        self.said += [done.output, done.error]
+        self.outputs += [done.output, done.error]
         return done
 
     async def succeed(self, *arguments: str) -> str:
@@ -244,7 +244,7 @@ class Installation:
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
-        environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT: str(self.heartbeat_s)}
+        environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT_VARIABLE: str(self.heartbeat_s)}
         if name in self._own_files:
             environment["RELAY_CONFIG"] = str(self._own_files[name])
         if shell:
@@ -253,7 +253,7 @@ class Installation:
         elif self._forks() and self.module == "relay":
             with log.open("ab") as output:
                 both = output.fileno()
-                process = Forked(
+                process = ForkedProcess(
                     arguments, environment, self._sandbox.path, stdout=both, stderr=both, release=self.release
                 )
         else:
@@ -280,8 +280,8 @@ class Installation:
     async def close(self) -> None:
         """Kills all replicas. Raises AssertionError if one has logged a bug, or if any output contains the secret."""
         await self.kill_all()
-        self.said += [json.dumps(replica.events, ensure_ascii=False) for replica in self.replicas]
-        assert not any(SECRET.removeprefix("whsec_") in each for each in self.said)
+        self.outputs += [json.dumps(replica.events, ensure_ascii=False) for replica in self.replicas]
+        assert not any(SECRET.removeprefix("whsec_") in each for each in self.outputs)
         for replica in self.replicas:
             assert replica.stray == [], replica.stray
             for bug in ("lane_healed", "loop_crashed", "attempt_crashed", "outcomes_not_written"):

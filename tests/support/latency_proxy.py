@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 
 from relay.local.sandbox import Sandbox, log_tail
-from tests.support.ports import accepts, free_port
+from tests.support.ports import free_port, is_listening
 from tests.support.program import environment_with
 from tests.support.proxies.tcp import TcpProxy
 from tests.support.waiting import eventually_sync
@@ -17,7 +17,7 @@ from tests.support.waiting import eventually_sync
 _WINDOW = 256
 
 
-class Distance(TcpProxy):
+class LatencyProxy(TcpProxy):
     """Delays all data, and the end of a connection, by half of `round_trip_ms` in each direction."""
 
     def __init__(self, to: int, port: int, round_trip_ms: float) -> None:
@@ -51,7 +51,7 @@ class Distance(TcpProxy):
 
 
 @contextlib.contextmanager
-def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
+def add_latency(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
     """Yields a port of 127.0.0.1 from which the port `to` is at least so far away; `to` itself for 0 ms."""
     if not round_trip_ms:
         yield to
@@ -61,7 +61,7 @@ def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
     argv = [sys.executable, "-m", __name__, str(to), str(port), str(round_trip_ms)]
     proxy = sandbox.start(argv, log=log, env=environment_with())
     try:
-        eventually_sync(lambda: accepts(port) or proxy.poll() is not None, "the proxy")
+        eventually_sync(lambda: is_listening(port) or proxy.poll() is not None, "the proxy")
         assert proxy.poll() is None, log_tail(log)
         yield port
     finally:
@@ -69,7 +69,7 @@ def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
 
 
 async def _serve(to: str, port: str, round_trip_ms: str) -> None:
-    async with Distance(int(to), int(port), float(round_trip_ms)):
+    async with LatencyProxy(int(to), int(port), float(round_trip_ms)):
         await asyncio.Event().wait()
 
 

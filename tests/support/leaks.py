@@ -7,11 +7,11 @@ from urllib.parse import quote
 
 import httpx
 
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 from tests.support.web.dashboard import form_token, log_in
 
 
-def forms(secret: str) -> Iterator[str]:
+def secret_encodings(secret: str) -> Iterator[str]:
     """The secret as text and as programs write it."""
     data = secret.encode()
     yield from (secret, data.hex(), quote(secret, safe=""), json.dumps(secret)[1:-1])
@@ -31,7 +31,7 @@ async def read_pages(origin: str, jobs: list[int]) -> list[str]:
     """Returns the responses of the dashboard and the API to an administrator."""
     said = []
     token = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
-    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=PATIENCE_S) as browser:
+    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=WAIT_TIMEOUT_S) as browser:
         said.append((await browser.post("/admin/login", data={"token": ADMIN_TOKEN})).text)
         assert (await log_in(browser, ADMIN_TOKEN)).status_code == 303
         assert form_token(await browser.get("/admin/"))

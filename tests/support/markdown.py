@@ -65,6 +65,6 @@ def _cells(row: str) -> list[str]:
     return [cell.strip() for cell in row.strip("|").split("|")]
 
 
-def tracked() -> list[Path]:
+def tracked_files() -> list[Path]:
     """The files that git knows."""
     return [ROOT / name for name in git(ROOT, "ls-files", "-z").decode().split("\0") if name]

@@ -7,8 +7,8 @@ from typing import Any, Self
 import httpx
 
 from relay.local.sandbox import Sandbox
-from tests.support.conda import from_conda_forge
-from tests.support.ports import accepts, free_port
+from tests.support.conda import install_from_conda
+from tests.support.ports import free_port, is_listening
 from tests.support.waiting import eventually
 
 PACKAGE = "meilisearch==1.5.1"
@@ -37,10 +37,12 @@ class Meilisearch:
         places = [f"--db-path={self._folder / 'data'}", f"--dump-dir={self._folder / 'dumps'}"]
         options = [f"--http-addr=127.0.0.1:{self._port}", f"--master-key={MASTER_KEY}", "--no-analytics"]
         log = self._folder / "meilisearch.log"
-        self.process = self._sandbox.start([str(from_conda_forge(PACKAGE) / "meilisearch"), *places, *options], log=log)
+        self.process = self._sandbox.start(
+            [str(install_from_conda(PACKAGE) / "meilisearch"), *places, *options], log=log
+        )
         with contextlib.suppress(TimeoutError):
-            await eventually(lambda: accepts(self._port) or self.process.poll() is not None, within_s=90)
-        assert accepts(self._port), log.read_text()
+            await eventually(lambda: is_listening(self._port) or self.process.poll() is not None, within_s=90)
+        assert is_listening(self._port), log.read_text()
 
     def kill(self) -> None:
         """Sends SIGKILL and waits."""

@@ -19,14 +19,14 @@ from dataclasses import dataclass
 import pytest
 from psycopg import sql
 
-from tests.support.configuration import serving
+from tests.support.configuration import database_settings
 from tests.support.databases import connected
 from tests.support.endpoints.installation import enable
 from tests.support.engine.jobs import Jobs
+from tests.support.environment import POOLER
 from tests.support.installation import SECRET, Installation, Replica
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection, until
 
 MODES = ("single", "endpoint", "several", "sleeping", "run")
 #: The name of the tests' database among several.
@@ -91,7 +91,7 @@ class Mode:
         await replica.event("replica_started")
         return replica
 
-    async def go_on(self) -> None:
+    async def restart_if_run(self) -> None:
         """Lets the relay find a job that has become due since `start`. A replica needs no help, but a run has ended."""
         if self.name == "run":
             await self.installation.replicas[-1].ended()
@@ -107,7 +107,7 @@ class Mode:
         """What a command that changes jobs needs to find the tests' database."""
         return ("--database", NAME) if self.name == "several" else ()
 
-    async def rest(self) -> None:
+    async def wait_until_asleep(self) -> None:
         """If the database can sleep, waits until every replica has let go of it."""
         if self.name == "sleeping":
             await until(
@@ -128,7 +128,7 @@ async def mode(
         connections = [connection]
         if request.param == "several":
             other = several("other")
-            installation.groups = serving({**other, NAME: installation.dsn})
+            installation.groups = database_settings({**other, NAME: installation.dsn})
             connections.append(await stack.enter_async_context(connected(other["other"])))
         elif request.param == "sleeping":
             installation.groups = {"database": SLEEPING}

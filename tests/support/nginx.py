@@ -3,7 +3,7 @@
 import contextlib
 
 from relay.local.sandbox import Sandbox, log_tail
-from tests.support import outside
+from tests.support import external_tools
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
@@ -37,7 +37,7 @@ async def nginx(folder, location, http="", certificate=None):
     port = free_port()
     tls = f" ssl; ssl_certificate {certificate}; ssl_certificate_key {certificate}" if certificate else ""
     (folder / "nginx.conf").write_text(_NGINX.format(port=port, tls=tls, location=location, http=http))
-    argv = [outside.program("nginx"), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
+    argv = [external_tools.require("nginx"), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "nginx.log")
         # nginx writes this file once it listens.

@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.support.cache import CACHE, filled
+from tests.support.cache import CACHE, ensure_cached
 
 PACKAGES = (
     "pg@8",
@@ -25,4 +25,4 @@ def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path
         npm = ["npm", "install", "--no-save", "--no-package-lock", "--no-audit", "--no-fund"]
         subprocess.run([*npm, "--prefix", folder, *packages], capture_output=True, check=True)
 
-    return filled(CACHE / f"npm-{name}", install, version="\n".join(packages)) / "node_modules"
+    return ensure_cached(CACHE / f"npm-{name}", install, version="\n".join(packages)) / "node_modules"

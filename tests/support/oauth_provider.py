@@ -51,7 +51,7 @@ class _Clients(RequestValidator):  # type: ignore[misc]
 
 
 @dataclass
-class Provider:
+class OAuthProvider:
     """Gives tokens that are valid for `expires_in` seconds; `tokens` are those given, with their end."""
 
     expires_in: int = 3600

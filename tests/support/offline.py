@@ -15,7 +15,7 @@ def has_only_loopback() -> bool:
     return [each["ifname"] for each in json.loads(up) if each] == ["lo"]
 
 
-def start_again_offline() -> NoReturn:
+def reexec_offline() -> NoReturn:
     """Replaces this process with the same command in a new network namespace, which has only loopback."""
     # Others than root need a user namespace for that.
     as_user = [] if os.geteuid() == 0 else ["--map-current-user", "--keep-caps"]
@@ -23,6 +23,6 @@ def start_again_offline() -> NoReturn:
     os.execvp("unshare", ["unshare", "--net", *as_user, *with_loopback, sys.executable, *sys.orig_argv[1:]])  # noqa: S606
 
 
-def foreign_variables() -> list[str]:
+def cloud_and_proxy_variables() -> list[str]:
     """The variables that could lead a library to the developer's own credentials or proxies."""
     return [name for name in os.environ if name.startswith(_FOREIGN) or name.lower().endswith("_proxy")]

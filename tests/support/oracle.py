@@ -46,7 +46,7 @@ class Recorded(Protocol):
     status: int | None
 
 
-def seen(arrivals: Iterable[Recorded]) -> list[Request]:
+def from_arrivals(arrivals: Iterable[Recorded]) -> list[Request]:
     """Reads the headers of what the recording receiver got. Each destination needs a path of its own."""
     return [
         Request(
@@ -112,7 +112,7 @@ def overlaps(requests: Iterable[Request]) -> list[tuple[Request, Request]]:
     return pairs
 
 
-def faults(requests: Iterable[Request], committed: Iterable[int] = ()) -> list[str]:
+def find_violations(requests: Iterable[Request], committed: Iterable[int] = ()) -> list[str]:
     """A sentence for each breach of the three rules."""
     requests = list(requests)
     return [

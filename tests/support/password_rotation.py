@@ -10,7 +10,7 @@ from psycopg import sql
 USER = "relay_rotated"
 
 
-class Rotation:
+class PasswordRotation:
     """A user whose password is in a file, and the server that asks for it."""
 
     def __init__(self, admin: psycopg.Connection, file: Path) -> None:
@@ -46,7 +46,7 @@ class Rotation:
 
 
 @contextmanager
-def rotating(database: str, file: Path) -> Iterator[Rotation]:
+def rotating_password(database: str, file: Path) -> Iterator[PasswordRotation]:
     """A new user with the role outbox_relay, whose password is in `file`. The server trusts all other users."""
     with psycopg.connect(database, autocommit=True) as admin:
         [[access]] = admin.execute("SHOW hba_file").fetchall()
@@ -54,7 +54,7 @@ def rotating(database: str, file: Path) -> Iterator[Rotation]:
         Path(access).write_text(f"host all {USER} 127.0.0.1/32 scram-sha-256\n{before}")
         admin.execute("SELECT pg_reload_conf()")
         admin.execute(f"CREATE ROLE {USER} LOGIN IN ROLE outbox_relay".encode())
-        rotation = Rotation(admin, file)
+        rotation = PasswordRotation(admin, file)
         file.write_text(rotation.change())
         yield rotation
         Path(access).write_text(before)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.support import outside
+from tests.support import external_tools
 from tests.support.ports import free_port
 
 
@@ -32,7 +32,7 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     )
     access.write_text("host all all 127.0.0.1/32 trust\n")
     log = sandbox.path / f"pgpool-{port}.log"
-    argv = [outside.program("pgpool"), "-n", "-f", str(settings), "-a", str(access)]
+    argv = [external_tools.require("pgpool"), "-n", "-f", str(settings), "-a", str(access)]
     process = sandbox.start(argv, log=log, as_nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/{server['dbname']}"

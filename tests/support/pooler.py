@@ -11,7 +11,7 @@ import psycopg
 from relay.database.schema.upgrade import build_script
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
-from tests.support import outside
+from tests.support import external_tools
 from tests.support.ports import free_port
 from tests.support.waiting import eventually_sync
 
@@ -57,7 +57,7 @@ def pgbouncer(
         # Reconnect to a restarted database after 1 s instead of 15 s.
         f"server_login_retry = 1\nmax_client_conn = 500\n{further}"
     )
-    argv = [outside.program("pgbouncer"), str(settings)]
+    argv = [external_tools.require("pgbouncer"), str(settings)]
     server = sandbox.start(argv, log=sandbox.path / f"pgbouncer-{port}.log", as_nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/pooled"
@@ -69,7 +69,7 @@ def pgbouncer(
         sandbox.untrack(server)
 
 
-async def left_behind(dsn: str) -> list[list[str]]:
+async def leaked_session_state(dsn: str) -> list[list[str]]:
     """Returns what a new session would not have, for each of the two behind a pooler with TWO_SESSIONS."""
     async with (
         await psycopg.AsyncConnection.connect(dsn) as one,

@@ -32,15 +32,15 @@ def free_port() -> int:
     raise OSError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
 
 
-def accepts(port: int) -> bool:
+def is_listening(port: int) -> bool:
     """Whether a server accepts connections at this port of 127.0.0.1."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-async def listens(port: int) -> None:
+async def wait_for_port(port: int) -> None:
     """Waits until a server accepts connections at this port of 127.0.0.1."""
-    await eventually(lambda: asyncio.to_thread(accepts, port), f"a server at port {port}", every_s=0.05)
+    await eventually(lambda: asyncio.to_thread(is_listening, port), f"a server at port {port}", every_s=0.05)
 
 
 def _is_free(port: int) -> bool:
@@ -52,7 +52,7 @@ def _is_free(port: int) -> bool:
     return True
 
 
-def one_port(*hosts: str) -> list[socket.socket]:
+def listen_on_same_port(*hosts: str) -> list[socket.socket]:
     """Returns a listening socket on each of these addresses, all with the same port."""
     while True:
         with contextlib.ExitStack() as stack:

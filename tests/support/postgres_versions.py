@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.conda import from_conda_forge
+from tests.support.conda import install_from_conda
 
 #: From this `server_version` on, standard_conforming_strings is always on, and escape_string_warning is gone.
 ONLY_STANDARD_STRINGS = 190_000
@@ -14,4 +14,4 @@ def binaries(major: str) -> Path | None:
     if major == "embedded":
         return None
     debian = Path(f"/usr/lib/postgresql/{major}/bin")
-    return debian if debian.exists() else from_conda_forge(f"postgresql={PINNED.get(major, major)}")
+    return debian if debian.exists() else install_from_conda(f"postgresql={PINNED.get(major, major)}")

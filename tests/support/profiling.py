@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 
 
-def calls(work: Callable[[], object]) -> int:
+def count_calls(work: Callable[[], object]) -> int:
     """The calls that `work` makes, built-in ones included, after a first run that fills the caches."""
     work()
     with cProfile.Profile() as profile:

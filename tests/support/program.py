@@ -21,7 +21,7 @@ def environment_with(**variables: str) -> dict[str, str]:
 
 
 @dataclass(frozen=True)
-class Done:
+class CommandResult:
     """A finished command."""
 
     code: int
@@ -51,9 +51,9 @@ class Program:
 
     async def succeed(self, *arguments: str) -> None:
         """Runs a command, which prints to the log and must succeed."""
-        assert await ended(self.sandbox, self.start(*arguments)) == 0, self.log.read_text()[-2000:]
+        assert await wait_for_exit(self.sandbox, self.start(*arguments)) == 0, self.log.read_text()[-2000:]
 
-    async def run(self, *arguments: str) -> Done:
+    async def run(self, *arguments: str) -> CommandResult:
         """Runs a command in the current folder, and returns what it printed."""
         process = await asyncio.create_subprocess_exec(
             *self._argv(arguments),
@@ -64,13 +64,13 @@ class Program:
         )
         output, error = await process.communicate()
         assert process.returncode is not None
-        return Done(process.returncode, output.decode(), error.decode())
+        return CommandResult(process.returncode, output.decode(), error.decode())
 
     def _argv(self, arguments: tuple[str, ...]) -> list[str]:
         return [self.python, "-m", self.module, *(("-c", str(self.file)) if self.file else ()), *arguments]
 
 
-async def ended(sandbox: Sandbox, process: subprocess.Popen[bytes]) -> int:
+async def wait_for_exit(sandbox: Sandbox, process: subprocess.Popen[bytes]) -> int:
     """Waits for a process of the sandbox to end; its exit code."""
     code = await asyncio.to_thread(process.wait)
     sandbox.untrack(process)

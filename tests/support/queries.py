@@ -11,7 +11,7 @@ from psycopg.rows import TupleRow
 from tests.support.waiting import eventually
 
 #: Empties a migrated database.
-EMPTY = Path(__file__).with_name("empty.sql").read_bytes()
+RESET_SQL = Path(__file__).with_name("empty.sql").read_bytes()
 _JOBS = "SELECT destination, status, count(*), sum(attempts) FROM outbox.job GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100"
 
 Connection = psycopg.AsyncConnection[TupleRow]

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 
 from relay import __version__
 from relay.rules.requests.headers import valid_traceparent, valid_tracestate
-from tests.support.sink import ANSWER, Sink, parts
+from tests.support.sink import RESPONSE, Sink, split_request
 from tests.support.waiting import eventually
 
 #: The first line, the headers in order, and the body.
@@ -14,7 +14,7 @@ Request = tuple[bytes, list[tuple[str, str]], bytes]
 
 
 @dataclass
-class Wire:
+class RawRecorder:
     """The URL of a sink that was given `take`, and the requests that arrived."""
 
     url: str = ""
@@ -22,8 +22,8 @@ class Wire:
 
     def take(self, sink: Sink, _head: bytes, request: bytes) -> None:
         """Records the request, and answers 204."""
-        self.requests.append(parts(request))
-        sink.transport.write(ANSWER)
+        self.requests.append(split_request(request))
+        sink.transport.write(RESPONSE)
 
     def has(self, *jobs: int) -> bool:
         """Whether each of these jobs has arrived."""

@@ -18,7 +18,7 @@ from aiohttp import web
 from relay.model.destination import Destination
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-UNSENDABLE = 2**24  # bytes; larger than all buffers between the sender and a receiver that does not read
+OVERSIZED_BYTES = 2**24  # bytes; larger than all buffers between the sender and a receiver that does not read
 HEADERS = [("Content-Type", "application/json"), ("User-Agent", "outbox-relay/test")]
 
 
@@ -66,7 +66,7 @@ class Arrival:
         return self.headers["Idempotency-Key"]
 
 
-Answer = Callable[[Arrival], Awaitable[web.StreamResponse]]
+Responder = Callable[[Arrival], Awaitable[web.StreamResponse]]
 
 
 async def accept(_arrival: Arrival) -> web.StreamResponse:
@@ -74,7 +74,7 @@ async def accept(_arrival: Arrival) -> web.StreamResponse:
     return web.Response(status=204)
 
 
-def status(number: int, **headers: str) -> Answer:
+def status(number: int, **headers: str) -> Responder:
     """An answer with this status for every request; `Retry_After="5"` becomes the header `Retry-After: 5`."""
 
     async def answer(_arrival: Arrival) -> web.StreamResponse:
@@ -123,7 +123,7 @@ class Connection:
 Handler = Callable[[Connection], Awaitable[None]]
 
 
-def answering(*segments: bytes) -> Handler:
+def respond_with(*segments: bytes) -> Handler:
     """A handler that reads one request, writes the segments and closes the connection."""
 
     async def handler(connection: Connection) -> None:
@@ -135,7 +135,7 @@ def answering(*segments: bytes) -> Handler:
     return handler
 
 
-async def keep_answering(connection: Connection) -> None:
+async def keep_responding(connection: Connection) -> None:
     """Respond with 200 to every request until the connection ends."""
     while True:
         await connection.request()
@@ -151,7 +151,7 @@ class Receiver:
     the end. With `cancels`, an answer is cancelled when its sender closes the connection.
     """
 
-    answer: Answer = accept
+    answer: Responder = accept
     port: int = 0
     host: str = "127.0.0.1"
     arrivals: list[Arrival] = field(default_factory=list)
@@ -292,7 +292,7 @@ class Receiver:
         await self._stack.aclose()
 
 
-def receiving(
+def raw_receiver(
     handler: Handler, *, tls: ssl.SSLContext | None = None, buffer_bytes: int | None = None, port: int = 0
 ) -> Receiver:
     """A receiver that runs `handler` for each connection. `buffer_bytes` limits what the kernel receives for it."""
@@ -303,7 +303,7 @@ def receiving(
 
 
 @contextlib.contextmanager
-def blocking(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
+def threaded_server(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
     """The port of a server in a thread. It passes one connection after the other to `converse`, and then closes it.
 
     It is for what a `Receiver` cannot do: act while the event loop is blocked, leave data unread, or send a TLS alert.
@@ -335,7 +335,7 @@ def blocking(converse: Callable[[socket.socket], None], secure: ssl.SSLContext |
 
 
 @contextlib.asynccontextmanager
-async def serving(handler: Handler, *listeners: socket.socket) -> AsyncIterator[None]:
+async def serve_sockets(handler: Handler, *listeners: socket.socket) -> AsyncIterator[None]:
     """Runs `handler` for each connection to these sockets, which stay open afterwards."""
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
-from tests.support.cache import CACHE, filled
-from tests.support.command import completed
+from tests.support.cache import CACHE, ensure_cached
+from tests.support.command import run_relay_sync
 from tests.support.git import git
 from tests.support.installation import Installation
 from tests.support.pythons import install
@@ -36,9 +36,9 @@ RELEASES = {
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}
 
 
-def installed(commit: str) -> Path:
+def install_release(commit: str) -> Path:
     """Returns a folder with the files of a release, and its `.venv`. Both are kept for the next run."""
-    return filled(CACHE / "releases" / commit, _install)
+    return ensure_cached(CACHE / "releases" / commit, _install)
 
 
 def _install(folder: Path) -> None:
@@ -56,17 +56,17 @@ def _environment(requirements: Path) -> Path:
         install(folder / "bin/python", "--require-hashes", "-r", requirements)
 
     digest = hashlib.sha256(requirements.read_bytes()).hexdigest()
-    return filled(CACHE / "releases" / f"venv-{digest[:12]}", create)
+    return ensure_cached(CACHE / "releases" / f"venv-{digest[:12]}", create)
 
 
-def installation_of(commit: str, sandbox: Sandbox, folder: Path, dsn: str, *, fresh: bool = True) -> Installation:
+def release_installation(commit: str, sandbox: Sandbox, folder: Path, dsn: str, *, fresh: bool = True) -> Installation:
     """Returns an installation whose commands and replicas are those of a release. Unless `fresh`, they are forked."""
-    release = installed(commit)
+    release = install_release(commit)
     old = Installation(sandbox, folder, dsn, python=str(release / ".venv" / "bin" / "python"), fresh=fresh)
     old.release = release
     old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
     if not fresh:
         # The first command waits for all the imports, which must not count against the time limit of a test's command.
-        done = completed(["--help"], old.environment, release)
+        done = run_relay_sync(["--help"], old.environment, release)
         assert done.returncode == 0, done.stderr
     return old

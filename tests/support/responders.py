@@ -8,13 +8,13 @@ from aiohttp import web
 from tests.support.receiver import Arrival, accept
 
 
-async def never(_arrival: Arrival) -> web.StreamResponse:
+async def never_respond(_arrival: Arrival) -> web.StreamResponse:
     """Keeps every request open."""
     await asyncio.Event().wait()
     raise AssertionError("the event is never set")
 
 
-class Hold:
+class ResponseBarrier:
     """Keeps the chosen requests open until `release`, and accepts the others at once."""
 
     def __init__(self, is_held: Callable[[Arrival], object] = lambda _arrival: True) -> None:
@@ -32,5 +32,5 @@ class Hold:
 
 
 def first_attempt_of(*jobs: int) -> Callable[[Arrival], bool]:
-    """Chooses the first attempts of these jobs for a `Hold`."""
+    """Chooses the first attempts of these jobs for a `ResponseBarrier`."""
     return lambda arrival: arrival.sequence in jobs and arrival.headers["Relay-Attempt"] == "1"

@@ -1,6 +1,6 @@
 """Jobs as an outage leaves them. Only `insert_planned` writes the columns that releases before 1.12 do not know."""
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 _INSERT = """INSERT INTO outbox.job (topic, destination, tenant, entity_key, payload)
              SELECT %s, %s, %s, %s, '{}' FROM generate_series(1, %s) RETURNING id"""
@@ -46,16 +46,16 @@ async def insert_waiting(
     async with connection.transaction():
         cursor = await connection.execute(_INSERT, (topic, None if tenant else "shop", tenant, lane, jobs))
         ids = [id_ for (id_,) in await cursor.fetchall()]
-        await let_wait(connection, ids, status=status, attempts=attempts)
+        await put_in_backoff(connection, ids, status=status, attempts=attempts)
     return ids
 
 
-async def let_wait(connection: Connection, ids: list[int], *, status: int = 500, attempts: int = 3) -> None:
+async def put_in_backoff(connection: Connection, ids: list[int], *, status: int = 500, attempts: int = 3) -> None:
     """Changes pending jobs as if they had failed with `status` minutes ago, and were due in an hour."""
     await connection.execute(_FAIL, {"ids": ids, "attempts": attempts, "status": status})
 
 
-async def let_recover(connection: Connection, ids: list[int]) -> None:
-    """Like `let_wait`, but the first job is due. Its delivery causes early tries of the others in every mode."""
-    await let_wait(connection, ids)
+async def stage_recovery(connection: Connection, ids: list[int]) -> None:
+    """Like `put_in_backoff`, but the first job is due. Its delivery causes early tries of the others in every mode."""
+    await put_in_backoff(connection, ids)
     await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", ids[:1])

@@ -13,7 +13,7 @@ import pytest
 
 TIERS = ("tests/stress/", "tests/release/")
 #: These test the scenarios' helpers. They run with the unit tests, so they are not scenarios.
-HELPER_TESTS = "tests/stress/checks/"
+HELPER_TESTS = "tests/stress/helper_tests/"
 #: These end a hang, unless a scenario has a limit of its own.
 TIMEOUTS_S = {"short": 1800, "full": 4 * 3600}
 

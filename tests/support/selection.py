@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import macos, outside
+from tests.support import external_tools, macos
 
 NOT_CORE = {"long", "needs", "slow", "timed"}
 #: The other tiers exist to use further tools, which `.ci/with` installs.
-GUARDED = ("tests/unit", "tests/integration", "tests/system", "tests/promises", "tests/stress/checks")
+GUARDED = ("tests/unit", "tests/integration", "tests/system", "tests/guarantees", "tests/stress/helper_tests")
 #: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
 VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
 #: Tests of whole replicas often wait, so it takes four workers to fill two cores.
@@ -49,7 +49,7 @@ def _is_core(node: Node) -> bool:
 
 
 def _guard(node: Node, needed: Iterable[str] = ()) -> AbstractContextManager[None]:
-    return outside.only(node.config.stash[_PROGRAMS], needed) if _is_guarded(node) else nullcontext()
+    return external_tools.allow_only(node.config.stash[_PROGRAMS], needed) if _is_guarded(node) else nullcontext()
 
 
 def _is_linux() -> bool:
@@ -82,7 +82,7 @@ def pytest_configure(config: pytest.Config) -> None:
     folder = tempfile.TemporaryDirectory(prefix="outbox-relay-programs-")
     config.add_cleanup(folder.cleanup)
     config.stash[_PROGRAMS] = Path(folder.name)
-    outside.link_bare(Path(folder.name))
+    external_tools.link_base_programs(Path(folder.name))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -124,9 +124,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.skip("needs Linux")
     for name in _needed(item):
         try:
-            outside.program(name)
+            external_tools.require(name)
         except FileNotFoundError as error:
-            outside.unavailable(str(error))
+            external_tools.skip_or_fail(str(error))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -13,7 +13,7 @@ from relay.config import Settings
 from relay.config.sections import Section
 
 
-def described_schema() -> dict[str, Any]:
+def schema_with_descriptions() -> dict[str, Any]:
     """Returns the schema."""
     schema, waiting = Settings.model_json_schema(), Section.__subclasses__()
     while waiting:

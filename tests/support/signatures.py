@@ -2,7 +2,7 @@
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from tests.support.loading import Load
+from tests.support.config_loading import Load
 
 SECRET = "8f742231b10e8888abcd99yyyzzz85a5"
 JOB = Job(
@@ -11,7 +11,7 @@ JOB = Job(
 )  # fmt: skip
 
 
-def configured(loaded: Load, *signatures: str, more: str = "") -> Destination:
+def signing_destination(loaded: Load, *signatures: str, more: str = "") -> Destination:
     """A destination with these signatures; `{env: K}` is SECRET."""
     text = f"destinations: {{shop: {{url: 'https://shop.example', signatures: [{', '.join(signatures)}]{more}}}}}"
     [destination] = loaded(text, K=SECRET).resolved_destinations()

@@ -16,14 +16,14 @@ import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-from tests.support.tls import Served, key_shares, served, server_context
+from tests.support.tls import TlsServerProtocol, key_shares, server_context, wrap_tls
 
-ANSWER = b"HTTP/1.1 204 No Content\r\n\r\n"
-ANSWER_WITH_LENGTH = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
-LAST_ANSWER = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
+RESPONSE = b"HTTP/1.1 204 No Content\r\n\r\n"
+RESPONSE_WITH_LENGTH = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
+CLOSING_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 
 #: Gets the connection, on which it writes the answer; the head in lower case; and the whole request as it was sent.
-Take = Callable[["Sink", bytes, bytes], None]
+RequestHandler = Callable[["Sink", bytes, bytes], None]
 
 
 class Sink(asyncio.Protocol):
@@ -32,7 +32,7 @@ class Sink(asyncio.Protocol):
     `at_s` is when the last bytes arrived, by the monotonic clock. `is_new` holds until a request has been taken.
     """
 
-    def __init__(self, take: Take) -> None:
+    def __init__(self, take: RequestHandler) -> None:
         self.at_s = 0.0
         self.is_new = True
         self._take = take
@@ -69,7 +69,7 @@ def header(head: bytes, name: bytes) -> bytes:
     return head[start + len(name) + 3 : head.index(b"\r\n", start + 2)].strip() if start >= 0 else b""
 
 
-def parts(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
+def split_request(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
     """The first line, the headers in order, and the body. Split by hand, so that no library hides what was in them."""
     head, _, body = request.partition(b"\r\n\r\n")
     first, *lines = head.split(b"\r\n")
@@ -77,10 +77,12 @@ def parts(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
 
 
 @contextlib.asynccontextmanager
-async def listening(take: Take, tls: ssl.SSLContext | None = None, *, backlog: int = 1024) -> AsyncIterator[int]:
+async def listening(
+    take: RequestHandler, tls: ssl.SSLContext | None = None, *, backlog: int = 1024
+) -> AsyncIterator[int]:
     """Calls `take` for each request to a port of 127.0.0.1, and yields the port."""
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: served(Sink(take), tls), "127.0.0.1", 0, backlog=backlog)
+    server = await loop.create_server(lambda: wrap_tls(Sink(take), tls), "127.0.0.1", 0, backlog=backlog)
     with contextlib.closing(server):
         yield server.sockets[0].getsockname()[1]
 
@@ -97,7 +99,7 @@ class Counter:
 
     def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
         transport = sink.transport
-        if sink.is_new and isinstance(transport, Served):
+        if sink.is_new and isinstance(transport, TlsServerProtocol):
             self.handshakes += 1
             self.resumed += transport.resumed
             self.hello = transport.hello
@@ -106,7 +108,7 @@ class Counter:
             return
         self.requests += 1
         self.keys.add(header(head, b"idempotency-key"))
-        answer = LAST_ANSWER if head.startswith(b"post /close") else ANSWER_WITH_LENGTH
+        answer = CLOSING_RESPONSE if head.startswith(b"post /close") else RESPONSE_WITH_LENGTH
         if self._delay_s:
             asyncio.get_running_loop().call_later(self._delay_s, transport.write, answer)
         else:
@@ -121,7 +123,7 @@ class Counter:
         return b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
 
 
-def allow_all_files() -> None:
+def raise_open_file_limit() -> None:
     """Raises the soft limit of open files, since a receiver has the other end of thousands of connections."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -144,7 +146,7 @@ def main() -> None:
     tls = None
     if arguments.certificate:
         tls = server_context(arguments.certificate, resumes=arguments.resumes)
-        allow_all_files()
+        raise_open_file_limit()
     asyncio.run(serve(arguments.delay_ms, tls))
 
 

@@ -11,17 +11,17 @@ SIGNAL = signal.SIGUSR2
 END = "end of the stacks\n"
 
 
-def of_tasks() -> str:
+def format_tasks() -> str:
     """Returns a line for each place at which tasks of the running event loop wait, with their number."""
     places = Counter(map(_place, asyncio.all_tasks()))
     return "".join(f"{tasks:4} {place}\n" for place, tasks in sorted(places.items()))
 
 
-def print_on_request() -> None:
+def install_dump_handler() -> None:
     """Makes this process print its stacks and then END to its standard error, whenever it gets SIGNAL."""
 
     def print_tasks() -> None:
-        os.write(2, f"{of_tasks()}{END}".encode())
+        os.write(2, f"{format_tasks()}{END}".encode())
 
     def on_signal(*_: object) -> None:
         try:

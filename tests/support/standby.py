@@ -9,17 +9,17 @@ from dataclasses import dataclass
 import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.support.distance import distant
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
+from tests.support.latency_proxy import add_latency
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.postgres_versions import binaries
 from tests.support.waiting import eventually_sync
 
 _STREAMING = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = %s"
 
 
 @dataclass
-class Pair:
+class ReplicationPair:
     """A primary, and the standby that follows it. `far_ports` has the port at which each is reached by the other."""
 
     primary: Postgres
@@ -59,7 +59,7 @@ class Pair:
 
 
 @contextmanager
-def pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[Pair]:
+def replication_pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[ReplicationPair]:
     """Both servers, streaming; with `synchronous` every commit that asks for it waits for the standby's disk."""
     # A crash of the primary must not forget what the standby has: these two keep their promises.
     options = {**OPTIONS, "fsync": "on", "full_page_writes": "on", "hot_standby": "on", "wal_keep_size": "64MB"}
@@ -69,7 +69,10 @@ def pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[Pair]:
         Postgres(one, binaries=binaries(MAJOR), options=options, tcp=True) as primary,
     ):
         standby = Postgres(two, binaries=primary.binaries, options=options, tcp=True)
-        with distant(one, primary.port, round_trip_ms) as there, distant(two, standby.port, round_trip_ms) as back:
+        with (
+            add_latency(one, primary.port, round_trip_ms) as there,
+            add_latency(two, standby.port, round_trip_ms) as back,
+        ):
             _copy(there, standby, two)
             standby.start(standby=True)
             try:
@@ -77,7 +80,7 @@ def pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[Pair]:
                     with psycopg.connect(primary.dsn(), autocommit=True) as connection:
                         _make_synchronous(connection)
                 _await_streaming(primary, "sync" if synchronous else "async")
-                yield Pair(primary, standby, {primary: there, standby: back})
+                yield ReplicationPair(primary, standby, {primary: there, standby: back})
             finally:
                 standby.stop()
 
@@ -108,6 +111,6 @@ def _copy(port: int, standby: Postgres, sandbox: Sandbox) -> None:
     sandbox.untrack(child)
 
 
-async def fail_over(pair: Pair) -> None:
-    """`Pair.fail_over`, without holding up the test's loop."""
+async def fail_over(pair: ReplicationPair) -> None:
+    """`ReplicationPair.fail_over`, without holding up the test's loop."""
     await asyncio.to_thread(pair.fail_over)

@@ -41,12 +41,12 @@ def key_shares(hello: bytes) -> list[str]:
     return [_GROUPS.get(group, str(group)) for group, _ in entries(shares)]
 
 
-def served(above: asyncio.Protocol, context: ssl.SSLContext | None) -> asyncio.Protocol:
+def wrap_tls(above: asyncio.Protocol, context: ssl.SSLContext | None) -> asyncio.Protocol:
     """`above`, with TLS if there is a context."""
-    return above if context is None else Served(above, context)
+    return above if context is None else TlsServerProtocol(above, context)
 
 
-class Served(asyncio.Protocol, asyncio.Transport):
+class TlsServerProtocol(asyncio.Protocol, asyncio.Transport):
     """The server's side of TLS, below a protocol that only writes. It takes less CPU time than asyncio's.
 
     A client that begins without TLS is served without it, so a benchmark can ask for counts at no cost.

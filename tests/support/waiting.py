@@ -7,12 +7,12 @@ from collections.abc import Callable
 from typing import Any
 
 #: This ends a hang. It is far above what a wait takes on a busy machine.
-PATIENCE_S = 60.0
+WAIT_TIMEOUT_S = 60.0
 _EVERY_S = 0.02
 
 
 async def eventually(
-    look: Callable[[], Any], what: str = "", *, within_s: float | None = PATIENCE_S, every_s: float = _EVERY_S
+    look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
     """Calls `look`, which may be async, until its result is true, and returns that result.
 
@@ -32,7 +32,7 @@ async def eventually(
 
 
 def eventually_sync(
-    look: Callable[[], Any], what: str = "", *, within_s: float | None = PATIENCE_S, every_s: float = _EVERY_S
+    look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
     """`eventually` for code that has no event loop."""
     began_s = time.monotonic()

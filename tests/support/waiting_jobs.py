@@ -1,6 +1,6 @@
 """Many jobs that wait, and the buffers that replicas read beside them."""
 
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 _ADD = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, run_at, scheduled_at)
@@ -37,7 +37,7 @@ async def deliver(connection: Connection, name: str, jobs: int) -> None:
         await connection.execute(statement, {"name": name, "jobs": jobs})
 
 
-async def buffers(connection: Connection) -> int:
+async def buffers_read(connection: Connection) -> int:
     """The buffers of the relay's tables and indexes that all sessions have reported, which may take them 10 s."""
     [(read,)] = await rows(connection, _READ)
     return int(read)

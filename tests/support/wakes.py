@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # A deferred trigger fires at the commit, so its NOTIFY follows all others of its transaction.
 _MARK_COMMITS = """

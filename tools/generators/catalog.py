@@ -29,7 +29,7 @@ async def snapshot(dsn: str) -> str:
     return "".join("\t".join(map(str, row)) + "\n" for row in sorted(rows))
 
 
-def of_migrations() -> str:
+def render_catalog() -> str:
     """Returns that text for a new database that has all migrations."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
         dsn = postgres.create_database("snapshot")
@@ -37,7 +37,7 @@ def of_migrations() -> str:
         return asyncio.run(snapshot(dsn))
 
 
-def objects_of_migrations() -> str:
+def render_objects() -> str:
     """Returns the text of objects.txt: each object, the migration that creates it, and the one that drops it or 0."""
     lives, alive = [], {}
     with (
@@ -61,7 +61,7 @@ def objects_of_migrations() -> str:
     return "".join("\t".join(map(str, each)) + "\n" for each in sorted(lives))
 
 
-def history_of_migrations() -> str:
+def render_history() -> str:
     """Returns the text of history.txt: each definition's hashes, its first migration, and the one that ends it or 0."""
     lives, alive = [], {}
     with (

@@ -11,8 +11,8 @@ import click
 
 from relay.cli.main import main
 from relay.web.admin.openapi import document
-from tests.support.pages import ROOT
-from tests.support.web.routes import FORMS, LOOK, is_for_endpoints
+from tests.support.markdown import ROOT
+from tests.support.web.routes import FORMS, PAGES, is_for_endpoints
 
 PAGE = ROOT / "docs/operate/dashboard.md"
 _TABLE = re.compile(r"(<!-- table: surfaces -->\n).*?\n(?=\n)", re.DOTALL)
@@ -29,7 +29,7 @@ def changes(command: click.Command = main, name: str = "relay") -> Iterator[tupl
             yield from changes(each, f"{name} {word}")
 
 
-def surfaces() -> list[tuple[str, str, str, str]]:
+def table_rows() -> list[tuple[str, str, str, str]]:
     """Returns each command, its routes in the API and on the dashboard, and `yes` for a dry run; empty if missing."""
     paths = document()["paths"]
     api = {path: item["post"] for path, item in paths.items() if "post" in item and not is_for_endpoints(path)}
@@ -42,7 +42,7 @@ def surfaces() -> list[tuple[str, str, str, str]]:
 def table() -> str:
     """Returns the table in Markdown."""
     head = "| Command | API: `POST /admin/api…` | Dashboard | Dry run |\n|---|---|---|---|\n"
-    return head + "\n".join(f"| {' | '.join(row)} |" for row in surfaces())
+    return head + "\n".join(f"| {' | '.join(row)} |" for row in table_rows())
 
 
 def _paths(name: str, among: Any) -> list[str]:
@@ -58,7 +58,7 @@ def _dry_run(name: str, command: click.Command, api: dict[str, Any]) -> str:
     """Returns `yes` if the command, each of its routes and each of its forms have a dry run and take a reason."""
     options = {each.name for each in command.params}
     bodies = [str(api[path]["requestBody"]) for path in _paths(name, api)]
-    previews = {each.path.removesuffix("/new") for each in LOOK if each.changes}
+    previews = {each.path.removesuffix("/new") for each in PAGES if each.changes}
     everywhere = (
         {"dry_run", "why"} <= options
         and all("dry_run" in body and "why" in body for body in bodies)
@@ -67,7 +67,7 @@ def _dry_run(name: str, command: click.Command, api: dict[str, Any]) -> str:
     return "yes" if everywhere else ""
 
 
-def written() -> str:
+def render_page() -> str:
     """Returns the page with the current table."""
     page, found = _TABLE.subn(lambda mark: f"{mark[1]}{table()}\n", PAGE.read_text())
     assert found == 1

@@ -8,6 +8,6 @@ from tests.support.chart.matrix import MATRIX
 FILE = ROOT / "tests/release/chart/golden.yaml"
 
 
-def rendered() -> str:
+def render() -> str:
     """Every object, by kind and name."""
     return yaml.safe_dump_all(Helm4().render(MATRIX["one destination"]), sort_keys=False, width=120)

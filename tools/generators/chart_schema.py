@@ -10,7 +10,7 @@ from typing import Any
 from relay.rules.matching.filter_syntax import OPERATORS
 from relay.text.durations import DURATION_PATTERN
 from tests.support.chart.helm import CHART
-from tests.support.settings_schema import described_schema
+from tests.support.settings_schema import schema_with_descriptions
 
 Schema = dict[str, Any]
 
@@ -70,7 +70,7 @@ _ELSEWHERE = {
 
 def definitions() -> Schema:
     """The chart's definitions of a reference, a destination, the databases and everything else in relay.yaml."""
-    tree = described_schema()
+    tree = schema_with_descriptions()
     levels = tree["$defs"]
     mounted = _one_of(secretKeyRef=_KEY_OF, configMapKeyRef=_KEY_OF)
     databases = _level(levels["DatabasesSection"], levels, ("databases",))

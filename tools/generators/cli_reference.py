@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import click
 
 from relay.cli import main
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 PAGE = ROOT / "docs/reference/cli.md"
 
@@ -39,7 +39,7 @@ _RELAY_COMPLETE=fish_source relay | source            # in ~/.config/fish/comple
 """
 
 
-def manual() -> str:
+def render_cli_reference() -> str:
     """Returns the page for all commands as Markdown."""
     exit_codes = "\n".join(line for line in (main.__doc__ or "").splitlines() if line.startswith("|"))
     pages = [f"## `{path}`\n\n```text\n{text}\n```\n" for path, text in _pages(main.main, None, "relay")]

@@ -8,7 +8,7 @@ import click
 from relay.cli.main import main
 
 
-def outline() -> str:
+def render_stubs() -> str:
     """Returns the content of the file."""
     lines = (line for name, command in main.commands.items() for line in _lines(name, command))
     return "".join(json.dumps({key: value for key, value in line.items() if value}) + "\n" for line in lines)

@@ -31,7 +31,7 @@ def _rows() -> Iterator[str]:
         yield f"| `{group}` | `{stage}` | {commit} | {length} | {result} |\n"
 
 
-def written() -> str:
+def render_page() -> str:
     """Returns the page with the current table."""
     page, found = _TABLE.subn(lambda mark: mark[1] + _HEADER + "".join(_rows()), PAGE.read_text(encoding="utf-8"))
     assert found == 1
@@ -44,7 +44,7 @@ def main() -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         # Tests in other stages may be reading the page, so replace it atomically.
         draft = PAGE.with_suffix(".tmp")
-        draft.write_text(written(), encoding="utf-8")
+        draft.write_text(render_page(), encoding="utf-8")
         draft.replace(PAGE)
 
 

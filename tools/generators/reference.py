@@ -6,8 +6,8 @@ from typing import Any
 
 from relay.config import Settings
 from relay.config.value_types import YEAR_S
-from tests.support.pages import ROOT, inline_code, table
-from tests.support.settings_schema import described_schema
+from tests.support.markdown import ROOT, inline_code, table
+from tests.support.settings_schema import schema_with_descriptions
 
 PAGE = ROOT / "docs/reference/configuration.md"
 
@@ -180,7 +180,7 @@ Row = tuple[str, str, str, str]
 
 def reference() -> str:
     """Return the page as Markdown."""
-    schema = described_schema()
+    schema = schema_with_descriptions()
     sections = schema["$defs"]
     parts = [_INTRODUCTION]
     for name in dict.fromkeys(["destinations", "defaults", *schema["properties"]]):
@@ -204,13 +204,13 @@ def _linked(text: str) -> str:
     return re.sub(r"\bdocs/([\w/-]+\.md)", r"[\1](../\1)", text)
 
 
-def everyday() -> set[str]:
+def common_settings() -> set[str]:
     """Return the settings that the page of a small deployment lists; those of a destination have no section."""
     return {key for row in table("docs/deploy/small.md", "setting") for key in inline_code(row[0])}
 
 
 def _table(rows: Iterator[Row], section: str) -> str:
-    marked, above = everyday(), "" if section in {"", "defaults"} else f"{section}."
+    marked, above = common_settings(), "" if section in {"", "defaults"} else f"{section}."
     if not above:  # a destination has a `retention` of its own
         marked = {key for key in marked if key.partition(".")[0] not in Settings.model_fields}
     lines = [

@@ -12,16 +12,16 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import TenantScope
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
-from tests.support.beats import beating
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.postgres import Postgres
 from tests.support.repository import ROOT
-from tests.support.web.chromium import dashboard_window, enter, launched, tab
+from tests.support.web.chromium import dashboard_window, enter_portal, launch_chromium, portal_window
 from tests.support.web.dashboard import site
+from tests.support.web.incident import record_incident
 from tests.support.web.portal_history import portal_with_history
 from tests.support.web.seed import Seeded, record_traffic, seed
-from tests.support.web.story import record_incident
 
 IMAGES = ROOT / "docs" / "images"
 # The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.
@@ -41,7 +41,7 @@ _SAMPLE = "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES
 async def _dashboard(dsn: str, *statements: str) -> AsyncIterator[tuple[str, Seeded]]:
     """Seeds an empty database, changes it with the statements, and yields the origin of its dashboard."""
     await migrate(dsn)
-    async with connected(dsn) as connection, beating(dsn):
+    async with connected(dsn) as connection, keep_replicas_alive(dsn):
         seeded = await seed(connection)
         await record_traffic(connection)
         for statement in statements:
@@ -67,7 +67,7 @@ async def _incident(path: str, height: int, chromium: Browser, dsn: str, *, dark
     await migrate(dsn)
     async with (
         connected(dsn) as connection,
-        beating(dsn),
+        keep_replicas_alive(dsn),
         site(dsn) as dashboard,
         dashboard_window(chromium, dashboard.origin, dark=dark) as page,
     ):
@@ -103,9 +103,9 @@ async def _endpoint(chromium: Browser, dsn: str) -> bytes:
         connected(dsn) as connection,
         Database(dsn, name="screenshots") as database,
         portal_with_history(TenantScope(database, POLICY, "acme", "Ada"), connection) as history,
-        tab(chromium) as page,
+        portal_window(chromium) as page,
     ):
-        home = await enter(page, await history.link())
+        home = await enter_portal(page, await history.link())
         await page.goto(f"{home}/endpoints/{history.endpoint}")
         return await page.screenshot(full_page=True)
 
@@ -121,7 +121,7 @@ PICTURES = {
 
 
 async def _take_all(postgres: Postgres) -> dict[str, bytes]:
-    async with async_playwright() as playwright, launched(playwright.chromium) as chromium:
+    async with async_playwright() as playwright, launch_chromium(playwright.chromium) as chromium:
         return {
             name: await take(chromium, postgres.create_database(name.replace("-", "_")))
             for name, take in PICTURES.items()

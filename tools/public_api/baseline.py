@@ -54,7 +54,7 @@ def add(found: set[str], file: Path = FILE) -> int:
     return len(new)
 
 
-def removed(file: Path, since: str) -> list[str]:
+def find_removed(file: Path, since: str) -> list[str]:
     """Returns the lines that the list had in any commit after `since`, and lacks now. Comments may change."""
     options = ("--full-history", "--diff-merges=separate", "--patch", "--no-renames", "--no-color", "--format=")
     # A shallow checkout lacks `since`, so git fails there instead of showing a part of the history.
@@ -63,7 +63,7 @@ def removed(file: Path, since: str) -> list[str]:
     return sorted(set(ever) - set(file.read_text("utf-8").splitlines()))
 
 
-def unvisited(found: set[str]) -> list[str]:
+def find_uncovered(found: set[str]) -> list[str]:
     """Returns the commands with `--json` and the routes of which `found` has no key: nothing has called them."""
     visited = {entry.split(": ")[0].removeprefix("json ") for entry in found if entry.startswith("json ")}
     text = "\n".join(found)

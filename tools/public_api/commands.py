@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator
 
 import httpx
 
-from tests.support.command import Forked
-from tests.support.waiting import PATIENCE_S
-from tools.surfaces import shapes
-from tools.surfaces.outbox import SHOWN, Outbox
+from tests.support.command import ForkedProcess
+from tests.support.waiting import WAIT_TIMEOUT_S
+from tools.public_api import shapes
+from tools.public_api.outbox import DETAIL_JOBS, Outbox
 
 # `{name}` is the id of that job of the destination billing.
 BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --json", "sync --json")
@@ -23,7 +23,7 @@ READS = (
     "dead groups --json",
     "dead show {dead} --json",
     "job list --json",
-    *(f"job show {{{job}}} --payload --json" for job in SHOWN),
+    *(f"job show {{{job}}} --payload --json" for job in DETAIL_JOBS),
     "job show {held} --json",
     "status --json",
     "status search --json",
@@ -99,7 +99,9 @@ def keys(line: str, output: str) -> set[str]:
     """Returns the keys of the JSON that a command has printed."""
     name = re.sub(r" --(json|yes|why test)", "", line)
     return {
-        f"json relay {name}: {entry}" for each in output.splitlines() for entry in shapes.of_value(json.loads(each))
+        f"json relay {name}: {entry}"
+        for each in output.splitlines()
+        for entry in shapes.describe_value(json.loads(each))
     }
 
 
@@ -197,7 +199,7 @@ async def listen(outbox: Outbox) -> set[str]:
     reader, writer = os.pipe()
     with os.fdopen(reader) as output, _started(outbox, "listen --port 0 --json", writer):
         [url] = re.findall(r"http://[\d.:]+", await asyncio.to_thread(output.readline))
-        async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
+        async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
             await client.post(url, json={}, headers=headers | {"Relay-Sequence": "1", "Relay-Attempt": "1"})
         line = await _next_json(output)
     # The keys of `headers` are those of the request above.
@@ -205,10 +207,10 @@ async def listen(outbox: Outbox) -> set[str]:
 
 
 @contextlib.contextmanager
-def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[Forked]:
+def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[ForkedProcess]:
     """Starts a command that takes over the descriptor `output` for both streams; kills it at the end if it runs."""
     environment = outbox.installation.environment | variables
-    process = Forked(line.split(), environment, outbox.folder, stdout=output, stderr=output)
+    process = ForkedProcess(line.split(), environment, outbox.folder, stdout=output, stderr=output)
     os.close(output)
     try:
         yield process
@@ -222,5 +224,5 @@ async def _next_json(output: Iterable[str]) -> str:
     return await asyncio.to_thread(next, (line for line in output if line.startswith("{")), "")
 
 
-async def _ended(process: Forked) -> int:
+async def _ended(process: ForkedProcess) -> int:
     return await asyncio.to_thread(process.wait)

@@ -21,7 +21,7 @@ from relay.model.delivery import ErrorClass
 from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from relay.web.admin.openapi import document
 from tests.support.repository import ROOT
-from tools.surfaces import shapes
+from tools.public_api import shapes
 
 #: The Python names that the documentation gives to applications. All others are internal.
 DOCUMENTED = {
@@ -46,7 +46,7 @@ DOCUMENTED = {
     ),
 }
 #: The internal names that the scripts of released charts use, since a chart also runs with a later image.
-OF_CHARTS = {
+USED_BY_CHARTS = {
     "relay.config": ("load",),
     "relay.database.connection.identity": ("connect_blocking",),
     "relay.databases.directory": ("Directory",),
@@ -55,7 +55,7 @@ OF_CHARTS = {
 }
 
 
-def declared() -> set[str]:
+def collect_declared() -> set[str]:
     """Returns all surfaces that can be found without a database or a process."""
     finders = (_settings, _options, _demo, _log_events, _error_classes, _metrics, _api, _chart, _package, _python)
     return {entry for find in finders for entry in find()}
@@ -71,7 +71,7 @@ def commands(command: click.Command = main, name: str = "relay") -> Iterator[tup
 
 def _settings() -> Iterator[str]:
     schema = Settings.model_json_schema()
-    yield from (f"setting {entry}" for entry in shapes.of_schema(schema, schema))
+    yield from (f"setting {entry}" for entry in shapes.describe_schema(schema, schema))
     yield f"variable {FILE_VARIABLE}"
     yield from (f"variable {name}: {'.'.join(path)}" for name, path in setting_variables(Settings).items())
 
@@ -94,11 +94,11 @@ def _demo() -> Iterator[str]:
     """The demo takes too long to run here, so its summary is built from zeros."""
     zeros = {field.name: 0 for field in dataclasses.fields(Summary)}
     summary = Summary(**{**zeros, "latency_ms": Latency(0, 0), "postgres": ""})
-    yield from (f"json relay demo: {entry}" for entry in shapes.of_value(summary.as_json()))
+    yield from (f"json relay demo: {entry}" for entry in shapes.describe_value(summary.as_json()))
     with_tenants = dataclasses.replace(
         Counters().summary(), latency_ms=Latency(0, 0), latency_ms_in_outage=Latency(0, 0)
     )
-    yield from (f"json relay demo --tenants: {entry}" for entry in shapes.of_value(with_tenants.as_json()))
+    yield from (f"json relay demo --tenants: {entry}" for entry in shapes.describe_value(with_tenants.as_json()))
 
 
 def _log_events() -> Iterator[str]:
@@ -138,7 +138,7 @@ def _chart() -> Iterator[str]:
     # The keys below these are generated from the settings, which are listed already.
     for name in ("config", "destination", "filter"):
         schema["definitions"][name] = {}
-    yield from (f"chart value {entry}" for entry in shapes.of_schema(schema, schema))
+    yield from (f"chart value {entry}" for entry in shapes.describe_schema(schema, schema))
     for group in yaml.safe_load((chart / "rules/relay.yaml").read_text("utf-8"))["groups"]:
         yield from (f"chart alert {rule['alert']}" for rule in group["rules"] if "alert" in rule)
 
@@ -154,7 +154,7 @@ def _package() -> Iterator[str]:
 
 
 def _python() -> Iterator[str]:
-    for name in (f"{owner}.{name}" for owner, names in (DOCUMENTED | OF_CHARTS).items() for name in names):
+    for name in (f"{owner}.{name}" for owner, names in (DOCUMENTED | USED_BY_CHARTS).items() for name in names):
         try:
             found = pkgutil.resolve_name(name)
         except (ImportError, AttributeError):

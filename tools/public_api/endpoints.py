@@ -9,14 +9,14 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, failed, job
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, job, record_failure
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, site
-from tools.surfaces import commands, shapes
-from tools.surfaces.server import API
+from tools.public_api import commands, shapes
+from tools.public_api.server import API
 
 # `<name>` is the endpoint that the first line adds, and `<dead>` a new dead job of it that blocks its entity.
 # `<waiting>` is a new job that waits for a retry.
@@ -59,7 +59,7 @@ REQUESTS = (
 _PLACE = re.compile(r"<\w+>")
 
 
-async def of_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+async def collect_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
     """Runs each command and sends each request in a new database. Returns their codes and the keys of their JSON."""
     installation, found = Installation(sandbox, folder, postgres.create_database("surfaces_endpoints")), set[str]()
     await enable(installation)
@@ -67,27 +67,27 @@ async def of_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
         await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
         Receiver() as receiver,
         site(installation.dsn, endpoints=POLICY) as served,
-        served.program(TOKENS["admin"]) as client,
+        served.api_client(TOKENS["admin"]) as client,
     ):
         for line in (f"endpoint {each} --json" for each in COMMANDS):
-            done = await installation.command(*(await filled(line, connection, receiver)).split())
+            done = await installation.command(*(await fill_placeholders(line, connection, receiver)).split())
             found |= {f"exit relay {line}: {done.code}", *commands.keys(_PLACE.sub("ID", line), done.output)}
         for line in REQUESTS:
-            method, path, *body = (await filled(line, connection, receiver)).split(maxsplit=2)
+            method, path, *body = (await fill_placeholders(line, connection, receiver)).split(maxsplit=2)
             response = await client.request(method, API + path, json=json.loads(*body) if body else None)
             name = _PLACE.sub("ID", " ".join(line.split()[:2]))
             found.add(f"http {line}: {response.status_code}")
-            found |= {f"json {name}: {entry}" for entry in shapes.of_value(response.json())}
+            found |= {f"json {name}: {entry}" for entry in shapes.describe_value(response.json())}
     return found
 
 
-async def filled(line: str, connection: Connection, receiver: Receiver) -> str:
+async def fill_placeholders(line: str, connection: Connection, receiver: Receiver) -> str:
     """Returns the line with a value for each `<place>`, and inserts the jobs that it names."""
     for (name,) in await rows(connection, "SELECT name FROM outbox.endpoint"):
         line = line.replace("<name>", name)
     if "<dead>" in line:
         job_id = await job(connection, "acme", BLOCKING, entity_key=line)
-        await failed(connection, job_id)
+        await record_failure(connection, job_id)
         line = line.replace("<dead>", str(job_id))
     if "<waiting>" in line:
         line = line.replace("<waiting>", str(await job(connection, "acme", BACKING_OFF)))

@@ -7,23 +7,23 @@ import httpx
 import psycopg
 
 from relay.local.sandbox import Sandbox
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.databases import insert
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.queries import until
 from tests.support.receiver import Receiver
-from tests.support.table import until
-from tests.support.waiting import PATIENCE_S
-from tools.surfaces.commands import keys
-from tools.surfaces.outbox import WAKE_TOKEN
+from tests.support.waiting import WAIT_TIMEOUT_S
+from tools.public_api.commands import keys
+from tools.public_api.outbox import WAKE_TOKEN
 
 _BEFORE = ("migrate", "sync --json")
 _AFTER = ("job list --json", "pause shop --why test", "status --json", "operations --json", "job show 1")
 _VISIT = "INSERT INTO outbox.visit VALUES (true, now(), 'r1', '0', 300, '{shop}', false)"
 
 
-async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+async def collect_multidb(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
     """Runs the scenario with one database that works and one that does not exist."""
     dsns = {"north": postgres.create_database("surfaces_several"), "south": postgres.dsn("gone")}
     (folder / "databases").mkdir()
@@ -32,7 +32,7 @@ async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
     port = free_port()
     async with Receiver() as receiver:
         shop = {"url": receiver.url(), "topics": ["order.*"]}
-        installation.configure({"shop": shop}, databases=named(dsns), web={"port": port})
+        installation.configure({"shop": shop}, databases=named_databases(dsns), web={"port": port})
         try:
             found = await _run(installation, _BEFORE)
             await insert(dsns["north"])
@@ -57,7 +57,7 @@ async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
 async def _wake(port: int) -> set[str]:
     headers = {"Authorization": f"Bearer {WAKE_TOKEN}"}
     async with httpx.AsyncClient(
-        base_url=f"http://127.0.0.1:{port}", headers=headers, timeout=PATIENCE_S, trust_env=False
+        base_url=f"http://127.0.0.1:{port}", headers=headers, timeout=WAIT_TIMEOUT_S, trust_env=False
     ) as client:
         paths = ("/wake/north", "/wake/unknown", "/wake")
         return {f"http POST {path} with databases: {(await client.post(path)).status_code}" for path in paths}

@@ -4,27 +4,27 @@ from relay.database.schema.migrate import migrate
 from relay.model.multidb import SleepState
 from tests.support.databases import connected
 from tests.support.postgres import Postgres
-from tests.support.web.dashboard import TOKENS, site_of
-from tests.support.web.known import Known
+from tests.support.web.dashboard import TOKENS, multidb_site
+from tests.support.web.fake_sleep import FakeSleepSource
 from tests.support.web.seed import seed
-from tools.surfaces import shapes
-from tools.surfaces.server import API
+from tools.public_api import shapes
+from tools.public_api.server import API
 
 # The keys of the first are recorded.
 _PATHS = ("/v1/databases", "/v1/databases/north/status", "/v1/databases/unknown/status", "/v1/status")
 
 
-async def of_databases_api(postgres: Postgres) -> set[str]:
+async def collect_multidb_api(postgres: Postgres) -> set[str]:
     """Returns the statuses of the requests, and the keys of the list of databases."""
     dsn = postgres.create_database("surfaces_north")
     await migrate(dsn)
     async with connected(dsn) as connection:
         await seed(connection)
     dsns = {"north": dsn, "south": postgres.dsn("gone"), "west": postgres.dsn("gone")}
-    known = Known({"west": SleepState(asleep=True, seen_age_s=1.0, next_visit_s=1.0)})
-    async with site_of(dsns, sleeper=known.sleeper()) as site, site.program(TOKENS["admin"]) as client:
+    known = FakeSleepSource({"west": SleepState(asleep=True, seen_age_s=1.0, next_visit_s=1.0)})
+    async with multidb_site(dsns, sleep_view=known.sleep_view()) as site, site.api_client(TOKENS["admin"]) as client:
         responses = {path: await client.get(API + path) for path in _PATHS}
     return {
         *(f"http GET {path} with databases: {each.status_code}" for path, each in responses.items()),
-        *(f"json GET {_PATHS[0]}: {entry}" for entry in shapes.of_value(responses[_PATHS[0]].json())),
+        *(f"json GET {_PATHS[0]}: {entry}" for entry in shapes.describe_value(responses[_PATHS[0]].json())),
     }

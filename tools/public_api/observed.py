@@ -12,9 +12,9 @@ from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.telemetry.collector import Collector
-from tests.support.waiting import PATIENCE_S
-from tools.surfaces import commands, server, shapes, sql
-from tools.surfaces.outbox import Outbox
+from tests.support.waiting import WAIT_TIMEOUT_S
+from tools.public_api import commands, server, shapes, sql
+from tools.public_api.outbox import Outbox
 
 # The scenario causes each of these on purpose. Other events of the log come and go with the timing.
 _LOGGED = ("replica_started", "job_dead", "replica_stopped")
@@ -34,7 +34,7 @@ _UNDELIVERED = """
 """
 
 
-async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+async def collect_observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
     """Runs the scenario in new databases, and returns the surfaces that it has met."""
     installation = Installation(sandbox, folder, postgres.create_database("surfaces"))
     async with (
@@ -53,7 +53,7 @@ async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[st
             replica = await installation.start()
             await outbox.settled()
             # The replica publishes its state every 5 s. These steps do not need it, and so fill the wait.
-            found |= await sql.of_schema(connection)
+            found |= await sql.collect_schema(connection)
             found |= await commands.configurations(outbox)
             found |= await commands.failures(outbox, postgres.create_database("surfaces_unmigrated"))
             found |= await commands.disarm(outbox, postgres.create_database("surfaces_copy"))
@@ -70,7 +70,7 @@ async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[st
 async def _operate(outbox: Outbox) -> set[str]:
     """Reads everything while the jobs are at rest, then changes them."""
     address = f"http://127.0.0.1:{outbox.port}"
-    async with httpx.AsyncClient(base_url=address, timeout=PATIENCE_S, trust_env=False) as client:
+    async with httpx.AsyncClient(base_url=address, timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
         web = server.Server(outbox, client)
         await web.published()
         found = await web.routes() | await web.access() | await web.tolerated() | await web.metrics()
@@ -98,7 +98,7 @@ def _requests(receiver: Receiver) -> Iterator[str]:
         yield from (f"header {name}" for name in arrival.headers)
         topic = arrival.headers.get("Relay-Topic", "")
         if topic.startswith("relay."):
-            yield from (f"event {topic}: {entry}" for entry in shapes.of_value(json.loads(arrival.body)))
+            yield from (f"event {topic}: {entry}" for entry in shapes.describe_value(json.loads(arrival.body)))
 
 
 def _log(replica: Replica) -> Iterator[str]:

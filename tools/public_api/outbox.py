@@ -10,10 +10,10 @@ from aiohttp import web
 from tests.support.command import run_relay
 from tests.support.installation import Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
-from tools.surfaces.sql import TRACE, insert
+from tools.public_api.sql import TRACE, insert
 
 TOKENS = {"admin": "the-token-of-an-administrator", "viewer": "the-token-of-a-mere-viewer"}
 WAKE_TOKEN = "the-token-that-only-wakes"
@@ -44,7 +44,7 @@ SELECT outbox.schedule('order.paid', name, now() + '1 d', '{}', entity_key => na
 """
 _UNSETTLED = "SELECT id, status, attempts FROM outbox.job WHERE id = %s AND (status <> %s OR claims < %s)"
 #: The jobs that together have a value in every key of a job's details.
-SHOWN = ("done", "binary", "dead", "blocked", "retrying", "running", "scheduled")
+DETAIL_JOBS = ("done", "binary", "dead", "blocked", "retrying", "running", "scheduled")
 
 
 @dataclass

@@ -9,8 +9,8 @@ import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.waiting import eventually
-from tools.surfaces import shapes
-from tools.surfaces.outbox import SHOWN, TOKENS, WAKE_TOKEN, Outbox
+from tools.public_api import shapes
+from tools.public_api.outbox import DETAIL_JOBS, TOKENS, WAKE_TOKEN, Outbox
 
 API = "/admin/api"
 # Method, path and body. `<name>` is the id of that job of the destination mail.
@@ -21,7 +21,7 @@ READS = (
     "GET /v1/dead/groups",
     "GET /v1/jobs?key=key-1",
     "GET /v1/jobs?limit=100",
-    *(f"GET /v1/jobs/<{job}>" for job in SHOWN),
+    *(f"GET /v1/jobs/<{job}>" for job in DETAIL_JOBS),
     "GET /v1/dead?limit=none",
     "GET /v1/jobs/999999",
 )
@@ -74,7 +74,7 @@ class Server:
             response = await self._send(line)
             found.add(f"http {line}: {response.status_code}")
             name = re.sub(r"<\w+>", "ID", " ".join(line.split()[:2]))
-            found |= {f"json {name}: {entry}" for entry in shapes.of_value(response.json())}
+            found |= {f"json {name}: {entry}" for entry in shapes.describe_value(response.json())}
         return found
 
     async def access(self) -> set[str]:
@@ -135,11 +135,13 @@ class Server:
 
 
 def _inputs(operation: dict[str, Any], document: dict[str, Any]) -> Iterator[str]:
-    for place, each in enumerate((shapes.resolved(each, document) for each in operation.get("parameters", ())), 1):
+    for place, each in enumerate((shapes.resolve_ref(each, document) for each in operation.get("parameters", ())), 1):
         # Generated clients take the parameters by position, so a new one must be the last.
         yield f": parameter {place:02} {each['name']}"
-        yield from (f": {each['in']} {entry}" for entry in shapes.of_schema(each["schema"], document, each["name"]))
+        yield from (
+            f": {each['in']} {entry}" for entry in shapes.describe_schema(each["schema"], document, each["name"])
+        )
     # They also name a method after its operation.
     yield f": operation {operation['operationId']}"
-    for content in shapes.resolved(operation.get("requestBody", {}), document).get("content", {}).values():
-        yield from (f": body {entry}" for entry in shapes.of_schema(content["schema"], document))
+    for content in shapes.resolve_ref(operation.get("requestBody", {}), document).get("content", {}).values():
+        yield from (f": body {entry}" for entry in shapes.describe_schema(content["schema"], document))

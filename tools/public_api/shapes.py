@@ -10,39 +10,39 @@ _WORDS = frozenset({"breaker", "error_class", "level", "status", "subject", "typ
 _TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
 
 
-def of_value(value: object, path: str = "") -> Iterator[str]:
+def describe_value(value: object, path: str = "") -> Iterator[str]:
     """Yields `a.b[].c: number` for each key of a value; only the path for null."""
     if path:
         yield path if value is None else f"{path}: {_TYPES[type(value)]}"
     match value:
         case dict():
             for key, item in value.items():
-                yield from of_value(item, _below(path, key))
+                yield from describe_value(item, _below(path, key))
         case list():
             for item in value:
-                yield from of_value(item, f"{path}[]")
+                yield from describe_value(item, f"{path}[]")
         case str() if path.rpartition(".")[2] in _WORDS:
             yield f"{path}: string: {value}"
 
 
-def of_schema(schema: Mapping[str, Any], root: Mapping[str, Any], path: str = "") -> Iterator[str]:
+def describe_schema(schema: Mapping[str, Any], root: Mapping[str, Any], path: str = "") -> Iterator[str]:
     """Yields each key that a schema allows, with its types, its choices and its default. `*` stands for any name."""
     if "$ref" in schema:
-        yield from of_schema(resolved(schema, root), root, path)
+        yield from describe_schema(resolve_ref(schema, root), root, path)
     for option in (*schema.get("anyOf", ()), *schema.get("oneOf", ()), *schema.get("allOf", ())):
-        yield from of_schema(option, root, path)
+        yield from describe_schema(option, root, path)
     if path:
         yield from _facts(schema, path)
     for key, item in schema.get("properties", {}).items():
-        yield from of_schema(item, root, _below(path, key))
+        yield from describe_schema(item, root, _below(path, key))
     for item in (schema.get("additionalProperties"), *schema.get("patternProperties", {}).values()):
         if isinstance(item, dict):
-            yield from of_schema(item, root, _below(path, "*"))
+            yield from describe_schema(item, root, _below(path, "*"))
     if "items" in schema:
-        yield from of_schema(schema["items"], root, f"{path}[]")
+        yield from describe_schema(schema["items"], root, f"{path}[]")
 
 
-def resolved(node: Mapping[str, Any], root: Mapping[str, Any]) -> Mapping[str, Any]:
+def resolve_ref(node: Mapping[str, Any], root: Mapping[str, Any]) -> Mapping[str, Any]:
     """Returns the part of `root` that `node` refers to, or `node` if it is no reference."""
     return functools.reduce(operator.getitem, node["$ref"].split("/")[1:], root) if "$ref" in node else node
 

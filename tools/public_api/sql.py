@@ -5,7 +5,7 @@ import json
 import psycopg
 from psycopg import sql
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 _GRANTED = """
     SELECT format('role %s: %s job.%s %s', role, privilege, attname, format_type(atttypid, atttypmod))
@@ -73,7 +73,7 @@ _REFUSED = {
 }
 
 
-async def of_schema(connection: Connection) -> set[str]:
+async def collect_schema(connection: Connection) -> set[str]:
     """Returns the surfaces of a migrated database, which stays unchanged."""
     found = {entry for (entry,) in await (await connection.execute(_GRANTED)).fetchall()}
     for role, name, result, arguments in await (await connection.execute(_FUNCTIONS)).fetchall():

@@ -33,7 +33,7 @@ async def index_build_limits(worker: MigrationConnection) -> list[str]:
         if not await missing_indexes(connection):
             return []
     limits = [name async for (name,) in await worker.connection.execute(SQL["index_build_limits"])]
-    return [] if not limits or await worker.take_session() else limits
+    return [] if not limits or await worker.apply_session_settings() else limits
 
 
 async def set_up_endpoints(worker: MigrationConnection, report: Callable[[str], None], *, one_login: bool) -> bool:

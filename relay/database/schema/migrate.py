@@ -197,7 +197,9 @@ async def _check_session_requirements(
     worker: MigrationConnection, state: Preflight, missing: list[Migration], *, endpoints: bool
 ) -> None:
     """Raises DatabaseUnavailableError if a step needs session-level settings but a pooler may share the session."""
-    if (non_transactional := [m.name for m in missing if not m.transactional]) and not await worker.take_session():
+    if (
+        non_transactional := [m.name for m in missing if not m.transactional]
+    ) and not await worker.apply_session_settings():
         need = f"{non_transactional[0]} needs settings outside of a transaction"
     # A first installation may proceed: outbox.job is empty, so an index build is very unlikely to time out.
     elif endpoints and (limits := await index_build_limits(worker)) and state.tables:
@@ -394,7 +396,7 @@ async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migratio
             # Behind a proxy, do so only when a step requires it, because session sharing can be detected but never
             # ruled out.
             if await is_direct(connection):
-                await migrator.take_session()
+                await migrator.apply_session_settings()
         except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
             raise DatabaseUnavailableError(f"the database cannot be reached: {error}".strip()) from error
         try:

@@ -31,13 +31,13 @@ class MigrationConnection:
         self.pid: int | None = None
         self._lock_timeout = f"{lock_timeout_s}s"
         self._is_shared = is_shared
-        #: Whether `take_session` has succeeded.
+        #: Whether `apply_session_settings` has succeeded.
         self.owns_session = False
         #: Whether each transaction first acquires the advisory lock that serializes migrations.
         self.locks_each_transaction = False
         self._is_confined = False
 
-    async def take_session(self) -> bool:
+    async def apply_session_settings(self) -> bool:
         """Applies the migration settings to the whole session, unless it may be shared. Returns whether they apply."""
         if not self.owns_session and await self._is_shared() is False:
             self.owns_session = True

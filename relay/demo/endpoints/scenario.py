@@ -37,7 +37,7 @@ class TenantsDemo:
     postgres: Postgres
     view: View
     seconds: int
-    tally: Counters = field(default_factory=Counters)
+    counters: Counters = field(default_factory=Counters)
     start_s: float = 0.0
 
     async def run(self) -> Summary:
@@ -50,12 +50,12 @@ class TenantsDemo:
         fleet.run_command("migrate")
         fleet.run_command("sync")
         async with (
-            serve_receivers(signing_secrets, self.tally) as url,
+            serve_receivers(signing_secrets, self.counters) as url,
             await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
             portal.serve_demo_portal(self.sandbox.path / "relay.yaml", variables, OUTAGE_CUSTOMER) as link,
         ):
             await fleet.start_replicas(connection, "replica-1", "replica-2")
-            shop = Shop(connection, self.tally)
+            shop = Shop(connection, self.counters)
             await shop.set_up(url, signing_secrets)
             self.view.note(f"{pluralize(len(CUSTOMERS), 'customer')} have an endpoint, each with its own secret")
             # Print the link outside the live table, whose redraws would make it impossible to select.
@@ -66,10 +66,10 @@ class TenantsDemo:
             )
             await self._run_phases(fleet, shop)
             await fleet.stop_replicas()
-        return self.tally.summary()
+        return self.counters.summary()
 
     async def _run_phases(self, fleet: Fleet, shop: Shop) -> None:
-        counters, self.start_s = self.tally, time.monotonic()
+        counters, self.start_s = self.counters, time.monotonic()
         await self._produce(fleet, shop, BEFORE)
         counters.outage = True
         self.view.note(f"{OUTAGE_CUSTOMER}'s receiver is down")
@@ -102,7 +102,7 @@ class TenantsDemo:
     def _show(self, fleet: Fleet) -> None:
         fleet.check_running()
         self.view.draw(
-            time.monotonic() - self.start_s, tenants_view.headline(self.tally), tenants_view.table(self.tally)
+            time.monotonic() - self.start_s, tenants_view.headline(self.counters), tenants_view.table(self.counters)
         )
 
 

@@ -16,7 +16,7 @@ class LeaseKeeper:
     """Tracks and renews this replica's leases. There is one per job, and a newer claim replaces the older lease.
 
     A lease is timed from just before its statement was sent, so it expires slightly earlier here than in the database.
-    `being_settled` returns the fencing tokens of the batch that is currently being settled.
+    `settling_tokens` returns the fencing tokens of the batch that is currently being settled.
 
     The monotonic clock stops while the machine is suspended. Leases that predate the last clock jump therefore count as
     expired until a renewal confirms them. `jumped_s` returns the time of that jump (see `DatabaseClock`).
@@ -26,12 +26,12 @@ class LeaseKeeper:
         self,
         store: LeaseStore,
         lease_s: float,
-        being_settled: Callable[[], Container[FencingToken]],
-        jumped_s: Callable[[], float] = lambda: -math.inf,
+        settling_tokens: Callable[[], Container[FencingToken]],
+        last_jump_s: Callable[[], float] = lambda: -math.inf,
     ) -> None:
-        self._last_jump_s = jumped_s
+        self._last_jump_s = last_jump_s
         self._store = store
-        self._settling_tokens = being_settled
+        self._settling_tokens = settling_tokens
         self._lease_s = lease_s
         # Maps each job id to its fencing token and the time when its lease began or was last renewed.
         self._leases: dict[int, tuple[FencingToken, float]] = {}

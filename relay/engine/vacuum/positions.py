@@ -18,7 +18,7 @@ from relay.rules.cooldown import Cooldown
 MIN_DEAD_TUPLES = 10_000
 # An older watermark is ignored, because resuming from it would read every job inserted since.
 _MAX_WATERMARK_AGE_S = 300.0
-_FULL_PASS_FACTOR = 200
+_FULL_SCAN_INTERVAL_FACTOR = 200
 _MIN_FULL_SCAN_INTERVAL_S = 60.0
 
 
@@ -68,4 +68,6 @@ class FullScanSchedule:
 
     def record(self, now_s: float, *, took_s: float) -> None:
         """Schedules the next full scan after one that finished or failed at `now_s`."""
-        self._next_s = now_s + max(_MIN_FULL_SCAN_INTERVAL_S, self._cooldown.scaled_pause_s(_FULL_PASS_FACTOR, took_s))
+        self._next_s = now_s + max(
+            _MIN_FULL_SCAN_INTERVAL_S, self._cooldown.scaled_pause_s(_FULL_SCAN_INTERVAL_FACTOR, took_s)
+        )

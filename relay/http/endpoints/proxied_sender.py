@@ -67,7 +67,7 @@ class ProxiedSender(EndpointSender):
         body: bytes,
         expires_s: float = math.inf,
         wait: CpuWait | None = None,
-        form: RequestTemplate = DEFAULT_TEMPLATE,
+        template: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
         """Like `Sender.send`, but runs a proxy health check before returning an error that the proxy may have caused.
 
@@ -76,7 +76,7 @@ class ProxiedSender(EndpointSender):
         """
         began_s, wait = time.monotonic(), wait or CpuWait(destination)
         try:
-            result = await super().send(destination, headers, body, expires_s, wait, form)
+            result = await super().send(destination, headers, body, expires_s, wait, template)
         except ProxyDownError as error:
             self.monitor.record_unreachable(error.why)
             raise

@@ -78,9 +78,11 @@ class DeadLetters(BulkOperation):
             time_range,
         )
 
-    async def show(self, job_id: int, *, budgets: Mapping[str, int]) -> DeadLetterDetails:
+    async def show(self, job_id: int, *, attempt_limits: Mapping[str, int]) -> DeadLetterDetails:
         """Returns one dead letter with its content. Raises RelayError if the job is not dead."""
-        found = await Jobs(self._database, actor=self._actor).details([job_id], budgets=budgets, content=True)
+        found = await Jobs(self._database, actor=self._actor).details(
+            [job_id], attempt_limits=attempt_limits, content=True
+        )
         if not found:
             raise RelayError(f"there is no job {job_id}")
         [details] = found

@@ -152,7 +152,7 @@ def _describe_destinations(settings: Settings, destinations: tuple[Destination, 
 
 
 def _describe_timeouts(settings: Settings) -> str:
-    longest_s, drain_s, replica = settings.max_deadline_s(), settings.stop_times().drain_s, settings.replica
+    longest_s, drain_s, replica = settings.max_deadline_s(), settings.shutdown_deadlines().drain_s, settings.replica
     stop = f"drain {drain_s:.15g} s < grace {replica.termination_grace_s:.15g} s, lease {replica.lease_s:.15g} s"
     if longest_s < drain_s:
         return f"longest deadline {longest_s:.15g} s < {stop}"

@@ -79,11 +79,13 @@ class Jobs:
         id_or_key: str,
         *,
         by_key: bool,
-        budgets: Mapping[str, int],
+        attempt_limits: Mapping[str, int],
         content: bool,
     ) -> list[JobDetails]:
         """Returns all results of `search` as one list, ordered by id."""
-        batches = self.search(id_or_key, by_key=by_key, budgets=budgets, content=content, in_id_order=True)
+        batches = self.search(
+            id_or_key, by_key=by_key, attempt_limits=attempt_limits, content=content, in_id_order=True
+        )
         return [details async for batch in batches for details in batch]
 
     async def search(
@@ -91,7 +93,7 @@ class Jobs:
         id_or_key: str,
         *,
         by_key: bool,
-        budgets: Mapping[str, int],
+        attempt_limits: Mapping[str, int],
         content: bool,
         in_id_order: bool = False,
         progress: ProgressCallback = no_progress,
@@ -102,14 +104,18 @@ class Jobs:
         RelayError if no job matches.
         """
         is_id = id_or_key.isascii() and id_or_key.isdecimal() and len(id_or_key) < 20 and int(id_or_key) <= MAX_ID
-        if is_id and not by_key and (found := await self.details([int(id_or_key)], budgets=budgets, content=content)):
+        if (
+            is_id
+            and not by_key
+            and (found := await self.details([int(id_or_key)], attempt_limits=attempt_limits, content=content))
+        ):
             yield found
             return
         missing = True
         async for ids in find_ids_by_key(self._database, id_or_key, progress, in_id_order=in_id_order):
             for start in range(0, len(ids), _DETAILS_BATCH_SIZE):
                 if found := await self.details(
-                    ids[start : start + _DETAILS_BATCH_SIZE], budgets=budgets, content=content
+                    ids[start : start + _DETAILS_BATCH_SIZE], attempt_limits=attempt_limits, content=content
                 ):
                     missing = False
                     yield found
@@ -122,7 +128,9 @@ class Jobs:
                 )
             )
 
-    async def details(self, ids: Sequence[int], *, budgets: Mapping[str, int], content: bool) -> list[JobDetails]:
+    async def details(
+        self, ids: Sequence[int], *, attempt_limits: Mapping[str, int], content: bool
+    ) -> list[JobDetails]:
         """Returns the details of the given jobs, ordered by id. Jobs that do not exist are omitted."""
         if not (states := await self._load_states(ids)):
             return []
@@ -145,10 +153,12 @@ class Jobs:
             if is_endpoint(name):
                 endpoint, visited = await self._load_endpoint_condition(state), bool(sleep and sleep.endpoints)
                 reason = explain_endpoint_job(
-                    state, endpoint, max_attempts=budgets.get(PREFIX), replicas=len(replicas), asleep=visited
+                    state, endpoint, max_attempts=attempt_limits.get(PREFIX), replicas=len(replicas), asleep=visited
                 )
             else:
-                reason = explain_job(state, max_attempts=budgets.get(name), condition=condition, replicas=len(replicas))
+                reason = explain_job(
+                    state, max_attempts=attempt_limits.get(name), condition=condition, replicas=len(replicas)
+                )
             history = build_timeline(state, [row.into(Operation) for row in rows], reason)
             results.append(JobDetails(reason, state, history, contents.get(state.id)))
         return results

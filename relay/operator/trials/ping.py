@@ -91,7 +91,7 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
     """
     destination = _find_destination(destinations, name)
     job, template = _build_ping(destination, database)
-    sent = await direct_delivery.send(destination, job, form=template)
+    sent = await direct_delivery.send(destination, job, template=template)
     result, outcome, auth = sent.result, sent.outcome, destination.auth
     advice = (
         explain_options_result(result, outcome, auth)

@@ -40,7 +40,7 @@ class DatabaseSupervisor:
         #: mutated, so any thread may read it.
         self.by_name: Mapping[str, DatabaseRunner] = {}
         #: The number of removed databases that had unfinished jobs, or whose jobs could not be counted.
-        self.left_unfinished = 0
+        self.abandoned_count = 0
         #: Whether the first attempt to read the database list has ended, successfully or not.
         self.list_attempted = False
         self._process, self._make_options, self._on_stopped = process, make_options, on_stopped
@@ -152,4 +152,4 @@ class DatabaseSupervisor:
                         if departure.unfinished is not False and successor() is None:
                             await runner.first_try_done.wait()
         finally:
-            self.left_unfinished += departure.report(successor())
+            self.abandoned_count += departure.report(successor())

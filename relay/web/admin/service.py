@@ -369,7 +369,7 @@ class AdminService:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")
         with_content = self.shows_payloads(role)
         [details] = await self._jobs().show(
-            str(job_id), by_key=False, budgets=self._max_attempts_by_destination(), content=with_content
+            str(job_id), by_key=False, attempt_limits=self._max_attempts_by_destination(), content=with_content
         )
         details = await add_request_preview(details, self._destinations, self.name)
         if not with_content:

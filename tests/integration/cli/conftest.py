@@ -15,7 +15,7 @@ from relay.model.served import ServedDestinations
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import CONFIGURATION, SECRETS, Relay, Result
 from tests.support.command import run_relay as run_command
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Awaitable, Callable
 
-from tests.support.pages import ROOT
-from tests.support.table import Connection, rows
+from tests.support.markdown import ROOT
+from tests.support.queries import Connection, rows
 
 Insert = Callable[..., Awaitable[int]]
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1-0badcafe 1f'",
@@ -15,7 +15,9 @@ DONE = {"status": "'done'", "claims": "2", "attempts": "2", "finished_at": "'202
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 
 
-async def fail(connection: Connection, job_id: int, detail: str, *, claim: int = 1, response: bytes = b"") -> None:
+async def record_failure(
+    connection: Connection, job_id: int, detail: str, *, claim: int = 1, response: bytes = b""
+) -> None:
     """Records a failed attempt of a job."""
     await connection.execute(
         "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s,"
@@ -24,7 +26,7 @@ async def fail(connection: Connection, job_id: int, detail: str, *, claim: int =
     )
 
 
-async def status_of(connection: Connection, *ids: int) -> list[str]:
+async def job_statuses(connection: Connection, *ids: int) -> list[str]:
     """Returns the statuses of these jobs, ordered by id."""
     found = await rows(connection, "SELECT status FROM outbox.job WHERE id = ANY (%s) ORDER BY id", list(ids))
     return [row[0] for row in found]

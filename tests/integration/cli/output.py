@@ -27,5 +27,5 @@ def cells(text: str, first: str, head: str = "DESTINATION") -> dict[str, str]:
     return dict(zip(names, row, strict=False))
 
 
-def found(result: Result, subject: str) -> list[tuple[str, str]]:
+def check_results(result: Result, subject: str) -> list[tuple[str, str]]:
     return [(each["level"], each["sentence"]) for each in result.lines if each["subject"] == subject]

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from relay.database.statements import SQL
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 # In place of lock_lanes.sql: one locks no lane, the other finds another holder each time.
 NO_LOCK = b"SELECT '', '', 0, false WHERE %(destinations)s::text[] IS NULL OR %(entity_keys)s::text[] IS NULL"

@@ -10,14 +10,14 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from tests.integration.cli.running import CONFIGURATION, SECRETS, Relay, Result
-from tests.support.configuration import referred, serving
-from tests.support.databases import copy_of
+from tests.support.configuration import database_settings, dsn_reference
+from tests.support.databases import temporary_database
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.postgres import Postgres
-from tests.support.table import EMPTY
+from tests.support.queries import RESET_SQL
 
 #: No server listens in this folder.
-AWAY = "host=/nonexistent-folder dbname=away password=hunter2-away"
+UNREACHABLE_DSN = "host=/nonexistent-folder dbname=away password=hunter2-away"
 #: The last visit of a replica of billing and search, so many seconds ago. Visits have stopped after 630 s.
 VISIT = """
 INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)
@@ -40,7 +40,7 @@ class Shards:
         self, named: Mapping[str, str], *, listed: tuple[str, str] | None = None, more: str = "", **common: object
     ) -> None:
         """`listed` is a connection string and a query; `common` the section `database`."""
-        groups = serving(
+        groups = database_settings(
             {name: self._secret(dsn) for name, dsn in named.items()},
             listed and {"dsn": self._secret(listed[0]), "query": listed[1]},
             **common,
@@ -58,7 +58,7 @@ class Shards:
 
     def _secret(self, dsn: str) -> dict[str, str]:
         has_password = "password" in conninfo_to_dict(dsn)
-        return referred(self.variables, dsn if has_password else make_conninfo(dsn, password="hunter2-db"))
+        return dsn_reference(self.variables, dsn if has_password else make_conninfo(dsn, password="hunter2-db"))
 
 
 @pytest.fixture
@@ -69,14 +69,14 @@ def shards(run_relay: Relay, configured: Path) -> Shards:
 @pytest.fixture(scope="module")
 async def _second(postgres: Postgres, template: str) -> AsyncIterator[str]:
     """Shared by the tests of a file, since a database takes long to create and to remove."""
-    async with copy_of(postgres, template, "second") as dsn:
+    async with temporary_database(postgres, template, "second") as dsn:
         yield dsn
 
 
 @pytest.fixture
 def dsns(database: str, _second: str) -> dict[str, str]:
     """Two migrated databases without rows; north is `database`."""
-    query(_second, EMPTY.decode())
+    query(_second, RESET_SQL.decode())
     return {"north": database, "south": _second}
 
 

@@ -11,8 +11,8 @@ import outbox_receiver
 from relay.database.statements import SQL
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import Relay
-from tests.support.pages import snippet
-from tests.support.table import Connection, rows
+from tests.support.markdown import snippet
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cli.jobs import Insert
-from tests.integration.cli.output import cells, found
+from tests.integration.cli.output import cells, check_results
 from tests.integration.cli.running import Relay, configure
 from tests.integration.cli.shards import VISIT, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -40,11 +40,11 @@ async def test_a_database_is_unserved_once_its_visits_have_stopped(
     job = str(await insert())
     await connection.execute(VISIT, [500])
     assert f"the database is sleeping, so the job {WAITS}" in (await relay("job", "show", job)).out
-    assert found(await relay("check", "--json"), "served") == []
+    assert check_results(await relay("check", "--json"), "served") == []
     await connection.execute(VISIT, [STOPPED_S])
     assert "; no replica is connected" in (await relay("job", "show", job)).out
     assert (await relay("status")).out.endswith("replicas: none connected\n")
-    [(_, sentence)] = found(await relay("check", "--json"), "served")
+    [(_, sentence)] = check_results(await relay("check", "--json"), "served")
     assert sentence.startswith("no replica is running")
 
 
@@ -63,7 +63,7 @@ async def test_a_destination_that_the_visitor_lacks_is_unserved(
     await connection.execute(VISIT, [0])
     [remark] = (await relay("sync")).err.splitlines()
     assert remark.startswith("relay: no running replica serves audit yet")
-    [(_, sentence)] = found(await relay("check", "--json"), "served")
+    [(_, sentence)] = check_results(await relay("check", "--json"), "served")
     assert sentence.startswith("audit is registered, but no running replica has it")
     shown = await relay("job", "show", str(await insert("audit")))
     assert "no connected replica has this destination configured" in shown.out
@@ -106,31 +106,33 @@ async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns:
 
 
 async def test_check_warns_of_sleep_without_a_wake_token_or_address(relay: Relay, configured: Path):
-    assert found(await relay("check", "--json"), "sleep") == []
+    assert check_results(await relay("check", "--json"), "sleep") == []
     configure(configured, more="database: {sleep_after_s: 60}\n")
     result = await relay("check", "--json")
-    [(level, sentence)] = found(result, "sleep")
+    [(level, sentence)] = check_results(result, "sleep")
     assert (result.code, level, "without web.wake_token" in sentence) == (0, "warning", True)
     configure(configured, more="database: {sleep_after_s: 60}\nweb: {wake_token: {env: WAKE}}\n")
     result = await relay("check", "--json", WAKE="hunter2-" + "0123456789abcdef" * 2)
-    [(level, sentence)] = found(result, "sleep")
+    [(level, sentence)] = check_results(result, "sleep")
     assert (result.code, level, "without web.wake_url" in sentence) == (0, "warning", True)
 
 
 async def test_check_counts_the_connections_of_awake_databases_and_visits(shards: Shards, dsns: dict[str, str]):
     shards.configure(dsns, sleep_after_s=60, max_awake=1)
-    [(level, sentence)] = found(await shards("check", "--json"), "server")
+    [(level, sentence)] = check_results(await shards("check", "--json"), "server")
     assert level == "ok"
     assert "1 replica can use up to 11 (per replica: 11 for visits and for keeping 1 of 2 databases awake)" in sentence
     shards.configure(dsns, sleep_after_s=60, pool_size=100)
-    [(level, sentence)] = found(await shards("check", "--json"), "server")
+    [(level, sentence)] = check_results(await shards("check", "--json"), "server")
     assert (level, "up to 208 " in sentence, "lower database.max_awake" in sentence) == ("warning", True, True)
 
 
 async def test_check_warns_if_the_list_is_read_from_a_database_that_should_sleep(shards: Shards, dsns: dict[str, str]):
     async def warnings(listed: str, **common: object) -> list[str]:
         shards.configure({}, listed=(dsns["north"], f"SELECT 'one' AS name, '{dbname(listed)}' AS dbname"), **common)
-        return [text for _, text in found(await shards("check", "--json"), "sleep") if "databases.listed" in text]
+        return [
+            text for _, text in check_results(await shards("check", "--json"), "sleep") if "databases.listed" in text
+        ]
 
     [sentence] = await warnings(dsns["north"], sleep_after_s=60)
     assert "databases.listed query in one every 10 s" in sentence

@@ -7,7 +7,7 @@ import pytest
 from relay.database.statements import SQL
 from tests.integration.cli.jobs import DONE, Insert
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 
 async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_paused(

@@ -20,10 +20,10 @@ from relay.operator.status.snapshot import DestinationStatus, load_status
 from relay.operator.status.traffic import load_traffic
 from relay.telemetry.counters import Counters
 from relay.web.admin import chart
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, record_failure
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
@@ -426,6 +426,6 @@ async def test_the_last_error_is_that_of_the_newest_dead_letter(
 ) -> None:
     for age, detail in (("6 d", "answered 422"), ("1 h", "answered 401"), ("5 d", "answered 422")):
         job_id = await insert(**{**DEAD, "finished_at": f"now() - interval '{age}'"}, holds_lane="false")
-        await fail(connection, job_id, detail)
+        await record_failure(connection, job_id, detail)
     [billing] = (await relay("status", "--json")).json["destinations"]
     assert billing["last_error"]["detail"] == "answered 401"

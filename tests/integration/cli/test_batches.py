@@ -21,7 +21,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.progress import LastProgress
 from tests.integration.cli.jobs import DEAD_ENTITY_INDEX, ENTITY_INDEX
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 # 30 jobs in each of six states, of three destinations and five entities. Every other one has failed.
 JOBS = """

@@ -12,7 +12,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.trials.request_trial import try_requests
 from tests.integration.cli.jobs import DEAD
 from tests.support.databases import run
-from tests.support.table import rows
+from tests.support.queries import rows
 
 BODY = {"text": "{$.text}", "id": "{idempotency_key}", "key": {"env": "BEARER"}}
 REQUESTS = {

@@ -14,7 +14,7 @@ from relay.cli.bulk import has_filter
 from tests.integration.cli.jobs import DEAD, Insert
 from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.command import start_relay
-from tests.support.table import Connection, column
+from tests.support.queries import Connection, column
 
 BACKING_OFF = {"attempts": "1", "claims": "1", "run_at": "now() + interval '1 h'"}
 SCHEDULE = "SELECT outbox.schedule('order.reminder', %s, now() + interval '1 day', '{}')"

@@ -13,8 +13,8 @@ from tests.integration.cli.captures import OWNER, RESET, run
 from tests.integration.cli.running import Relay
 from tests.integration.cli.shards import Shards, _second, dsns, query, shards
 from tests.integration.schema.captures import SWAP
-from tests.support.pages import inline_code, snippet, table, text
-from tests.support.schema.captured import Shop, one, shop, shop_dsn
+from tests.support.markdown import inline_code, snippet, table, text
+from tests.support.schema.captured import Shop, fetch_value, shop, shop_dsn
 
 __all__ = ["_second", "dsns", "run", "shards", "shop", "shop_dsn"]  # fixtures
 
@@ -190,7 +190,7 @@ async def test_a_second_add_enables_the_triggers_of_a_partition(run: Relay, shop
 async def test_the_status_and_the_job_explain_the_fault_destination(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
     shop.writer.execute("INSERT INTO orders (account) VALUES ('')")
-    for command in (("status",), ("job", "show", str(one(shop.admin, "SELECT id FROM outbox.job")))):
+    for command in (("status",), ("job", "show", str(fetch_value(shop.admin, "SELECT id FROM outbox.job")))):
         assert "`relay capture`" in (await run(*command)).out
     [cancel] = [code for code in inline_code(text(PAGE)) if code.startswith("relay job cancel")]
     assert (await run(*shlex.split(cancel)[1:], "--yes")).code == 0
@@ -233,5 +233,5 @@ async def test_of_several_databases_all_are_changed_and_listed_but_one_is_sent(s
     sent = await shards("capture", "snapshot", "orders", "--database", "north", "--json", *OWNER)
     assert (sent.json["database"], sent.json["sent"]) == ("north", 1)
     assert (await shards("capture", "remove", "app.orders")).code == 0
-    assert one(shop.admin, "SELECT count(*) FROM outbox.captures()") == 0
+    assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.captures()") == 0
     assert query(dsns["south"], "SELECT count(*) FROM outbox.captures()") == [(0,)]

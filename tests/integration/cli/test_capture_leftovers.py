@@ -12,10 +12,10 @@ from relay.database.connection.pool import Database
 from relay.operator.captures.leftovers import check_leftover_triggers
 from tests.integration.cli.captures import run
 from tests.integration.cli.running import Relay
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.schema.captured import PARTITIONED, Shop, one, shop, shop_dsn
-from tests.support.schema.restored import program, restore
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value, shop, shop_dsn
+from tests.support.schema.dump_restore import restore, run_pg_program
 
 __all__ = ["run", "shop", "shop_dsn"]  # fixtures
 
@@ -54,7 +54,7 @@ def statements(sentence: str) -> bytes:
 
 
 def tables_with_triggers(shop: Shop) -> set[str]:
-    return set(one(shop.admin, WITH_TRIGGERS))
+    return set(fetch_value(shop.admin, WITH_TRIGGERS))
 
 
 async def test_a_detached_partition_restores_elsewhere_after_the_printed_statement(
@@ -67,11 +67,11 @@ async def test_a_detached_partition_restores_elsewhere_after_the_printed_stateme
     [line] = [each for each in checked.out.splitlines() if "app.low" in each]
     assert (checked.code, line.split()[:2]) == (0, ["warning", "captures:"])
     shop.owner.execute(statements(line))
-    program(postgres, "pg_dump", "--format=custom", "--table=app.low", f"--file={tmp_path / 'dump'}", shop.dsn)
+    run_pg_program(postgres, "pg_dump", "--format=custom", "--table=app.low", f"--file={tmp_path / 'dump'}", shop.dsn)
     with psycopg.connect(new_database, autocommit=True) as archive:
         archive.execute("CREATE SCHEMA app")
         restore(postgres, tmp_path / "dump", new_database, "--single-transaction")
-        assert one(archive, "SELECT count(*) FROM app.low") == 2
+        assert fetch_value(archive, "SELECT count(*) FROM app.low") == 2
 
 
 @pytest.mark.parametrize(
@@ -208,11 +208,13 @@ def test_the_documented_commands_restore_a_dump_that_contains_the_triggers(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1), (2); {CAPTURE}")
-    program(postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn)
+    run_pg_program(
+        postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn
+    )
     with psycopg.connect(new_database, autocommit=True) as archive:
         archive.execute("CREATE SCHEMA app")
         restore(postgres, tmp_path / "orders.dump", new_database, "--single-transaction", expected=1)
         commands = snippet("docs/produce/triggers.md", "restore")
         environment = {"PATH": f"{postgres.binaries}:/usr/bin:/bin", "ARCHIVE_DSN": new_database}
         subprocess.run(["/bin/sh", "-ec", commands], cwd=tmp_path, env=environment, check=True)
-        assert one(archive, "SELECT count(*) FROM app.orders") == 2
+        assert fetch_value(archive, "SELECT count(*) FROM app.orders") == 2

@@ -10,7 +10,7 @@ import pytest
 from tests.integration.cli.captures import DELIVER, SNAPSHOT, fill, run
 from tests.integration.cli.running import SECRETS, Relay
 from tests.support.command import start_relay
-from tests.support.schema.captured import Shop, one, shop, shop_dsn
+from tests.support.schema.captured import Shop, fetch_value, shop, shop_dsn
 from tests.support.waiting import eventually
 
 __all__ = ["run", "shop", "shop_dsn"]  # fixtures
@@ -41,7 +41,7 @@ def begin(shop: Shop) -> None:
 
 def step(shop: Shop, most: int = 2):
     """Returns whether the snapshot is finished."""
-    return one(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, %s)", most)
+    return fetch_value(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, %s)", most)
 
 
 def finish(shop: Shop) -> None:
@@ -72,7 +72,10 @@ async def test_every_row_is_sent_once_in_small_transactions(run: Relay, shop: Sh
     fill(shop, 1_200)
     result = await run(*SNAPSHOT, "--json")
     assert result.json == {"table": "app.orders", "destination": None, "sent": 1_200, "sent_before": 0}
-    assert one(shop.admin, "SELECT max(n) FROM (SELECT count(*) AS n FROM outbox.job GROUP BY xmin::text) t") <= 500
+    assert (
+        fetch_value(shop.admin, "SELECT max(n) FROM (SELECT count(*) AS n FROM outbox.job GROUP BY xmin::text) t")
+        <= 500
+    )
     assert ids(shop) == list(range(1, 1_201))
 
 
@@ -118,9 +121,9 @@ async def test_it_is_refused_rather_than_incomplete(run: Relay, shop: Shop, chan
 async def test_it_stops_at_the_backlog_and_continues_after_a_signal(run: Relay, shop: Shop, tmp_path, number, code):
     fill(shop, 25)
     async with waiting(shop, tmp_path, "while search has 10+ jobs", "--backlog", "10") as started:
-        assert one(shop.admin, "SELECT count(*) FROM outbox.job") == 10
+        assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.job") == 10
         shop.admin.execute(DELIVER)
-        await eventually(lambda: one(shop.admin, "SELECT count(*) FROM outbox.job") == 20)
+        await eventually(lambda: fetch_value(shop.admin, "SELECT count(*) FROM outbox.job") == 20)
         started.process.send_signal(number)
         assert (await started.ended())[0] == code
     result = await run(*SNAPSHOT, "--json")
@@ -153,7 +156,7 @@ async def test_it_passes_locked_rows_and_returns_to_them_as_they_were_committed(
         shop.writer.execute("SELECT FROM orders WHERE id IN (2, 3) FOR UPDATE")
         stack = contextlib.AsyncExitStack()
         started = await stack.enter_async_context(waiting(shop, tmp_path, "other transactions have locked"))
-        await eventually(lambda: one(shop.admin, "SELECT count(*) FROM outbox.job") == 3)
+        await eventually(lambda: fetch_value(shop.admin, "SELECT count(*) FROM outbox.job") == 3)
         assert ids(shop) == [1, 4, 5]
         shop.writer.execute("UPDATE orders SET status = 'new' WHERE id IN (1, 2); DELETE FROM orders WHERE id = 3")
     async with stack:
@@ -208,7 +211,9 @@ class TestSteps:
         with shop.writer.transaction():
             shop.writer.execute("SELECT FROM orders FOR UPDATE")
             assert not any(step(shop, 500) for _ in range(4))
-            assert one(shop.admin, "SELECT jsonb_array_length(progress -> 'queue') FROM outbox.snapshot") == 1_000
+            assert (
+                fetch_value(shop.admin, "SELECT jsonb_array_length(progress -> 'queue') FROM outbox.snapshot") == 1_000
+            )
         assert any(step(shop, 500) for _ in range(1_100))
         assert sorted(ids(shop)) == list(range(1, 1_101))
 
@@ -234,7 +239,7 @@ class TestSteps:
         step(shop)
         shop.owner.execute(change)
         shop.events()
-        assert one(shop.owner, "SELECT restarted FROM outbox.snapshot_step('orders', NULL, 1)")
+        assert fetch_value(shop.owner, "SELECT restarted FROM outbox.snapshot_step('orders', NULL, 1)")
         finish(shop)
         assert sorted(map(int, ids(shop))) == list(range(1, 12))
 
@@ -255,7 +260,9 @@ class TestSteps:
         with shop.admin.transaction():
             shop.admin.execute("UPDATE app.orders SET v = -v WHERE id > 1")
             stepping = asyncio.ensure_future(asyncio.to_thread(step, shop, 12))
-            await eventually(lambda: one(shop.writer, "SELECT pg_blocking_pids(%s)", pid) or stepping.done(), every_s=0)
+            await eventually(
+                lambda: fetch_value(shop.writer, "SELECT pg_blocking_pids(%s)", pid) or stepping.done(), every_s=0
+            )
         await stepping
         finish(shop)
         assert [each["row"]["v"] for each in shop.payloads() if each["op"] == "snapshot"] == [1, -2, -3, -4] * 3
@@ -289,7 +296,7 @@ class TestSteps:
     )
     def test_keys_of_any_type_survive_between_sessions(self, shop: Shop, kind, value):
         if kind == "citext":
-            if not one(shop.admin, "SELECT count(*) FROM pg_available_extensions WHERE name = 'citext'"):
+            if not fetch_value(shop.admin, "SELECT count(*) FROM pg_available_extensions WHERE name = 'citext'"):
                 pytest.skip("this PostgreSQL has no citext")
             shop.admin.execute("CREATE EXTENSION citext")
         shop.owner.execute(
@@ -332,10 +339,10 @@ class TestSteps:
         begin(shop)
         read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relid = 'orders'::regclass"
         with shop.owner.transaction():
-            before = one(shop.owner, read)
+            before = fetch_value(shop.owner, read)
             step(shop, 10)
             step(shop, 10)
-            assert 20 <= one(shop.owner, read) - before < 100
+            assert 20 <= fetch_value(shop.owner, read) - before < 100
 
     def test_retries_count_as_backlog_but_jobs_for_later_do_not(self, shop: Shop):
         fill(shop, 0)
@@ -357,7 +364,7 @@ class TestSteps:
             SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')""")
         begin(shop)
         finish(shop)
-        assert one(shop.admin, "SELECT count(*) FROM outbox.job WHERE status = 'pending'") == 3
+        assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.job WHERE status = 'pending'") == 3
         assert shop.owner.execute("SELECT * FROM outbox.snapshot_backlog('orders', NULL, 9)").fetchall() == [
             ("ep.*", 2)
         ]

@@ -14,7 +14,7 @@ from psycopg import sql
 from relay.local.sandbox import Sandbox
 from tests.integration.cli.running import SECRETS, Relay, Result, configure
 from tests.support.pooler import pgbouncer
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 
 def verdicts(result: Result) -> dict[str, tuple[str, str]]:

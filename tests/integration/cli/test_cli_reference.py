@@ -7,14 +7,14 @@ import click
 import pytest
 
 from relay.cli import main
+from tests.integration.cli.command_tree import commands
 from tests.integration.cli.running import CONFIGURATION, Relay
-from tests.integration.cli.verbs import commands
-from tools.generators.manual import PAGE, manual
+from tools.generators.cli_reference import PAGE, render_cli_reference
 
 
 def test_the_manual_is_up_to_date() -> None:
     committed = PAGE.read_text(encoding="utf-8")
-    assert committed == manual(), "docs/reference/cli.md is out of date: run `make generate`"
+    assert committed == render_cli_reference(), "docs/reference/cli.md is out of date: run `make generate`"
 
 
 def test_commands_have_examples_and_options_have_help_texts() -> None:

@@ -9,9 +9,9 @@ import pytest_asyncio
 from relay.database.connection.pool import Database
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DONE, Insert, fail
+from tests.integration.cli.jobs import DEAD, DONE, Insert, record_failure
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 SKIPPED = {**DEAD, "holds_lane": "false"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
@@ -28,9 +28,9 @@ async def dead_letters(insert: Insert, connection: Connection) -> dict[str, int]
             "search", topic="invoice.sent", **{**SKIPPED, "finished_at": "now() - interval '10 min'"}
         ),
     }
-    await fail(connection, made["plain"], "503 Service Unavailable", claim=11)
-    await fail(connection, made["plain"], "404 Not \x1b[31mFound", claim=12)
-    await fail(connection, made["blocking"], "503 Service Unavailable", claim=12)
+    await record_failure(connection, made["plain"], "503 Service Unavailable", claim=11)
+    await record_failure(connection, made["plain"], "404 Not \x1b[31mFound", claim=12)
+    await record_failure(connection, made["blocking"], "503 Service Unavailable", claim=12)
     await insert(**DONE)
     await insert()
     return made

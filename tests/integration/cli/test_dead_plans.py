@@ -9,7 +9,16 @@ import psycopg
 import pytest
 
 from tests.integration.plans.dead import CASES
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
+from tests.support.engine.plan import (
+    Mode,
+    Planner,
+    Statistics,
+    buffers,
+    indexes,
+    named_indexes,
+    nodes,
+    seq_scanned_tables,
+)
 from tests.support.postgres import Postgres
 
 # Pages for 100 jobs, of which each is read, locked and written twice, with its index entries and its operation.
@@ -51,9 +60,9 @@ def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
 def test_each_statement_reads_only_its_indexes_and_few_pages(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         plan = planner.explain(name, CASES[name], mode, analyze=True)
-    assert not scanned(plan) & {"job", "attempt"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt"}
     used = {index for index in indexes(plan) if re.match("job_|attempt_", index)}
     assert used <= named_indexes(name)
     assert any(node.get("Actual Rows", 0) >= 100 for node in nodes(plan))

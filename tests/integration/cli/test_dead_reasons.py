@@ -2,9 +2,9 @@
 
 from relay.database.connection.pool import Database
 from relay.maintenance.deletion import prune_attempts
-from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, Insert, job_statuses, record_failure
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 FREE = {**DEAD, "holds_lane": "false"}
 
@@ -19,7 +19,7 @@ async def test_retention_leaves_a_dead_letter_its_last_error_without_the_respons
 ) -> None:
     dead, done = await insert(**FREE), await insert(**DONE)
     for job_id, claim, detail in ((dead, 1, "answered 503"), (dead, 2, "answered 422"), (done, 1, "answered 500")):
-        await fail(connection, job_id, detail, claim=claim, response=b"private")
+        await record_failure(connection, job_id, detail, claim=claim, response=b"private")
     await retain(database)
     assert await rows(connection, "SELECT job_id, claim, response FROM outbox.attempt") == [(dead, 2, b"")]
     assert "answered 422" in (await relay("dead", "show", str(dead))).out
@@ -29,7 +29,7 @@ async def test_retention_leaves_a_dead_letter_its_last_error_without_the_respons
 async def test_the_reason_ends_with_the_dead_letter(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
-    await fail(connection, await insert(**FREE), "answered 422")
+    await record_failure(connection, await insert(**FREE), "answered 422")
     await retain(database)
     await relay("dead", "discard", "--all", "--yes")
     await retain(database)
@@ -38,14 +38,14 @@ async def test_the_reason_ends_with_the_dead_letter(
 
 async def test_kept_reasons_do_not_fill_a_batch(insert: Insert, connection: Connection, database: str) -> None:
     for state in (FREE, FREE, FREE, DONE):
-        await fail(connection, await insert(**state), "answered 422")
+        await record_failure(connection, await insert(**state), "answered 422")
     assert [await retain(database, limit=2) for _ in range(2)] == [1, 0]
 
 
 async def test_each_group_can_be_redriven_alone(relay: Relay, insert: Insert, connection: Connection) -> None:
     ids = [await insert(**FREE) for _ in range(4)]
     for job_id, detail in zip(ids, ("answered 4", "answered 422", "answered 422"), strict=False):
-        await fail(connection, job_id, detail)
+        await record_failure(connection, job_id, detail)
     groups = (await relay("dead", "groups", "--json")).lines
     assert [(each["error"], each["jobs"]) for each in groups] == [
         ("status: answered 422", 2), ("status: answered 4", 1), ("unknown", 1),
@@ -53,7 +53,7 @@ async def test_each_group_can_be_redriven_alone(relay: Relay, insert: Insert, co
     for each in groups[1:]:
         which = ("--destination", each["destination"], "--topic", each["topic"], "--exact-error", each["error"])
         assert (await relay("dead", "redrive", *which, "--yes", "--json")).json["changed"] == 1
-    assert await status_of(connection, *ids) == ["pending", "dead", "dead", "pending"]
+    assert await job_statuses(connection, *ids) == ["pending", "dead", "dead", "pending"]
 
 
 async def test_a_dry_run_foresees_the_report_of_the_change(relay: Relay, insert: Insert) -> None:

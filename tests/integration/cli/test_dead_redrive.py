@@ -11,7 +11,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses, record_failure
 from tests.integration.cli.output import expected_report
 from tests.integration.cli.races import (
     CHANGING_HOLDER,
@@ -22,8 +22,8 @@ from tests.integration.cli.races import (
     settle_without_commit,
 )
 from tests.integration.cli.running import Relay, run_and_answer
-from tests.support.table import Connection, rows
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.queries import Connection, rows
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 SKIPPED = {**DEAD, "holds_lane": "false"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
@@ -57,7 +57,7 @@ async def test_a_redriven_holder_runs_before_the_jobs_behind_it(
         0,
         expected_report("redrive", matched=1, changed=1, destinations={"billing": 1}),
     )
-    assert await status_of(connection, head, behind) == ["pending", "blocked"]
+    assert await job_statuses(connection, head, behind) == ["pending", "blocked"]
     assert await rows(connection, "SELECT redrive, holds_lane FROM outbox.job WHERE id = %s", head) == [(False, True)]
 
 
@@ -72,7 +72,7 @@ async def test_an_overtaken_job_is_redriven_only_with_force(
         "relay: 1 job refused: later jobs of its entity may already have been delivered. --force sends it anyway, "
         "with Relay-Redrive: true.\n"
     )
-    assert await status_of(connection, ordered, plain) == ["dead", "pending"]
+    assert await job_statuses(connection, ordered, plain) == ["dead", "pending"]
     result = await relay("dead", "redrive", "--destination", "search", "--yes", "--force")
     assert (result.code, result.out) == (0, "1 matched: 1 redriven (search 1), 1 of them marked Relay-Redrive\n")
     query = "SELECT id, status, redrive FROM outbox.job ORDER BY id"
@@ -88,9 +88,9 @@ async def test_a_delivered_job_can_be_redriven_by_id(relay: Relay, insert: Inser
         "redrive", matched=2, changed=1, marked=1, refused=1, overtaken=1, destinations={"billing": 1}
     )
     assert await rows(connection, STATE, plain) == [("pending", True, 0, 2, True, True, "event-7")]
-    assert await status_of(connection, ordered) == ["done"]
+    assert await job_statuses(connection, ordered) == ["done"]
     assert (await relay("dead", "redrive", str(ordered), "--yes", "--force")).code == 0
-    assert await status_of(connection, ordered) == ["pending"]
+    assert await job_statuses(connection, ordered) == ["pending"]
     assert [detail["was"] for *_, detail in await rows(connection, OPERATIONS)] == ["done", "done"]
 
 
@@ -108,7 +108,7 @@ async def test_unfinished_jobs_are_refused_with_their_status(
         ),
         f"relay: job {running} is running, neither dead nor delivered",
     ]
-    assert await status_of(connection, pending, running, dead) == ["pending", "running", "pending"]
+    assert await job_statuses(connection, pending, running, dead) == ["pending", "running", "pending"]
     done = await insert(**DONE)
     result = await relay("dead", "discard", str(done), "--yes")
     assert (result.code, result.err) == (5, f"relay: job {done} is done, not dead\n")
@@ -122,8 +122,8 @@ async def test_a_discard_advances_the_lane_in_the_same_transaction(
     plain = await insert(**SKIPPED)
     result = await relay("dead", "discard", "--all", "--yes", "--by", "ada", "--why", "withdrawn")
     assert (result.code, result.out) == (0, "4 matched: 4 discarded (billing 4)\n")
-    assert await status_of(connection, *heads, plain) == ["discarded"] * 4
-    assert await status_of(connection, *behind) == ["pending", "blocked", "pending"]
+    assert await job_statuses(connection, *heads, plain) == ["discarded"] * 4
+    assert await job_statuses(connection, *behind) == ["pending", "blocked", "pending"]
     [transactions] = await rows(
         connection, "SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE id = ANY (%s)", [heads[0], behind[0]]
     )
@@ -144,7 +144,7 @@ async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
     for n in range(4):
         await insert("billing", f"order-{n}", **BLOCKING)
         await insert("search", f"order-{n}", **SKIPPED)
-        await fail(connection, await insert("search", **SKIPPED), "503")
+        await record_failure(connection, await insert("search", **SKIPPED), "503")
     before = await rows(connection, "SELECT j::text FROM outbox.job j ORDER BY id")
     planned = await relay("dead", verb, "--all", "--dry-run", "--json")
     assert await rows(connection, "SELECT j::text FROM outbox.job j ORDER BY id") == before
@@ -158,7 +158,7 @@ async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
 async def test_a_limit_selects_the_lowest_ids(relay: Relay, insert: Insert, connection: Connection) -> None:
     jobs = [await insert(**SKIPPED) for _ in range(5)]
     assert (await relay("dead", "redrive", "--all", "--limit", "2", "--yes")).code == 0
-    assert await status_of(connection, *jobs) == ["pending"] * 2 + ["dead"] * 3
+    assert await job_statuses(connection, *jobs) == ["pending"] * 2 + ["dead"] * 3
 
 
 @pytest.mark.parametrize("verb", ["redrive", "discard"])
@@ -188,7 +188,7 @@ async def test_an_ambiguous_selection_is_a_usage_error(
     result = await relay("dead", "discard", *arguments)
     assert (result.code, result.out) == (2, "")
     assert sentence in result.err
-    assert await status_of(connection, job) == ["dead"]
+    assert await job_statuses(connection, job) == ["dead"]
 
 
 @pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "pending"), ("n", 1, "dead")])
@@ -201,7 +201,7 @@ async def test_counts_are_shown_before_the_confirmation(
     )
     assert err.startswith("1 matched: 1 would be redriven (billing 1)\nRedrive 1 job? [y/N]: ")
     assert (ended, bool(out)) == (code, code == 0)
-    assert await status_of(connection, job) == [status]
+    assert await job_statuses(connection, job) == [status]
 
 
 async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Connection, database: str) -> None:
@@ -209,7 +209,7 @@ async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Con
     for _ in range(6):
         await insert(**SKIPPED)
     async with Database(database, name="test", pool_size=1) as pool:
-        await pool.wait_until_connected(PATIENCE_S)
+        await pool.wait_until_connected(WAIT_TIMEOUT_S)
         [(began,)] = await rows(connection, "SELECT now()")
         report = await DeadLetters(pool, actor="test").redrive(Selection(), rate_per_s=20.0)
     assert report.changed == 6
@@ -231,7 +231,7 @@ async def test_jobs_that_die_after_the_count_are_not_redriven(
         pinned = await dead_letters.pin(Selection())
         later = await insert(**{**SKIPPED, "finished_at": "clock_timestamp()"})
         assert (await dead_letters.redrive(pinned)).changed == 1
-    assert await status_of(connection, counted, later) == ["pending", "dead"]
+    assert await job_statuses(connection, counted, later) == ["pending", "dead"]
 
 
 async def test_a_locked_row_does_not_stop_the_others(insert: Insert, connection: Connection, database: str) -> None:
@@ -249,7 +249,7 @@ async def test_a_locked_row_does_not_stop_the_others(insert: Insert, connection:
         ):
             assert report.left == 1
             assert report.reasons == ["1 job skipped: locked or changed by another session; try again"]
-    assert await status_of(connection, *jobs) == ["discarded", "pending", "dead", "pending", "discarded"]
+    assert await job_statuses(connection, *jobs) == ["discarded", "pending", "dead", "pending", "discarded"]
 
 
 @pytest.mark.parametrize("lock", ["the holder", "none"])
@@ -285,8 +285,8 @@ async def test_a_settle_during_a_discard_strands_no_job(
         assert (await discarding).changed == 1
         await settled
         await settling.commit()
-    assert await status_of(connection, late, dead) == ["done", "discarded"]
-    assert await status_of(connection, blocked) == ["pending" if correct else "blocked"]
+    assert await job_statuses(connection, late, dead) == ["done", "discarded"]
+    assert await job_statuses(connection, blocked) == ["pending" if correct else "blocked"]
 
 
 async def test_a_lane_whose_holder_keeps_changing_is_skipped(
@@ -296,4 +296,4 @@ async def test_a_lane_whose_holder_keeps_changing_is_skipped(
     job = await insert(entity_key="order-1", **BLOCKING)
     async with Database(database, name="test", pool_size=1) as pool:
         assert (await DeadLetters(pool, actor="test").discard(Selection())).left == 1
-    assert await status_of(connection, job) == ["dead"]
+    assert await job_statuses(connection, job) == ["dead"]

@@ -16,8 +16,8 @@ from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import Insert
 from tests.support import oracle
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
 
@@ -108,7 +108,7 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     statuses = Counter(row[0] for row in await rows(connection, "SELECT status FROM outbox.job"))
     redriven = await rows(connection, "SELECT job_id, count(*) FROM outbox.operation WHERE verb = 'redrive' GROUP BY 1")
     assert statuses == Counter(done=len(redriven), discarded=48 - len(redriven))
-    accepted = [each for each in oracle.seen(receiver.answered) if each.is_accepted]
+    accepted = [each for each in oracle.from_arrivals(receiver.answered) if each.is_accepted]
     # These redrives are of jobs that hold their lane, so they are not out of turn.
     assert oracle.inversions(replace(each, is_redrive=False) for each in accepted) == []
     assert len({each.lane for each in accepted}) == 4

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.integration.cli.running import Relay
-from tests.support.engine.fleets import disagree
-from tests.support.table import Connection, rows
+from tests.support.engine.fleets import add_mismatched_replicas
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
@@ -13,7 +13,7 @@ AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,s
 @pytest.mark.usefixtures("_beats")
 async def test_check_and_status_name_the_replicas_on_each_side(relay: Relay, connection: Connection):
     await relay("sync")
-    await disagree(connection, "billing")
+    await add_mismatched_replicas(connection, "billing")
     checked = await relay("check", "--json")
     [finding] = [each for each in checked.lines if each["subject"] == "replicas"]
     assert (checked.code, finding["level"]) == (0, "warning")

@@ -12,7 +12,7 @@ from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.integration.cli.jobs import DONE, Insert
 from tests.integration.cli.running import Relay, Result
 from tests.integration.cli.shards import VISIT
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 BEAT = """
     INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)

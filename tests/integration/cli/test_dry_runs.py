@@ -19,7 +19,7 @@ from relay.operator.bulk.report import Report
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import ENTITY_INDEX
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # Every kind of job at two destinations, in an order of ids that no index has.
 JOBS = """

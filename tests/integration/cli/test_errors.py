@@ -15,7 +15,7 @@ from relay.database.connection.errors import UNAVAILABLE_ERRORS, to_relay_error
 from relay.database.connection.pool import Database
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.cli.running import SECRETS, Relay, configure
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 NEEDS_DATABASE = [
     ("status",), ("sync",), ("pause", "billing"), ("resume", "billing"), ("job", "show", "1"), ("job", "cancel", "1"),

@@ -3,9 +3,9 @@
 import pytest
 
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
-from tests.integration.cli.jobs import DEAD, Insert, fail
+from tests.integration.cli.jobs import DEAD, Insert, record_failure
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 pytestmark = pytest.mark.usefixtures("replica")
 
@@ -13,7 +13,7 @@ RETRY = {"attempts": "3", "claims": "3", "run_at": "now() + interval '1 h'"}
 
 
 async def record(connection: Connection, job: int, error_class: str) -> None:
-    await fail(connection, job, "no outcome")
+    await record_failure(connection, job, "no outcome")
     await connection.execute(
         "UPDATE outbox.attempt SET error_class = %s, status = NULL, failed_at = now() - interval '10 min'",
         [error_class],

@@ -11,11 +11,11 @@ import pytest
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.races import blocks_another
 from tests.integration.cli.running import SECRETS, Relay
-from tests.support.command import Started, start_relay
-from tests.support.table import Connection, rows
+from tests.support.command import RunningCommand, start_relay
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
-Start = Callable[..., Awaitable[Started]]
+Start = Callable[..., Awaitable[RunningCommand]]
 
 JOBS = 250
 DEAD_LETTERS = (

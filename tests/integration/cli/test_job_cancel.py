@@ -13,10 +13,10 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.errors import LaneContentionError
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses, record_failure
 from tests.integration.cli.races import CHANGING_HOLDER, blocks_another, settle, settle_lanes
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 CANCELLABLE = {
@@ -32,7 +32,7 @@ async def test_an_unfinished_job_is_cancelled(relay: Relay, insert: Insert, conn
     result = await relay("job", "cancel", str(job))
     assert (result.code, result.err) == (0, "")
     assert result.out == f"job {job} cancelled; it was {'pending' if kind == 'scheduled' else kind}\n"
-    assert await status_of(connection, job) == ["discarded"]
+    assert await job_statuses(connection, job) == ["discarded"]
 
 
 async def test_an_unrouted_job_is_cancelled(relay: Relay, insert: Insert, connection: Connection) -> None:
@@ -42,7 +42,7 @@ async def test_an_unrouted_job_is_cancelled(relay: Relay, insert: Insert, connec
     )
     cancelled = (await relay("job", "cancel", str(job), "--json")).json
     assert cancelled == {"id": job, "destination": None, "entity_key": "order-1", "was": "unrouted"}
-    assert await status_of(connection, job) == ["discarded"]
+    assert await job_statuses(connection, job) == ["discarded"]
 
 
 @pytest.mark.parametrize(
@@ -58,11 +58,11 @@ async def test_a_running_or_finished_job_is_refused(
     relay: Relay, insert: Insert, connection: Connection, columns: dict[str, str], sentence: str
 ) -> None:
     job = await insert(entity_key="order-1", **columns)
-    before = await status_of(connection, job)
+    before = await job_statuses(connection, job)
     result = await relay("job", "cancel", str(job))
     assert (result.code, result.out) == (5, "")
     assert f"job {job} {sentence}" in result.err
-    assert await status_of(connection, job) == before
+    assert await job_statuses(connection, job) == before
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
@@ -78,9 +78,9 @@ async def test_the_next_job_of_the_entity_becomes_due(
     first = await insert(entity_key="order-1", **head)
     second, third = [await insert(entity_key="order-1", status="'blocked'") for _ in range(2)]
     assert (await relay("job", "cancel", str(first))).code == 0
-    assert await status_of(connection, first, second, third) == ["discarded", "pending", "blocked"]
+    assert await job_statuses(connection, first, second, third) == ["discarded", "pending", "blocked"]
     assert (await relay("job", "cancel", str(third))).code == 0
-    assert await status_of(connection, first, second, third) == ["discarded", "pending", "discarded"]
+    assert await job_statuses(connection, first, second, third) == ["discarded", "pending", "discarded"]
 
 
 async def test_the_name_and_the_reason_are_recorded_and_shown(
@@ -111,7 +111,7 @@ async def test_a_locked_lane_is_refused(relay: Relay, insert: Insert, connection
         result = await relay("job", "cancel", str(job))
     assert (result.code, result.out) == (5, "")
     assert result.err == f"relay: job {job} or its entity is locked by another session; try again\n"
-    assert await status_of(connection, job) == ["blocked"]
+    assert await job_statuses(connection, job) == ["blocked"]
 
 
 async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
@@ -126,7 +126,7 @@ async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
         await eventually(lambda: blocks_another(connection, settling))
         await settling.execute(*settle_lanes())
     assert (await cancelling).code == 0
-    assert await status_of(connection, head, second, third) == ["done", "discarded", "pending"]
+    assert await job_statuses(connection, head, second, third) == ["done", "discarded", "pending"]
 
 
 async def test_a_lane_whose_holder_keeps_changing_is_refused(
@@ -137,15 +137,15 @@ async def test_a_lane_whose_holder_keeps_changing_is_refused(
     async with Database(database, name="test", pool_size=1) as pool:
         with pytest.raises(LaneContentionError):
             await Jobs(pool, actor="test").cancel(job, None)
-    assert await status_of(connection, job) == ["pending"]
+    assert await job_statuses(connection, job) == ["pending"]
 
 
 async def test_cancelling_a_skipped_dead_job_leaves_its_lane_unchanged(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     dead = await insert("search", "order-1", **DEAD, holds_lane="false")
-    await fail(connection, dead, "503")
+    await record_failure(connection, dead, "503")
     running = await insert("search", "order-1", **RUNNING)
     blocked = await insert("search", "order-1", status="'blocked'")
     assert json.loads((await relay("job", "cancel", str(dead), "--json")).out)["was"] == "dead"
-    assert await status_of(connection, dead, running, blocked) == ["discarded", "running", "blocked"]
+    assert await job_statuses(connection, dead, running, blocked) == ["discarded", "running", "blocked"]

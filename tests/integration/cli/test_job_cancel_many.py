@@ -6,11 +6,11 @@ import pytest
 
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, status_of
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses
 from tests.integration.cli.output import expected_report
 from tests.integration.cli.running import Relay, run_and_answer
 from tests.integration.paging import SmallPages
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 BLOCKED = {"status": "'blocked'"}
 OPERATIONS = "SELECT actor, verb, job_id, destination, detail FROM outbox.operation ORDER BY job_id"
@@ -29,11 +29,11 @@ async def test_a_destination_filter_cancels_only_its_waiting_jobs(
         await insert(**DONE), await insert(**DEAD, holds_lane="false"), await insert("search"),
         await insert(None, topic="nobody.asked"), await insert(entity_key="order-2", **DEAD, holds_lane="true"),
     ]  # fmt: skip
-    before = await status_of(connection, *others)
+    before = await job_statuses(connection, *others)
     result = await relay("job", "cancel", "--destination", "billing", "--yes")
     assert (result.code, result.out, result.err) == (0, "7 matched: 7 cancelled (billing 7)\n", "")
-    assert await status_of(connection, *waiting) == ["discarded"] * 7
-    assert await status_of(connection, *others) == before
+    assert await job_statuses(connection, *waiting) == ["discarded"] * 7
+    assert await job_statuses(connection, *others) == before
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ async def test_the_remaining_jobs_of_an_entity_stay_in_order(
     middle = await insert(entity_key="order-1", **BLOCKED)
     last = await insert(entity_key="order-1", topic="order.kept", **BLOCKED)
     assert (await relay("job", "cancel", "--topic", "order.paid", "--yes")).code == 0
-    assert await status_of(connection, head, kept, middle, last) == ["discarded", "pending", "discarded", "blocked"]
+    assert await job_statuses(connection, head, kept, middle, last) == ["discarded", "pending", "discarded", "blocked"]
     [transactions] = await rows(
         connection, "SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE id = ANY (%s)", [head, kept]
     )
@@ -121,7 +121,7 @@ async def test_running_jobs_are_refused_and_counted(relay: Relay, insert: Insert
     assert result.json == expected_report(
         "cancel", matched=3, changed=1, refused=2, destinations={"billing": 1}, reasons=[sentence]
     )
-    assert await status_of(connection, *running, *behind) == ["running", "running", "discarded", "blocked"]
+    assert await job_statuses(connection, *running, *behind) == ["running", "running", "discarded", "blocked"]
 
 
 async def test_the_jobs_of_a_retired_destination_can_be_cancelled(
@@ -131,7 +131,7 @@ async def test_the_jobs_of_a_retired_destination_can_be_cancelled(
     jobs = [await insert("old"), await insert("old", "order-1"), await insert("old", "order-1", **BLOCKED)]
     result = await relay("job", "cancel", "--destination", "old", "--yes")
     assert (result.code, result.out) == (0, "3 matched: 3 cancelled (old 3)\n")
-    assert await status_of(connection, *jobs) == ["discarded"] * 3
+    assert await job_statuses(connection, *jobs) == ["discarded"] * 3
     assert (await relay("job", "cancel", "--destination", "old", "--yes")).out == "0 matched: 0 cancelled\n"
 
 
@@ -140,7 +140,7 @@ async def test_an_unregistered_destination_with_jobs_is_accepted(
 ) -> None:
     job = await insert("made-up")
     assert (await relay("job", "cancel", "--destination", "made-up", "--yes")).code == 0
-    assert await status_of(connection, job) == ["discarded"]
+    assert await job_statuses(connection, job) == ["discarded"]
     result = await relay("job", "cancel", "--destination", "biling", "--yes")
     assert (result.code, result.out) == (5, "")
     assert "biling" in result.err
@@ -153,7 +153,7 @@ async def test_the_unrouted_option_cancels_only_unrouted_jobs(
     others = [await insert(topic="nobody.asked"), await insert(**RUNNING)]
     result = await relay("job", "cancel", "--unrouted", "--topic", "nobody.*", "--yes", "--json")
     assert (result.code, result.json) == (0, expected_report("cancel", matched=2, changed=2))
-    assert await status_of(connection, *unrouted, *others) == ["discarded", "discarded", "pending", "running"]
+    assert await job_statuses(connection, *unrouted, *others) == ["discarded", "discarded", "pending", "running"]
 
 
 async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
@@ -213,7 +213,7 @@ async def test_an_ambiguous_selection_cancels_nothing(
     result = await relay("job", "cancel", *arguments)
     assert (result.code, result.out) == (2, "")
     assert sentence in result.err
-    assert await status_of(connection, job) == ["pending"]
+    assert await job_statuses(connection, job) == ["pending"]
 
 
 @pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "discarded"), ("n", 1, "pending")])
@@ -226,4 +226,4 @@ async def test_counts_are_shown_before_the_confirmation(
     )
     assert err.startswith("1 matched: 1 would be cancelled (billing 1)\nCancel 1 job? [y/N]: ")
     assert (ended, bool(out)) == (code, code == 0)
-    assert await status_of(connection, job) == [status]
+    assert await job_statuses(connection, job) == [status]

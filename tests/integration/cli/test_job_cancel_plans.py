@@ -8,7 +8,16 @@ import psycopg
 import pytest
 
 from tests.integration.plans.cancel import PLANS
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
+from tests.support.engine.plan import (
+    Mode,
+    Planner,
+    Statistics,
+    buffers,
+    indexes,
+    named_indexes,
+    nodes,
+    seq_scanned_tables,
+)
 from tests.support.postgres import Postgres
 
 # Pages for each of 100 jobs, as in tests/integration/cli/test_dead_plans.py.
@@ -46,10 +55,10 @@ def test_each_statement_reads_only_its_index_and_few_pages(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters, index = PLANS[name]
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         plan = planner.explain(statement, parameters, mode, analyze=True)
     executed = [node for node in nodes(plan) if node["Actual Loops"]]
-    assert not scanned(plan) & {"job", "attempt"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt"}
     read = [node for node in executed if node.get("Index Name", "").startswith("job_")]
     assert {node["Index Name"] for node in read} == {index}
     assert all(node["Actual Rows"] <= 101 for node in read)  # a window looks one row ahead

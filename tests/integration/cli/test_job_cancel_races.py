@@ -11,9 +11,9 @@ from relay.database.statements import SQL
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.jobs import RUNNING, Insert, status_of
+from tests.integration.cli.jobs import RUNNING, Insert, job_statuses
 from tests.integration.cli.races import NO_LOCK, blocks_another, is_waiting, pause_discards, settle_without_commit
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 BLOCKED = {"status": "'blocked'"}
@@ -32,7 +32,7 @@ async def test_jobs_inserted_after_the_count_are_not_cancelled(
         pinned = await waiting.pin(Selection(destination="billing"))
         later = await insert(created_at="clock_timestamp()")
         assert (await waiting.cancel(pinned)).changed == 1
-    assert await status_of(connection, counted, later) == ["discarded", "pending"]
+    assert await job_statuses(connection, counted, later) == ["discarded", "pending"]
 
 
 async def test_locked_rows_are_counted_and_do_not_stop_the_others(
@@ -47,7 +47,7 @@ async def test_locked_rows_are_counted_and_do_not_stop_the_others(
         report = await WaitingJobs(pool, actor="test").cancel(Selection(destination="billing"))
     assert (report.matched, report.changed, report.left) == (6, 4, 2)
     assert report.reasons == ["2 jobs skipped: locked or changed by another session; try again"]
-    assert await status_of(connection, *jobs) == ["discarded", "pending", "discarded"] * 2
+    assert await job_statuses(connection, *jobs) == ["discarded", "pending", "discarded"] * 2
 
 
 @pytest.mark.parametrize("entity_key", [None, "order-1"])
@@ -70,7 +70,7 @@ async def test_a_job_claimed_in_the_meantime_is_not_cancelled(
         await claiming.commit()
         report = await cancelling
     assert (report.matched, report.changed, report.left) == (1, 0, 1)
-    assert await status_of(connection, job) == ["running"]
+    assert await job_statuses(connection, job) == ["running"]
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
@@ -87,7 +87,7 @@ async def test_a_job_routed_in_the_meantime_is_not_cancelled(
         await eventually(lambda: blocks_another(connection, routing))
         await routing.commit()
         assert (await cancelling).left == 1
-    assert await status_of(connection, job) == ["pending"]
+    assert await job_statuses(connection, job) == ["pending"]
 
 
 @pytest.mark.parametrize("cancel", CANCELS)
@@ -116,7 +116,7 @@ async def test_a_settle_during_a_cancel_strands_no_job(
         await eventually(lambda: blocks_another(watching, connection))
         settled = asyncio.create_task(settle_without_commit(settling, head))
         await eventually(lambda: is_waiting(watching, settling))
-        assert await status_of(watching, head, second) == ["running", "blocked"]
+        assert await job_statuses(watching, head, second) == ["running", "blocked"]
         await connection.execute("SELECT pg_advisory_unlock(77)")
         if correct:
             # After its commit, the cancel advances the lane once more, and waits for this settle.
@@ -125,5 +125,5 @@ async def test_a_settle_during_a_cancel_strands_no_job(
         await cancelling
         await settled
         await settling.commit()
-    assert await status_of(connection, head, second) == ["done", "discarded"]
-    assert await status_of(connection, third) == ["pending" if correct else "blocked"]
+    assert await job_statuses(connection, head, second) == ["done", "discarded"]
+    assert await job_statuses(connection, third) == ["pending" if correct else "blocked"]

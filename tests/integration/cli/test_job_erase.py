@@ -10,11 +10,20 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DEAD_ENTITY_INDEX, DONE, ENTITY_INDEX, RUNNING, Insert, fail, status_of
+from tests.integration.cli.jobs import (
+    DEAD,
+    DEAD_ENTITY_INDEX,
+    DONE,
+    ENTITY_INDEX,
+    RUNNING,
+    Insert,
+    job_statuses,
+    record_failure,
+)
 from tests.integration.cli.running import Relay, run_and_answer
 from tests.integration.growth.meter import Execution, metered, relations
 from tests.integration.paging import SmallPages
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}
 WHY = ("--yes", "--by", "ben", "--why", "request 17")
@@ -43,15 +52,15 @@ async def test_nothing_about_a_person_remains(relay: Relay, insert: Insert, conn
     done, cancelled = await insert(**ADA, **DONE, **headers), await insert(**ADA)
     await relay("job", "cancel", str(cancelled))
     dead, waiting, unrouted = await insert(**ADA, **DEAD), await insert(**ADA), await insert(None, **ADA, topic="x")
-    await fail(connection, done, "503", response=ECHO)
+    await record_failure(connection, done, "503", response=ECHO)
     other = await insert(entity_key="eve", payload='"eve"', **DONE)
-    await fail(connection, other, "503", response=b"eve")
+    await record_failure(connection, other, "503", response=b"eve")
 
     refused = await relay("job", "erase", "--entity", "ada@example.com", *WHY)
     assert (refused.code, refused.out) == (5, "5 matched: 2 erased (billing 2), 3 refused\n")
     assert "3 not delivered: pass --discard to discard and erase them too" in refused.err
     assert "ids, idempotency keys, topics, timestamps and trace ids are kept" in refused.err
-    assert await status_of(connection, dead, waiting, unrouted) == ["dead", "pending", "unrouted"]
+    assert await job_statuses(connection, dead, waiting, unrouted) == ["dead", "pending", "unrouted"]
 
     erased = await relay("job", "erase", "--entity", "ada@example.com", "--discard", *WHY)
     assert (erased.code, erased.out) == (0, "3 matched: 3 erased (billing 2)\n")
@@ -67,14 +76,14 @@ async def test_an_erased_job_is_never_sent_again(relay: Relay, insert: Insert, c
     done = await insert(**DONE)
     assert (await relay("job", "erase", str(done), *WHY)).code == 0
     assert (await relay("dead", "redrive", str(done), "--force", "--yes")).code == 5
-    assert await status_of(connection, done) == ["discarded"]
+    assert await job_statuses(connection, done) == ["discarded"]
 
 
 async def test_the_entity_continues_behind_an_erased_job(relay: Relay, insert: Insert, connection: Connection) -> None:
     first = await insert(entity_key="order-1", key="a")
     second = await insert(entity_key="order-1", key="b", status="'blocked'")
     assert (await relay("job", "erase", "--idempotency-key", "a", "--discard", *WHY)).code == 0
-    assert await status_of(connection, first, second) == ["discarded", "pending"]
+    assert await job_statuses(connection, first, second) == ["discarded", "pending"]
 
 
 async def test_an_erasure_searches_the_whole_table(database: str, insert: Insert, connection: Connection) -> None:
@@ -120,7 +129,7 @@ async def test_a_timer_that_fires_during_the_confirmation_is_erased_as_a_job(
 async def test_responses_of_a_deleted_job_are_erased(
     relay: Relay, insert: Insert, connection: Connection, selection: tuple[str, ...]
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("TRUNCATE outbox.job")
     await relay("job", "erase", *selection, "--dry-run", *WHY)
     assert await mentions(connection) == 1
@@ -131,7 +140,7 @@ async def test_responses_of_a_deleted_job_are_erased(
 async def test_responses_of_a_deleted_job_are_erased_when_there_is_nothing_to_confirm(
     insert: Insert, connection: Connection, database: str, configured: Path
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("TRUNCATE outbox.job")
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
     await run_and_answer("", *command, database=database, configured=configured)
@@ -149,7 +158,7 @@ async def reader_dsn(connection: Connection, database: str) -> str:
 async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str, selection: tuple[str, ...]
 ) -> None:
-    await fail(connection, await insert(**ADA, **DEAD), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DEAD), "422", response=ECHO)
     result = await relay("job", "erase", *selection, *WHY, "--json", RELAY_DATABASE_DSN=reader_dsn)
     assert (result.code, result.json["changed"]) == (5, 0)
 
@@ -157,7 +166,7 @@ async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
 async def test_an_erasure_fails_if_the_role_cannot_clear_the_responses_of_a_deleted_job(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("TRUNCATE outbox.job")
     assert (await relay("job", "erase", "1", *WHY, RELAY_DATABASE_DSN=reader_dsn)).code == 3
 
@@ -197,7 +206,7 @@ async def test_only_the_first_erasure_reads_other_peoples_attempts(connection: C
 async def test_a_later_erasure_covers_jobs_that_were_deleted_after_the_scan(
     insert: Insert, connection: Connection, database: str, deletion: str
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     async with Database(database, name="test") as pool:
         await Erasure(pool, actor="ben").erase(Selection(entity_key="eve"))
         await connection.execute(deletion.encode())
@@ -208,7 +217,7 @@ async def test_a_later_erasure_covers_jobs_that_were_deleted_after_the_scan(
 async def test_every_erasure_scans_while_the_trigger_is_disabled(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_clear_error_responses")
     try:
         assert "ENABLE ALWAYS TRIGGER job_clear_error_responses" in (await relay("check")).out
@@ -226,7 +235,7 @@ async def test_an_interrupted_scan_continues_where_it_stopped(
 ) -> None:
     monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
     for job_id in range(100, 105):
-        await fail(connection, job_id, "422", response=ECHO)
+        await record_failure(connection, job_id, "422", response=ECHO)
     async with Database(database, name="test") as pool:
         for finished, remaining in ((False, 3), (False, 1), (True, 0)):
             cleanup = await orphaned_responses.clear_all(pool, max_batches=1)
@@ -244,7 +253,7 @@ async def test_an_interrupted_scan_continues_where_it_stopped(
 async def test_a_locked_response_of_a_deleted_job_is_reported(
     relay: Relay, insert: Insert, connection: Connection, database: str, deletion: str, selection: tuple[str, ...]
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
         await connection.execute(deletion.encode())
@@ -258,7 +267,7 @@ async def test_a_locked_response_of_a_deleted_job_is_reported(
 async def test_a_locked_response_is_reported_when_there_is_nothing_to_confirm(
     connection: Connection, database: str, configured: Path
 ) -> None:
-    await fail(connection, 100, "422", response=ECHO)
+    await record_failure(connection, 100, "422", response=ECHO)
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
@@ -270,7 +279,7 @@ async def test_a_locked_response_is_reported_when_there_is_nothing_to_confirm(
 async def test_a_job_with_a_locked_row_is_reported(
     relay: Relay, insert: Insert, connection: Connection, database: str, table: str
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("INSERT INTO outbox.response VALUES (1, now(), 'ada@example.com')")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute(f"SELECT FROM outbox.{table} FOR SHARE".encode())

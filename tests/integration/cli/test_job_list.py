@@ -19,13 +19,22 @@ from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DEAD_ENTITY_INDEX, DONE, ENTITY_INDEX, RUNNING, Insert, fail
+from tests.integration.cli.jobs import DEAD, DEAD_ENTITY_INDEX, DONE, ENTITY_INDEX, RUNNING, Insert, record_failure
 from tests.integration.cli.running import Relay
 from tests.integration.paging import SmallPages
 from tests.integration.plans.lists import INDEX, PLANS
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
+from tests.support.engine.plan import (
+    Mode,
+    Planner,
+    Statistics,
+    buffers,
+    indexes,
+    named_indexes,
+    nodes,
+    seq_scanned_tables,
+)
 from tests.support.postgres import Postgres
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 BLOCKED = {"status": "'blocked'"}
 
@@ -35,7 +44,7 @@ async def test_jobs_are_listed_as_a_table_or_as_json_lines(
 ) -> None:
     first = await insert(**DONE, created_at="'2026-01-02 03:00:00+00'")
     await insert("search", "order-1", key="k-2")
-    await fail(connection, first, "answered 503")
+    await record_failure(connection, first, "answered 503")
     table = await relay("job", "list")
     assert [re.split("  +", line)[:5] for line in table.out.splitlines()] == [
         ["ID", "STATUS", "DESTINATION", "TOPIC", "ENTITY"],
@@ -116,7 +125,7 @@ async def jobs(insert: Insert, connection: Connection) -> dict[int, str]:
         await insert(attempts="1", claims="1", run_at="'20000-01-01'"): "h",
         await insert(**RUNNING): "i",
     }
-    await fail(connection, 5, "connection REFUSED")
+    await record_failure(connection, 5, "connection REFUSED")
     return found
 
 
@@ -212,9 +221,9 @@ def test_each_list_reads_only_its_index_and_few_pages(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters = PLANS[name]
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         plan = planner.explain(statement, parameters, mode, analyze=True)
-    assert not scanned(plan) & {"job", "attempt"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt"}
     read = {node["Index Name"] for node in nodes(plan) if node["Actual Loops"] and "Index Name" in node}
     assert {index for index in read if index.startswith("job_")} == {
         {**INDEX, "tail": "job_finished", "tail overflow": "job_finished"}.get(name, "job_pkey")

@@ -7,11 +7,11 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, RUNNING, Insert, fail
+from tests.integration.cli.jobs import DEAD, RUNNING, Insert, record_failure
 from tests.integration.cli.output import expected_report
 from tests.integration.cli.running import Relay
 from tests.integration.paging import SmallPages
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 BACKOFF = {"attempts": "3", "claims": "4", "run_at": "now() + interval '5 h'"}
 DUE = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY run_at, id"
@@ -69,7 +69,7 @@ async def test_a_job_is_retried_if_every_filter_matches(
         await insert(entity_key="order-1", topic="order.sent", **BACKOFF): "b",
         await insert("search", "order-1", topic="invoice.sent", **BACKOFF): "c",
     }
-    await fail(connection, 2, "connection REFUSED")
+    await record_failure(connection, 2, "connection REFUSED")
     async with Database(database, name="test", pool_size=1) as pool:
         selection = Selection(**filters)
         preview = await Retries(pool, actor="test").retry(selection, dry_run=True)

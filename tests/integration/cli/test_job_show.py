@@ -2,9 +2,9 @@
 
 from base64 import b64encode
 
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, TRACE, Insert, fail
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, TRACE, Insert, record_failure
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 async def test_expired_leases_without_an_outcome_are_counted(
@@ -12,7 +12,7 @@ async def test_expired_leases_without_an_outcome_are_counted(
 ) -> None:
     job = await insert(**DONE)
     for claim in (1, 2):
-        await fail(connection, job, "the lease lapsed before an outcome was written", claim=claim)
+        await record_failure(connection, job, "the lease lapsed before an outcome was written", claim=claim)
     await connection.execute("UPDATE outbox.attempt SET error_class = 'lease_expired'")
     assert (
         (await relay("job", "show", str(job)))
@@ -25,7 +25,7 @@ async def test_the_reason_is_followed_by_the_row_and_its_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", attempts="3", claims="3", run_at="now() + interval '90 s'")
-    await fail(connection, head, "503 Service Unavailable", claim=3, response=b"try \x1b[31mlater\n")
+    await record_failure(connection, head, "503 Service Unavailable", claim=3, response=b"try \x1b[31mlater\n")
     job = await insert(entity_key="order-1", status="'blocked'", key="event-7")
     shown = await relay("job", "show", str(job))
     assert (shown.code, shown.err) == (0, "")
@@ -46,7 +46,7 @@ async def test_the_latest_response_comes_first_and_is_not_repeated(
 ) -> None:
     job = await insert(attempts="2", claims="2", run_at="now() + interval '1 h'")
     for claim in (1, 2):
-        await fail(connection, job, "503 Service Unavailable", claim=claim, response=b"try \x1b[31mlater\n")
+        await record_failure(connection, job, "503 Service Unavailable", claim=claim, response=b"try \x1b[31mlater\n")
     shown = (await relay("job", "show", str(job))).out
     assert shown.splitlines()[2:4] == ["  latest response: 503", "  try \\x1b[31mlater\\n"]
     assert [shown.count(each) for each in ("mlater", "next retry", "retrying", "attempts left    10 of 12")] == [1] * 4
@@ -56,14 +56,14 @@ async def test_an_old_failure_is_not_the_latest_response_of_a_delivered_job(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DONE, locked_by="'204'")
-    await fail(connection, job, "503 Service Unavailable", claim=1, response=b"busy")
+    await record_failure(connection, job, "503 Service Unavailable", claim=1, response=b"busy")
     lines = (await relay("job", "show", str(job))).out.splitlines()
     assert (lines[2:4], lines[-2:]) == (["  latest response: 204", ""], ["  response to request 1:", "  busy"])
 
 
 async def test_a_stored_successful_response_comes_first(relay: Relay, insert: Insert, connection: Connection) -> None:
     job = await insert(**DONE, locked_by="'202'")
-    await fail(connection, job, "503 Service Unavailable", claim=1, response=b"busy")
+    await record_failure(connection, job, "503 Service Unavailable", claim=1, response=b"busy")
     await connection.execute(
         "INSERT INTO outbox.response (job_id, delivered_at, body) SELECT id, finished_at, 'queued' FROM outbox.job"
     )
@@ -85,7 +85,7 @@ async def test_a_replayed_job_counts_attempts_only_in_its_history(
 
 async def test_the_story_of_a_job_is_told_in_order(relay: Relay, insert: Insert, connection: Connection) -> None:
     job = await insert(**DONE, traceparent=f"'00-{TRACE}-b7ad6b7169203331-01'", created_at="'2026-01-01 00:00Z'")
-    await fail(connection, job, "503 Service Unavailable", claim=1)
+    await record_failure(connection, job, "503 Service Unavailable", claim=1)
     await connection.execute("UPDATE outbox.attempt SET failed_at = '2026-01-01 00:01Z'")
     await connection.execute(
         "INSERT INTO outbox.operation (at, actor, verb, job_id, detail)"
@@ -119,7 +119,7 @@ async def test_the_first_4_kib_of_each_response_are_shown(relay: Relay, insert: 
     job = await insert(**DEAD, holds_lane="false")
     cut = ("é" * 2048).encode()[:-1] + b"y"
     for claim, response in enumerate((b"busy", b"busy", b"\xff\x00", b"x" + "é".encode() * 2047 + b"\xc3", cut), 1):
-        await fail(connection, job, "503", claim=claim, response=response)
+        await record_failure(connection, job, "503", claim=claim, response=response)
     for verb in ("job", "dead"):
         failures = (await relay(verb, "show", str(job), "--json")).json["job"]["failures"]
         assert [(each["response"], each["response_base64"]) for each in failures] == [
@@ -136,7 +136,7 @@ async def test_json_has_the_reason_the_row_the_holder_and_the_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", **DEAD, holds_lane="true")
-    await fail(connection, head, "500 Internal Server Error", claim=12)
+    await record_failure(connection, head, "500 Internal Server Error", claim=12)
     job = await insert(entity_key="order-1", status="'blocked'")
     shown = (await relay("job", "show", str(job), "--json")).json
     assert shown["why"].endswith("500 Internal Server Error; redrive or discard that job")
@@ -225,7 +225,7 @@ async def test_control_characters_are_escaped(relay: Relay, insert: Insert, conn
 
 
 async def test_attempts_of_a_deleted_job_are_not_shown(relay: Relay, connection: Connection) -> None:
-    await fail(connection, 5, "503")
+    await record_failure(connection, 5, "503")
     assert (await relay("job", "show", "5")).code == 5
 
 

@@ -9,8 +9,8 @@ import pytest
 from click.shell_completion import ShellComplete
 
 from relay.cli.main import main
+from tests.integration.cli.command_tree import commands
 from tests.integration.cli.running import Relay
-from tests.integration.cli.verbs import commands
 from tests.support.program import environment_with
 
 _RELAY = "from relay.__main__ import main; main()"

@@ -12,8 +12,8 @@ from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replays
 from tests.integration.cli.running import Relay
-from tests.integration.paging import BEGAN, SmallPages
-from tests.support.table import Connection, rows
+from tests.integration.paging import TRANSACTION_AGES_H, SmallPages
+from tests.support.queries import Connection, rows
 
 FILL = """
     INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, claims, created_at, finished_at)
@@ -26,7 +26,7 @@ FILL = """
 
 @pytest.fixture(autouse=True)
 async def _jobs(connection: Connection) -> None:
-    await connection.execute(FILL, (BEGAN,))
+    await connection.execute(FILL, (TRANSACTION_AGES_H,))
 
 
 def between(since: float, until: float) -> Selection:
@@ -48,7 +48,7 @@ async def test_every_range_lists_each_of_its_jobs_once(
     async with kind(database, name="test", pool_size=1) as pool:
         for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (15.5, 14.5), (6, 0)]:
             found = await pages(pool, between(since, until), sort, most)
-            wanted = [job for job, hours in enumerate(BEGAN, 1) if until < hours < since]
+            wanted = [job for job, hours in enumerate(TRANSACTION_AGES_H, 1) if until < hours < since]
             assert sorted(job for page in found for job in page) == wanted, (since, until)
 
 

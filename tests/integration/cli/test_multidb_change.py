@@ -3,7 +3,7 @@
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.integration.cli.shards import AWAY, Shards, _second, dsns, query, shards
+from tests.integration.cli.shards import UNREACHABLE_DSN, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname, silent_server
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
@@ -22,7 +22,7 @@ async def test_migrate_continues_past_a_missed_database_and_can_be_run_again(
     behind = await shards("migrate", "--check")
     assert behind.code == 1
     assert "north: the database has no outbox schema; run `relay migrate --database north`" in behind.out
-    shards.configure({"away": AWAY, **named})
+    shards.configure({"away": UNREACHABLE_DSN, **named})
     first = await shards("migrate")
     assert first.code == 7
     assert "north: applied 0001" in first.out
@@ -45,7 +45,7 @@ async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, 
 @pytest.mark.parametrize("verb", ["migrate", "sync"])
 async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, verb: str) -> None:
     async with silent_server() as silent:
-        shards.configure({"away": AWAY, "silent": silent.dsn}, connect_timeout_s=0.3)
+        shards.configure({"away": UNREACHABLE_DSN, "silent": silent.dsn}, connect_timeout_s=0.3)
         result = await shards(verb, "--skip-unreachable")
     assert result.code == 0
     assert "did not respond within 0.3 s" in result.err
@@ -54,7 +54,7 @@ async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, v
 
 @pytest.mark.parametrize("wrong", [{"dbname": "dropped"}, {"user": "nobody"}])
 async def test_a_server_that_refuses_is_not_skipped(shards: Shards, database: str, wrong: dict[str, str]) -> None:
-    shards.configure({"away": AWAY, "wrong": make_conninfo(database, **wrong), "north": database})
+    shards.configure({"away": UNREACHABLE_DSN, "wrong": make_conninfo(database, **wrong), "north": database})
     result = await shards("sync", "--skip-unreachable")
     assert result.code == 7
     assert "skipped 1 of 3 databases: away;" in result.err

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.integration.cli.running import Result, configure
-from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, shards
+from tests.integration.cli.shards import UNREACHABLE_DSN, Shards, _second, add_job, dsns, shards
 from tests.support.databases import dbname
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
@@ -47,7 +47,7 @@ async def test_the_advice_about_listen_names_the_setting_of_that_database(shards
 
 
 async def test_equal_findings_share_a_line_and_faults_come_last(shards: Shards, dsns: dict[str, str]) -> None:
-    shards.configure({"away": AWAY, **dsns}, listed=(dsns["north"], "SELECT 'B' AS name, 'b' AS dbname"))
+    shards.configure({"away": UNREACHABLE_DSN, **dsns}, listed=(dsns["north"], "SELECT 'B' AS name, 'b' AS dbname"))
     result = await shards("check")
     lines = result.out.splitlines()
     assert result.code == 7

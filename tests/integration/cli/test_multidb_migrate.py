@@ -9,10 +9,10 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from tests.integration.cli.running import Result
 from tests.integration.cli.shards import Shards, query, shards
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import binaries
 from tests.support.proxies.tcp import TcpProxy
-from tests.support.surroundings import MAJOR, OPTIONS
 from tests.support.waiting import eventually
 
 __all__ = ["shards"]  # a fixture

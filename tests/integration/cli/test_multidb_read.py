@@ -6,7 +6,7 @@ import signal
 
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import SECRETS
-from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
+from tests.integration.cli.shards import UNREACHABLE_DSN, Shards, _second, add_job, dsns, query, shards
 from tests.support.command import start_relay
 from tests.support.databases import silent_server
 
@@ -17,7 +17,7 @@ async def test_status_shows_troubled_databases_first(
     shards: Shards, dsns: dict[str, str], database: str, new_database: str, replica: str
 ) -> None:
     south = dsns["south"]
-    shards.configure({"north": database, "south": south, "new": new_database, "away": AWAY})
+    shards.configure({"north": database, "south": south, "new": new_database, "away": UNREACHABLE_DSN})
     await shards("sync")
     for dsn in (database, south, south):
         add_job(dsn)
@@ -61,7 +61,7 @@ async def test_the_remedy_for_a_pause_resumes_no_other_database(shards: Shards, 
 
 
 async def test_the_status_of_200_databases_fits_a_screen(shards: Shards) -> None:
-    shards.configure({f"shop-{number}": AWAY for number in range(200)})
+    shards.configure({f"shop-{number}": UNREACHABLE_DSN for number in range(200)})
     result = await shards("status")
     assert len((result.out + result.err).splitlines()) < 35
     assert "180 more with problems: shop-20, shop-21" in result.out
@@ -131,7 +131,7 @@ async def test_tail_follows_all_databases(shards: Shards, dsns: dict[str, str]) 
 
 
 async def test_tail_refuses_to_hold_a_connection_to_very_many_databases(shards: Shards) -> None:
-    shards.configure({f"shop-{number}": AWAY for number in range(33)})
+    shards.configure({f"shop-{number}": UNREACHABLE_DSN for number in range(33)})
     result = await shards("tail")
     assert result.code == 2
     assert "follows at most 32, but there are 33: pass --database NAME" in result.err

@@ -4,11 +4,11 @@ import click
 import pytest
 
 from relay.cli.main import main
+from tests.integration.cli.command_tree import commands
 from tests.integration.cli.running import Relay
-from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
-from tests.integration.cli.verbs import commands
+from tests.integration.cli.shards import UNREACHABLE_DSN, Shards, _second, add_job, dsns, query, shards
 from tests.support.databases import dbname
-from tests.support.pages import inline_code, table
+from tests.support.markdown import inline_code, table
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -42,7 +42,7 @@ def test_every_command_has_the_option_unless_it_serves_or_opens_no_database() ->
     ],
 )
 async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shards, line: str) -> None:
-    shards.configure({"north": AWAY})
+    shards.configure({"north": UNREACHABLE_DSN})
     result = await shards(*line.split())
     assert result.code == 2
     assert "this command works on one at a time: pass --database NAME" in result.err
@@ -50,7 +50,7 @@ async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shard
 
 @pytest.mark.long
 async def test_the_page_names_exactly_the_commands_that_cover_all_databases(shards: Shards) -> None:
-    shards.configure_endpoints({"north": AWAY})
+    shards.configure_endpoints({"north": UNREACHABLE_DSN})
     arguments = {"destination": "billing", "table": "orders"}
     covering = []
     for path, command in commands(main).items():
@@ -71,7 +71,7 @@ async def test_only_the_chosen_database_is_changed(shards: Shards, dsns: dict[st
 
 
 async def test_a_named_database_works_while_the_list_cannot_be_read(shards: Shards, database: str) -> None:
-    shards.configure({"north": database}, listed=(AWAY, "SELECT name, dbname FROM tenants"))
+    shards.configure({"north": database}, listed=(UNREACHABLE_DSN, "SELECT name, dbname FROM tenants"))
     named = await shards("status", "--database", "north")
     assert (named.code, named.err) == (0, "")
     listed = await shards("status", "--database", "south")
@@ -100,14 +100,14 @@ async def test_a_single_database_refuses_it(relay: Relay) -> None:
 
 @pytest.mark.parametrize("value", ["", "postgresql://relay:hunter2@db/shop"])
 async def test_a_value_that_is_no_name_is_refused_and_not_repeated(shards: Shards, value: str) -> None:
-    shards.configure({"north": AWAY})
+    shards.configure({"north": UNREACHABLE_DSN})
     result = await shards("pause", "billing", "--database", value)
     assert result.code == 2
     assert "expected a name from the databases section" in result.err
 
 
 async def test_the_shell_completes_named_databases(shards: Shards) -> None:
-    shards.configure({"north": AWAY, "south": AWAY})
+    shards.configure({"north": UNREACHABLE_DSN, "south": UNREACHABLE_DSN})
     typed = {"COMP_WORDS": "relay route --database s", "COMP_CWORD": "3"}
     shards.variables |= {"_RELAY_COMPLETE": "bash_complete", **typed}
     assert (await shards()).out.split() == ["plain,south"]

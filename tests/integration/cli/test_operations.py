@@ -5,7 +5,7 @@ from pathlib import Path
 from relay.cli.runner import current_actor
 from tests.integration.cli.jobs import DEAD, Insert
 from tests.integration.cli.running import Relay, configure
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 
 async def test_every_change_is_recorded_with_its_actor(relay: Relay, insert: Insert, configured: Path) -> None:

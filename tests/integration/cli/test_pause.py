@@ -8,8 +8,8 @@ from aiohttp import web
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import Relay
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
 OPERATIONS = "SELECT actor, verb, destination, detail FROM outbox.operation ORDER BY id"

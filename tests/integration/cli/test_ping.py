@@ -12,8 +12,8 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.integration.cli.shards import Shards, _second, dsns, shards
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Arrival, Receiver, status
-from tests.support.table import Connection, rows
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

@@ -17,15 +17,15 @@ from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, leaked_session_state, pgbouncer
 from tests.support.ports import free_port
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 from tests.support.web.portal import BASE, ORIGIN
-from tools.surfaces import commands, declared, endpoints
-from tools.surfaces.observed import RUNNING_REPLAYS, TABLES
-from tools.surfaces.outbox import Outbox
+from tools.public_api import commands, declared, endpoints
+from tools.public_api.observed import RUNNING_REPLAYS, TABLES
+from tools.public_api.outbox import Outbox
 
 pytestmark = pytest.mark.needs("pgbouncer")
 
@@ -54,13 +54,13 @@ async def outbox(sandbox: Sandbox, new_database: str, tmp_path: Path, receiver: 
 
 
 async def assert_clean(outbox: Outbox, after: str) -> None:
-    assert await left_behind(outbox.installation.dsn) == [[], []], after
+    assert await leaked_session_state(outbox.installation.dsn) == [[], []], after
 
 
 async def run_each(outbox: Outbox, lines: Iterable[str]) -> None:
     values = {"database": outbox.connection.info.dbname, **outbox.jobs.get("billing", {})}
     for line in lines:
-        filled = await endpoints.filled(line, outbox.connection, outbox.receiver) if "<" in line else line
+        filled = await endpoints.fill_placeholders(line, outbox.connection, outbox.receiver) if "<" in line else line
         code, _, error = await outbox.relay(*filled.format_map(values).split())
         assert code not in NOT_BEGUN, f"{line}: {error}"
         await assert_clean(outbox, line)
@@ -93,7 +93,7 @@ async def test_the_comparison_sees_each_kind_of_state(
     with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
         async with await Connection.connect(pooled, autocommit=True) as client:
             await client.execute(statement)
-        assert await left_behind(pooled) == [[], [found]]
+        assert await leaked_session_state(pooled) == [[], [found]]
 
 
 async def test_commands_and_a_replica_leave_nothing(outbox: Outbox) -> None:
@@ -121,7 +121,7 @@ async def test_the_commands_for_endpoints_and_the_portal_leave_nothing(outbox: O
     await run_each(outbox, OF_ENDPOINTS)
     portal = await outbox.installation.spawn("portal", ["portal"])
     await portal.event("portal_started")
-    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
+    async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
         unknown = await client.get(f"http://127.0.0.1:{port}{BASE}/s/unknown/", headers={"Cookie": f"{COOKIE}=x"})
     assert unknown.status_code == 403
     assert await rows(outbox.connection, "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal'")

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows, until
+from tests.support.queries import Connection, rows, until
 
 INVALID = "SELECT indexrelid::regclass::text FROM pg_index WHERE NOT indisvalid ORDER BY 1"
 WAITS = "SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted AND pid = {pid}"

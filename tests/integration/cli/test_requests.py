@@ -4,8 +4,8 @@ import pytest
 
 from relay import __version__
 from tests.integration.cli.jobs import DEAD
+from tests.support.queries import rows
 from tests.support.receiver import status
-from tests.support.table import rows
 
 ENTRIES = '"*": {method: DELETE, path: "/{entity_id}", also_delivered: [404]}'
 

@@ -3,8 +3,8 @@
 from aiohttp import web
 
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', %s, %s)"

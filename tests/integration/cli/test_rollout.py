@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.integration.cli.running import CONFIGURATION, Relay
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
 EVENT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', %s, '{}')"

@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.operator.bulk.route import Routed, route
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 JOBS = "SELECT destination, status FROM outbox.job ORDER BY id"
 LANES = (

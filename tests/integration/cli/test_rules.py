@@ -6,9 +6,9 @@ from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
 from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.operator.jobs.tail import recent_attempts
-from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, Insert, job_statuses, record_failure
 from tests.integration.cli.running import Relay, configure
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 ENDED = {"status": "'discarded'", "holds_lane": "false", "finished_at": "'2026-01-02 03:04:05+00'"}
 FILTERED = {**ENDED, "discard_reason": "'filtered'"}
@@ -36,13 +36,13 @@ async def test_the_command_that_show_names_sends_the_job(relay: Relay, insert: I
     for job_id in (await insert(**FILTERED), await insert(entity_key="e", **SUPERSEDED)):
         _, command, _ = (await relay("job", "show", str(job_id), "--json")).json["why"].split("`")
         assert (await relay(*command.split()[1:], "--yes")).code == 0
-        assert await status_of(connection, job_id) == ["pending"]
+        assert await job_statuses(connection, job_id) == ["pending"]
 
 
 async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
     database: str, insert: Insert, connection: Connection
 ) -> None:
-    await fail(connection, await insert(claims="1", attempts="1", **SUPERSEDED), "answered 503")
+    await record_failure(connection, await insert(claims="1", attempts="1", **SUPERSEDED), "answered 503")
     await insert(**ENDED)
     async with Database(database, name="test") as pool:
         failed, discarded = sorted(
@@ -65,7 +65,7 @@ async def test_a_discarded_job_is_sent_after_all_and_out_of_order_only_by_force(
     pending = "SELECT id, redrive, revived, discard_reason FROM outbox.job WHERE status = 'pending' ORDER BY id"
     assert await rows(connection, pending) == [(ids[0], False, True, None), (ids[1], True, True, None)]
     assert (await relay("dead", "redrive", *map(str, others[:2]), "--yes")).code == 5
-    assert await status_of(connection, *others) == ["pending", "discarded", "discarded"]
+    assert await job_statuses(connection, *others) == ["pending", "discarded", "discarded"]
 
 
 async def test_an_erased_job_is_not_sent_after_all(relay: Relay, insert: Insert, connection: Connection) -> None:
@@ -73,7 +73,7 @@ async def test_an_erased_job_is_not_sent_after_all(relay: Relay, insert: Insert,
     assert (await relay("job", "erase", "1", "2", "--yes", "--why", "asked")).code == 0
     await connection.execute("UPDATE outbox.job SET discard_reason = 'filtered' WHERE id = %s", [by_an_earlier_release])
     assert (await relay("dead", "redrive", "1", "2", "--yes", "--force")).code == 5
-    assert await status_of(connection, erased, by_an_earlier_release) == ["discarded", "discarded"]
+    assert await job_statuses(connection, erased, by_an_earlier_release) == ["discarded", "discarded"]
 
 
 async def test_dry_runs_say_how_many_jobs_are_past_their_expiry(relay: Relay, insert: Insert, configured: Path) -> None:
@@ -122,7 +122,7 @@ async def test_a_filter_is_tried_on_recent_jobs_and_changes_nothing(
         "filtered                2     4 2",
         "sent (unreadable body)  1     5",
     ]
-    assert set(await status_of(connection, *range(1, 7))) == {"pending"}
+    assert set(await job_statuses(connection, *range(1, 7))) == {"pending"}
 
 
 async def test_a_bad_filter_is_refused_with_its_line(relay: Relay, configured: Path) -> None:

@@ -12,7 +12,7 @@ from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import DEAD, DEAD_ENTITY_INDEX, DONE, ENTITY_INDEX, RUNNING, Insert
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 ORDER = Selection(entity_key="order-42")
 

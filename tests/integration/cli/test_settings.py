@@ -15,9 +15,9 @@ from relay.local.sandbox import Sandbox
 from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.engine.jobs import claim, dead, done, settled_ids
 from tests.support.engine.store import Store
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.postgres_versions import binaries
 
 # Settings whose values are names, lists or formats.
 TEXTS = {

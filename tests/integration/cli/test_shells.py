@@ -15,7 +15,7 @@ import pytest
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.command import run_relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 Shell = Callable[..., Coroutine[None, None, Result]]
 ODD = b"r\xe9lay-\xff.yaml"

@@ -10,12 +10,12 @@ import pytest
 
 from tests.integration.cli.races import blocks_another
 from tests.integration.cli.running import SECRETS
-from tests.support.command import Started, start_relay
-from tests.support.table import Connection
+from tests.support.command import RunningCommand, start_relay
+from tests.support.queries import Connection
 from tests.support.waiting import eventually
 
 
-async def start(configured: Path, *arguments: str, **variables: str) -> Started:
+async def start(configured: Path, *arguments: str, **variables: str) -> RunningCommand:
     given = {"PATH": os.environ["PATH"], "RELAY_CONFIG": str(configured), **variables}
     return await start_relay(arguments, SECRETS | given, configured.parent)
 

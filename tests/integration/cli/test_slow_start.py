@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.support.proxies.counting import Counting
+from tests.support.proxies.counting import CountingProxy
 
 COMMANDS = [("status",), ("check",), ("migrate",), ("migrate", "--check")]
 # Longer than the limit of a whole comparison of the schema with the default timeout.
@@ -20,7 +20,7 @@ async def paused(database):
     async def hold(*_):
         await resumed.wait()
 
-    async with Counting(int(conninfo_to_dict(database)["port"])) as proxy:
+    async with CountingProxy(int(conninfo_to_dict(database)["port"])) as proxy:
         proxy.hook = hold
         yield proxy, resumed
         resumed.set()

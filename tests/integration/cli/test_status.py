@@ -8,7 +8,7 @@ from relay import __version__
 from tests.integration.cli.jobs import DEAD, RUNNING, TRACE, Insert
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 LANES = "LONGEST-WAITING ENTITIES"
 NORMAL = {

@@ -12,7 +12,7 @@ from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.cli.jobs import DEAD, DONE, Insert
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import Relay, configure
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 pytestmark = pytest.mark.usefixtures("replica")
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.cli.jobs import DEAD, RUNNING, Insert
 from tests.integration.cli.running import Relay, configure
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 REGISTRY = "SELECT name, topics, on_dead, generation, retired_at IS NOT NULL FROM outbox.destination ORDER BY name"
 

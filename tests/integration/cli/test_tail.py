@@ -10,9 +10,9 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.operator.jobs import tail
-from tests.integration.cli.jobs import DONE, Insert, fail
+from tests.integration.cli.jobs import DONE, Insert, record_failure
 from tests.integration.cli.running import SECRETS
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # The first read finds these, whenever it comes.
 SOON = "now() + interval '1 min'"
@@ -22,7 +22,7 @@ async def test_each_attempt_is_printed_once_until_ctrl_c(
     database: str, configured: Path, insert: Insert, connection: Connection
 ) -> None:
     await insert(**{**DONE, "finished_at": "now() - interval '1 s'"})
-    await fail(connection, await insert(entity_key="order-1"), "answered 503")
+    await record_failure(connection, await insert(entity_key="order-1"), "answered 503")
     await connection.execute("UPDATE outbox.attempt SET failed_at = now() + interval '50 s'")
     await insert("search", **{**DONE, "finished_at": SOON})
     await insert(**{**DONE, "finished_at": SOON})

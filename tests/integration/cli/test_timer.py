@@ -5,8 +5,8 @@ import pytest
 from relay.operator.timers import SCAN_SIZE
 from tests.integration.cli.running import run_and_answer
 from tests.integration.cli.shards import _second, dsns, query, shards
+from tests.support.queries import column, rows
 from tests.support.schema.rows import connected
-from tests.support.table import column, rows
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

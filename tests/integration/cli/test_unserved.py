@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.cli.running import Relay, Result, configure
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
 REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES (%s, '{*}')"

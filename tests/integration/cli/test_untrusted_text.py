@@ -1,8 +1,8 @@
 """Text of producers, receivers and operators cannot steer a terminal, in text or in JSON."""
 
-from tests.integration.cli.jobs import DEAD, Insert, fail
+from tests.integration.cli.jobs import DEAD, Insert, record_failure
 from tests.integration.cli.running import Relay
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # A control sequence introducer, a right-to-left override, a line separator, and a delete.
 STEERING = "\x9b\u202e\u2028\x7f"
@@ -18,7 +18,7 @@ async def test_json_has_the_same_text_without_raw_controls(relay: Relay, insert:
 
 async def test_no_command_prints_raw_controls(relay: Relay, insert: Insert, connection: Connection) -> None:
     job_id = await insert(entity_key=TEXT, payload=f'"{TEXT}"', **DEAD)
-    await fail(connection, job_id, TEXT, response=TEXT.encode())
+    await record_failure(connection, job_id, TEXT, response=TEXT.encode())
     await relay("pause", "billing", "--why", TEXT, "--by", TEXT)
     for command in (
         ("pause", "billing", "--dry-run"),

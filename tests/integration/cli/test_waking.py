@@ -10,7 +10,7 @@ from relay.web import server
 from relay.web.multidb import wake
 from tests.integration.cli.captures import DELIVER, RESET, SNAPSHOT, fill
 from tests.integration.cli.jobs import DEAD, DONE, Insert
-from tests.integration.cli.output import found
+from tests.integration.cli.output import check_results
 from tests.integration.cli.running import SECRETS, Relay
 from tests.integration.cli.shards import Shards, _second, dsns, shards
 from tests.support.cases import long_except
@@ -144,10 +144,10 @@ async def test_the_request_of_a_command_uses_no_proxy(relay: Relay, replicas: Re
 async def test_check_tries_the_address_and_the_token(relay: Relay, token: str, level: str, says: str):
     async with server.serve(wake.routes(TOKEN, lambda name: not name), host="127.0.0.1", port=0) as port:
         result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{port}", token))
-    [(found_level, sentence)] = found(result, "wake")
+    [(found_level, sentence)] = check_results(result, "wake")
     assert (result.code, found_level, says in sentence) == (0, level, True)
 
 
 async def test_check_only_warns_if_no_replica_listens(relay: Relay):
     result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{free_port()}"))
-    assert (result.code, [level for level, _ in found(result, "wake")]) == (0, ["warning"])
+    assert (result.code, [level for level, _ in check_results(result, "wake")]) == (0, ["warning"])

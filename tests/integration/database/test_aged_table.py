@@ -11,12 +11,12 @@ from relay.database.schema.migrate import migrate
 from relay.operator.findings.diagnosis import diagnose, precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status import vacuum
-from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, WIDE_ROWS, execute
-from tests.support.databases import connected, copy_of, run
-from tests.support.majors import binaries
+from tests.support.databases import connected, run, temporary_database
+from tests.support.environment import MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
-from tests.support.table import until
+from tests.support.postgres_versions import binaries
+from tests.support.queries import until
+from tests.support.table_bloat import AUTOVACUUM_OFF, DEAD_ROWS, WIDE_ROWS, execute
 
 NOTHING = ExpectedConfig({}, 0)
 SET_AGE = (
@@ -40,7 +40,7 @@ async def server():
 
 @pytest.fixture
 async def dsn(server):
-    async with copy_of(server, "empty", "shop") as dsn:
+    async with temporary_database(server, "empty", "shop") as dsn:
         yield dsn
 
 

@@ -11,8 +11,8 @@ from relay.maintenance.routing import Router
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.operator.bulk.route import Routed, route
+from tests.support.queries import column, rows, value
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import column, rows, value
 
 LANES = "SELECT destination, array_agg(payload::text ORDER BY id) FROM outbox.job GROUP BY 1 ORDER BY 1"
 LOADING = "SET session_replication_role = replica"

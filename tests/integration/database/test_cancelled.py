@@ -7,8 +7,8 @@ import pytest
 
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
-from tests.support.surroundings import POOLER
-from tests.support.waiting import PATIENCE_S
+from tests.support.environment import POOLER
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 
 @pytest.fixture
@@ -25,14 +25,14 @@ async def test_a_task_can_be_cancelled_at_any_moment(busy: Database) -> None:
                 await busy.transact(("now", {}))
 
     async with busy:
-        await busy.wait_until_connected(PATIENCE_S)
+        await busy.wait_until_connected(WAIT_TIMEOUT_S)
         for moment in range(60):
             tasks = [asyncio.create_task(loop()) for _ in range(4)]
             for _ in range(moment):
                 await asyncio.sleep(0)
             for task in tasks:
                 task.cancel()
-            _, left = await asyncio.wait(tasks, timeout=PATIENCE_S)
+            _, left = await asyncio.wait(tasks, timeout=WAIT_TIMEOUT_S)
             for task in left:
                 task.cancel()
             assert not left, f"{len(left)} of 4 went on after {moment} turns of the event loop"

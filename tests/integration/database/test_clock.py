@@ -11,8 +11,8 @@ from relay.database import clock as clock_module
 from relay.database.clock import DatabaseClock
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.counters import Counters
-from tests.support.clock import jump_an_hour
-from tests.support.logged import records
+from tests.support.clock import jump_wall_clock
+from tests.support.log_records import relay_records
 
 
 async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
@@ -33,7 +33,7 @@ async def test_a_slow_reply_is_used_after_a_jump(open_database, monkeypatch: pyt
     database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
         await clock.synchronize(transaction)
-        jump_an_hour(monkeypatch)
+        jump_wall_clock(monkeypatch)
         await clock.synchronize(transaction)
     assert not clock.has_jumped()
 
@@ -42,7 +42,7 @@ async def test_a_jump_during_a_comparison_needs_another_one(open_database, monke
     """The database may have read its clock before the machine was suspended."""
     database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
-        asyncio.get_running_loop().call_soon(jump_an_hour, monkeypatch)
+        asyncio.get_running_loop().call_soon(jump_wall_clock, monkeypatch)
         await clock.synchronize(transaction)
     assert clock.has_jumped()
 
@@ -62,5 +62,5 @@ async def test_clocks_that_differ_and_agree_again_are_logged_once_each(
     for tolerance_s in (-1.0, -1.0, math.inf, math.inf):
         monkeypatch.setattr(clock_module, "MAX_CLOCK_SKEW_S", tolerance_s)
         await sampler.step()
-    logged = [each.getMessage() for each in records(caplog)]
+    logged = [each.getMessage() for each in relay_records(caplog)]
     assert [name for name in logged if name.startswith("clock_")] == ["clock_differs", "clock_agrees"]

@@ -8,7 +8,7 @@ import pytest
 
 from relay.database.schema.migrate import migrate
 from tests.integration.plans.endpoints import CASES
-from tests.support.engine.plan import Planner, Statistics, buffers, scanned
+from tests.support.engine.plan import Planner, Statistics, buffers, seq_scanned_tables
 
 pytestmark = pytest.mark.slow
 
@@ -47,7 +47,7 @@ async def planners(postgres, template):
 
 def explained(planner: Planner, name: str, statistics: Statistics):
     for _ in range(2):  # the first execution plans the functions, which reads the catalog
-        with planner.knowing(statistics):
+        with planner.use_statistics(statistics):
             plan = planner.explain(name, CASES[name], "generic", analyze=True)
     return plan
 
@@ -57,7 +57,7 @@ def explained(planner: Planner, name: str, statistics: Statistics):
 def test_fifty_times_the_endpoints_do_not_add_to_a_statements_cost(planners, name, statistics):
     few, many = (explained(each, name, statistics) for each in planners)
 
-    assert not scanned(many) & {"job", "endpoint"}
+    assert not seq_scanned_tables(many) & {"job", "endpoint"}
     assert buffers(many) <= 2 * buffers(few) + 20
 
 

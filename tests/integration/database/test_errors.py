@@ -13,7 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.user_errors import translate_user_errors
 from relay.database.schema.endpoints import translate_endpoint_errors
 from relay.errors import ConfigError, DatabaseUnavailableError, InvalidFieldError, RelayError
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 async def explanation(connection: Connection, statements: bytes) -> RelayError:

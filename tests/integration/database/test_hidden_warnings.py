@@ -12,7 +12,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database
 from relay.tasks import cancel
-from tests.support.proxies.silencing import Proxy
+from tests.support.proxies.silencing import SilencingProxy
 
 
 class Warnings(logging.Filter):
@@ -57,7 +57,7 @@ async def test_failed_attempts_to_connect_leave_no_warning(warned: list[str], ca
 async def test_a_statement_that_is_cancelled_twice_leaves_no_warning(
     database: str, warned: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with Proxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
+    async with SilencingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
         sent = asyncio.Event()
 
         async def borrow() -> None:

@@ -13,7 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from tests.integration.database.sessions import SESSIONS, SIZE, all_sessions, one_session
 from tests.support.engine.jobs import Jobs
-from tests.support.table import until
+from tests.support.queries import until
 from tests.support.waiting import eventually
 
 TERMINATE = "SELECT count(pg_terminate_backend(pid, 10000)) FROM pg_stat_activity WHERE application_name = 'lent'"

@@ -9,7 +9,7 @@ from psycopg import errors
 
 from relay.database.connection.pipeline import MAX_PREPARED, PipelineExecutor
 from relay.database.statements import Parameters
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 DIVIDE = b"SELECT 6 / %(by)s"

@@ -19,7 +19,7 @@ def test_every_statement_on_a_growing_table_has_a_plan_test() -> None:
     pinned |= set(engine.SEARCHES)
     # It needs the optional index; see tests/integration/replay/test_entity_plan.py.
     pinned.add("replay_entity")
-    # Each has a case in test_story_plans.py.
+    # Each has a case in test_timeline_plans.py.
     pinned |= {name for name in reads if name.startswith("timeline_")}
     # It runs once, before a migration that reads the whole table too.
     assert reads - pinned == {"finite_times"}

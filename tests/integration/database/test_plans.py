@@ -11,7 +11,7 @@ import pytest
 
 from relay.database.statements import SQL, Parameters
 from tests.integration.plans.engine import CASES, SEARCHES, Case
-from tests.support.engine.backlog import fill, fill_unseen, freeze
+from tests.support.engine.backlog import disable_autovacuum, fill, fill_unanalyzed
 from tests.support.engine.plan import (
     Mode,
     Planner,
@@ -20,8 +20,8 @@ from tests.support.engine.plan import (
     indexes,
     named_indexes,
     nodes,
-    numbered,
-    scanned,
+    numbered_statement,
+    seq_scanned_tables,
 )
 from tests.support.postgres import Postgres
 
@@ -63,11 +63,11 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
     """A session that made its plans while the table was empty, like a relay that starts before its producers."""
     dsn = postgres.create_database("surprised", template=template)
     with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
-        freeze(producer)
+        disable_autovacuum(producer)
         for case in CASES.values():
-            with planner.knowing("analysed"):
+            with planner.use_statistics("analysed"):
                 planner.explain(case.statement, case.parameters(planner), "generic")
-        fill_unseen(producer, UNSEEN)
+        fill_unanalyzed(producer, UNSEEN)
         yield planner
 
 
@@ -92,7 +92,7 @@ def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> in
     """Returns the pages that a second execution touches."""
     parameters = parameters_of(case, planner)
     for _ in range(2):
-        with planner.knowing(statistics):
+        with planner.use_statistics(statistics):
             touched = buffers(planner.explain(case.statement, parameters, mode, analyze=True))
     return touched
 
@@ -104,9 +104,9 @@ def test_a_statement_scans_no_whole_table_and_uses_only_the_indexes_in_its_heade
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
-    with large.knowing(statistics):
+    with large.use_statistics(statistics):
         plan = large.explain(case.statement, parameters_of(case, large), mode)
-    assert not scanned(plan) & {"job", "attempt", "operation", "expiry"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt", "operation", "expiry"}
     used = {index for index in indexes(plan) if index.startswith(("job_", "attempt_", "operation_"))}
     assert used <= named_indexes(case.statement)
 
@@ -134,8 +134,8 @@ def test_a_plan_made_for_an_empty_table_reads_no_whole_index_for_its_first_or_la
     emptied: Planner, name: str
 ) -> None:
     """For min() or max() of a table without rows, PostgreSQL 14 and 15 find it as cheap to read them all."""
-    with emptied.knowing("analysed"):
-        plan = emptied.explain(name, dict.fromkeys(numbered(name)[1]), "generic")
+    with emptied.use_statistics("analysed"):
+        plan = emptied.explain(name, dict.fromkeys(numbered_statement(name)[1]), "generic")
     aggregated = [child for node in nodes(plan) if node.get("Strategy") == "Plain" for child in node["Plans"]]
     whole = {each["Index Name"] for each in aggregated if "Index Name" in each and "Index Cond" not in each}
     # The slots of the replicas limit the running jobs.
@@ -154,9 +154,9 @@ def test_a_claim_of_64_touches_few_pages_a_job(large: Planner, mode: Mode) -> No
 def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
-    with large.knowing(statistics):
+    with large.use_statistics(statistics):
         plan = large.explain(name, SEARCHES[name], mode)
-    assert "job" not in scanned(plan)
+    assert "job" not in seq_scanned_tables(plan)
     used = {index for index in indexes(plan) if index.startswith("job_")}
     assert used
     assert used <= named_indexes(name)

@@ -13,7 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.pooler_detection import is_shared
 from relay.local.sandbox import Sandbox
 from tests.support.databases import connected
-from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, leaked_session_state, pgbouncer
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
@@ -71,7 +71,7 @@ async def test_only_a_pooler_in_transaction_mode_shares_a_session(
 ) -> None:
     with pgbouncer(sandbox, migrated, mode=mode, further=further) as pooled:
         if further == TWO_SESSIONS:
-            await left_behind(pooled)  # opens both
+            await leaked_session_state(pooled)  # opens both
         assert await judged(pooled) is expected
 
 
@@ -84,7 +84,7 @@ async def test_a_pooler_without_a_free_session_is_not_judged(sandbox: Sandbox, m
 async def test_a_shared_session_gets_no_listen(sandbox: Sandbox, migrated: str) -> None:
     with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
         async with listening(pooled, migrated, asyncio.Queue()) as arrives:
-            assert (arrives, await left_behind(pooled)) == (False, [[], []])
+            assert (arrives, await leaked_session_state(pooled)) == (False, [[], []])
 
 
 async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandbox, migrated: str) -> None:
@@ -103,14 +103,14 @@ async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandb
 
 async def test_a_listen_on_a_pooler_that_was_not_recognised_is_undone(sandbox: Sandbox, migrated: str) -> None:
     with pgbouncer(sandbox, migrated, further=f"{TWO_SESSIONS}max_client_conn = 2\n") as pooled:
-        await left_behind(pooled)  # opens both
+        await leaked_session_state(pooled)  # opens both
         # With this client and the listener, the pooler refuses the connection by which it would be recognised.
         async with (
             await Connection.connect(login=Login(pooled)),
             listening(pooled, migrated, asyncio.Queue()) as arrives,
         ):
             assert not arrives
-        assert await left_behind(pooled) == [[], []]
+        assert await leaked_session_state(pooled) == [[], []]
 
 
 async def test_a_pooler_in_session_mode_passes_notifications_on(sandbox: Sandbox, migrated: str) -> None:

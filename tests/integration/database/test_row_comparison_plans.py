@@ -12,9 +12,9 @@ import pytest
 from relay.database.schema.migrate import migrate
 from tests.support.databases import run
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers
-from tests.support.majors import binaries
+from tests.support.environment import NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.surroundings import NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
+from tests.support.postgres_versions import binaries
 
 pytestmark = pytest.mark.needs("postgresql-15")
 
@@ -51,7 +51,7 @@ async def planners():
 
 
 def cost(planner, name, mode, statistics):
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         return [buffers(planner.explain(name, _FIRST_JOB, mode, analyze=True)) for _ in range(2)][-1]
 
 

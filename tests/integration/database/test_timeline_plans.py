@@ -45,7 +45,7 @@ def cost(planner, name, mode, statistics):
         "cap": 50,
         "limit": 20,
     }
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         return [buffers(planner.explain(name, parameters, mode, analyze=True)) for _ in range(2)][-1]
 
 

@@ -45,7 +45,7 @@ async def test_no_statement_reads_all_timers(connection, database):
         for name, parameters in STATEMENTS.items():
             # The first run also reads the catalog.
             for _ in range(2):
-                with planner.knowing("analysed"):
+                with planner.use_statistics("analysed"):
                     read[name] = buffers(planner.explain(name, parameters, "generic", analyze=True))
     # The table and each of its two full indexes have more pages than this.
     assert {name: pages for name, pages in read.items() if pages > 70} == {}

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.database.connection.pool import settings_statement
-from tests.support.table import rows
+from tests.support.queries import rows
 
 
 async def test_the_relays_transaction_timeout_replaces_one_that_is_running(connection):

@@ -10,7 +10,7 @@ from relay.model.delivery import Job
 from tests.support.engine.fixtures import ROLES
 from tests.support.engine.jobs import Jobs, claim, done
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 
@@ -120,7 +120,7 @@ async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) 
 
 
 async def test_a_settle_is_durable_and_a_claim_starts_asynchronous(store: Store, noted: Jobs) -> None:
-    """A claim becomes durable if it starts a job; see test_forgotten.py."""
+    """A claim becomes durable if it starts a job; see test_crash_durability.py."""
     await noted.add()
     [job] = await claim(store)
     assert await settings(noted, "synchronous_commit") == ["off"]

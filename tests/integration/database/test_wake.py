@@ -20,8 +20,8 @@ from relay.operator.replay.replays import Replays
 from relay.replay.replayer import Replayer
 from tests.support.engine.jobs import Jobs, claim, dead, done, release, settled_ids
 from tests.support.engine.store import Store
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection
+from tests.support.environment import POOLER
+from tests.support.queries import Connection
 from tests.support.wakes import Wakes
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")

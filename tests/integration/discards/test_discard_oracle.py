@@ -2,7 +2,7 @@
 
 import psycopg
 
-from tests.support.history import RECORD, rules
+from tests.support.history import INSTALL_HISTORY, rules
 
 JOBS = b"""
 INSERT INTO outbox.job (destination, entity_key, topic, payload, expires_at)
@@ -28,7 +28,7 @@ RIGHT = [("superseded", 6, 5), ("filtered", None, 7), ("expired", None, 8)]
 async def test_exactly_the_wrong_discards_are_found(postgres, template):
     dsn = postgres.create_database("discard_oracle", template=template)
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await connection.execute(RECORD)
+        await connection.execute(INSTALL_HISTORY)
         await connection.execute(JOBS)
         for discard in WRONG + RIGHT:
             await connection.execute(DISCARD, discard)

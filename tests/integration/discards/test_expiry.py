@@ -14,7 +14,7 @@ from relay.discards.store import DiscardStore
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.engine.jobs import Jobs
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 AGED = Destination("a", "http://127.0.0.1/", max_age_s=3_600)
 OLD = sql.SQL("now() - interval '2 h'")

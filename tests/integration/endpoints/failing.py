@@ -6,12 +6,12 @@ from relay.config.sections import RetentionSection
 from relay.discards.store import DiscardStore
 from relay.endpoints.maintenance import EndpointMaintenance
 from relay.endpoints.scope import TenantScope
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
 
 
-async def is_sent_to(scope: TenantScope, name: str) -> bool:
+async def is_loadable(scope: TenantScope, name: str) -> bool:
     """Whether a replica that looks for the endpoint now gets it."""
     wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
     [loaded] = await scope.database.transact(("endpoint_load", wanted))
@@ -28,7 +28,7 @@ async def fill(connection: Connection, jobs: int) -> None:
     await connection.execute(BACK_OFF)
 
 
-def keeper(scope: TenantScope) -> EndpointMaintenance:
+def make_maintenance(scope: TenantScope) -> EndpointMaintenance:
     """The part of a replica that does chores."""
     discards = DiscardStore(scope.database, on_discarded=lambda _: None)
     return EndpointMaintenance(
@@ -36,6 +36,6 @@ def keeper(scope: TenantScope) -> EndpointMaintenance:
     )
 
 
-async def do_chores(replica: EndpointMaintenance) -> None:
+async def run_maintenance(replica: EndpointMaintenance) -> None:
     while await replica.run_tasks() == 0:
         pass

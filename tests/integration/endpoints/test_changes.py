@@ -10,10 +10,10 @@ from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentials
 from relay.operator.endpoints import administration, changes, secret_rotation, viewing
 from relay.operator.endpoints.changes import EndpointFields
 from relay.operator.endpoints.rekey import rekey
-from tests.support.endpoints.policy import FIRST, OTHER
-from tests.support.endpoints.rows import BLOCKING, URL, added, job, stored, with_policy
+from tests.support.endpoints.policy import KEY_BYTES, OTHER_KEY_BYTES
+from tests.support.endpoints.rows import BLOCKING, URL, create_endpoint, dump_endpoints, job, with_policy
 from tests.support.installation import SECRET
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 HEADERS = {"Authorization": "Bearer hunter2-header"}
 
@@ -33,7 +33,7 @@ async def test_no_credential_reaches_a_row_even_within_the_transaction(
     finally:
         await connection.execute("DROP FUNCTION public.spy CASCADE")
     assert (new.secret, changed.url, changed.header_names) == (SECRET, URL + "2", ["Authorization"])
-    assert "hunter2" not in await stored(connection)
+    assert "hunter2" not in await dump_endpoints(connection)
     assert await rows(connection, "SELECT actor, verb FROM outbox.operation WHERE destination > '' ORDER BY id") == [
         ("Ada", f"endpoint {verb}") for verb in ("add", "change", "rotate")
     ]
@@ -66,18 +66,18 @@ async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: TenantSc
 async def test_an_invalid_field_is_named_and_nothing_is_written(
     acme: TenantScope, connection: Connection, field: str, value: Any
 ) -> None:
-    name = await added(acme)
-    before, fields = await stored(connection), EndpointFields(**{"url": URL + "2", field: value})
+    name = await create_endpoint(acme)
+    before, fields = await dump_endpoints(connection), EndpointFields(**{"url": URL + "2", field: value})
     for attempt in (changes.add(acme, fields), changes.change(acme, name, fields)):
         with pytest.raises(InvalidFieldError) as refusal:
             await attempt
         assert refusal.value.field == field
         assert "hunter2" not in str(refusal.value)
-    assert await stored(connection) == before
+    assert await dump_endpoints(connection) == before
 
 
 async def test_only_another_origin_removes_the_headers(acme: TenantScope) -> None:
-    name = await added(acme, headers=HEADERS)
+    name = await create_endpoint(acme, headers=HEADERS)
     assert (await changes.change(acme, name, EndpointFields("http://127.0.0.1:9/other"))).header_names == [
         "Authorization"
     ]
@@ -85,7 +85,7 @@ async def test_only_another_origin_removes_the_headers(acme: TenantScope) -> Non
 
 
 async def test_a_filter_can_be_set_and_removed(acme: TenantScope) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     changed = await changes.change(acme, name, EndpointFields(filter='{"path": "$.total", "gte": 1}'))
     assert (changed.filter, changed.why) == ({"path": "$.total", "gte": 1}, "no jobs are waiting")
     assert (await changes.change(acme, name, EndpointFields(filter=changes.NO_FILTER))).filter is None
@@ -95,7 +95,7 @@ async def test_an_endpoint_from_sql_is_sealed_when_it_is_read(acme: TenantScope,
     [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s)", URL)
     assert "is waiting for a replica" in (await viewing.show(acme, name, with_url=False)).why
     assert (await viewing.show(acme, name, with_url=True)).url == URL
-    assert "hunter2" not in await stored(connection)
+    assert "hunter2" not in await dump_endpoints(connection)
 
 
 async def test_an_unreadable_filter_from_sql_is_the_endpoints_fault(acme: TenantScope, connection: Connection) -> None:
@@ -113,7 +113,7 @@ async def test_a_rotation_repairs_a_secret_that_sql_has_imported(acme: TenantSco
 
 
 async def test_a_bounded_number_of_earlier_secrets_signs(acme: TenantScope) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     counts = [len((await secret_rotation.rotate(acme, name)).previous_until) for _ in range(6)]
     assert counts == [1, 2, 3, 4, 4, 4]
     assert (await secret_rotation.rotate(acme, name, secret=SECRET, overlap_s=0)).previous_until == []
@@ -121,7 +121,7 @@ async def test_a_bounded_number_of_earlier_secrets_signs(acme: TenantScope) -> N
 
 
 async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: TenantScope) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     assert "disabled by the operator" in (await administration.disable(acme, name)).why
     with pytest.raises(InvalidFieldError, match="only the operator"):
         await changes.resume(acme, name)
@@ -130,7 +130,7 @@ async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: Ten
 
 
 async def test_an_endpoint_says_what_its_jobs_wait_for(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme, on_dead="block")
+    name = await create_endpoint(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
     await job(connection, "acme")
@@ -149,7 +149,7 @@ async def test_an_endpoint_says_what_its_jobs_wait_for(acme: TenantScope, connec
 
 
 async def test_an_endpoint_that_fails_some_jobs_names_their_topics(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
     await job(connection, "acme")
     assert "jobs with the topic order.shipped have failed, but they do not block other" in (await shown_why(acme, name))
@@ -165,14 +165,14 @@ async def shown_why(scope, name):
 
 
 async def test_a_deleted_endpoint_is_not_found(acme: TenantScope) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await changes.delete(acme, name)
     with pytest.raises(NotFoundError):
         await changes.delete(acme, name)
 
 
 async def test_a_search_returns_each_match_once_over_its_pages(acme: TenantScope, globex: TenantScope) -> None:
-    names = [await added(acme), await added(acme), await added(globex)]
+    names = [await create_endpoint(acme), await create_endpoint(acme), await create_endpoint(globex)]
     first = await administration.find(acme.database, limit=2)
     second = await administration.find(acme.database, limit=2, cursor=first.cursor)
     assert ([each.name for each in first.endpoints + second.endpoints], second.cursor) == (names, None)
@@ -181,8 +181,8 @@ async def test_a_search_returns_each_match_once_over_its_pages(acme: TenantScope
 
 
 async def test_rekey_skips_a_locked_endpoint_and_keeps_the_versions(acme: TenantScope, connection: Connection) -> None:
-    locked, free = await added(acme), await added(acme)
-    both, new = with_policy(acme, keys=(OTHER, FIRST)), with_policy(acme, keys=(OTHER,))
+    locked, free = await create_endpoint(acme), await create_endpoint(acme)
+    both, new = with_policy(acme, keys=(OTHER_KEY_BYTES, KEY_BYTES)), with_policy(acme, keys=(OTHER_KEY_BYTES,))
     versions = await rows(connection, "SELECT name, version FROM outbox.endpoint ORDER BY name")
     assert (await rekey(acme.database, new.policy, actor="Ada")).unreadable == 2
     async with connection.transaction():

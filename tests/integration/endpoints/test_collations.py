@@ -18,10 +18,10 @@ from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
-from tests.support.majors import binaries
+from tests.support.environment import OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.surroundings import OPTIONS, new_sandbox
-from tests.support.table import column
+from tests.support.postgres_versions import binaries
+from tests.support.queries import column
 
 pytestmark = pytest.mark.needs("postgresql-15")  # the embedded server has no ICU
 

@@ -5,9 +5,9 @@ import pytest
 from relay.operator.endpoints import administration, changes, viewing
 from relay.operator.endpoints.catalog import sync_catalog
 from relay.operator.jobs.single import Jobs
-from tests.support.endpoints.rows import added, job, with_policy
+from tests.support.endpoints.rows import create_endpoint, job, with_policy
+from tests.support.queries import value
 from tests.support.schema.rows import subscribe
-from tests.support.table import value
 
 GONE = "UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay', state_why = 'it has answered 410 Gone'"
 TIME_IS_UP = "UPDATE outbox.endpoint SET collects_until = now()"
@@ -16,7 +16,7 @@ TIME_IS_UP = "UPDATE outbox.endpoint SET collects_until = now()"
 @pytest.fixture
 async def name(acme):
     await sync_catalog(acme.database, with_policy(acme, collect_disabled_s=3600).policy, generation=0, actor="test")
-    return await added(acme, topics=["order.paid"])
+    return await create_endpoint(acme, topics=["order.paid"])
 
 
 async def is_collected(connection):
@@ -27,7 +27,7 @@ async def is_collected(connection):
 
 
 async def why(scope, job_id):
-    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
+    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, attempt_limits={}, content=False)
     return shown.why
 
 

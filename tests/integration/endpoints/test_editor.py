@@ -10,7 +10,7 @@ from relay.model.endpoints import EndpointProxy
 from relay.operator.endpoints import changes, editor
 from relay.operator.endpoints.changes import EndpointFields
 from relay.operator.endpoints.editor import EndpointEditor
-from tests.support.endpoints.rows import URL, added
+from tests.support.endpoints.rows import URL, create_endpoint
 
 pytestmark = pytest.mark.usefixtures("names")
 
@@ -60,7 +60,7 @@ async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(a
 
 
 async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
-    name, released, resolve = await added(acme), threading.Event(), socket.getaddrinfo
+    name, released, resolve = await create_endpoint(acme), threading.Event(), socket.getaddrinfo
 
     def hang(host, *arguments, **options):
         if host == b"slow.test":
@@ -77,7 +77,7 @@ async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
 
 
 async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, globex):
-    await added(globex)
+    await create_endpoint(globex)
     first, repeated = [await EndpointEditor().add(acme, EndpointFields(URL), idempotency_key="k") for _ in range(2)]
     assert (
         codes(first)
@@ -88,13 +88,13 @@ async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, glo
     second = await EndpointEditor().add(acme, EndpointFields(URL))
     assert codes(second) == ["duplicate_url"]
     assert first.endpoint.name in second.warnings[0].text
-    assert codes(await EndpointEditor().change(acme, await added(acme, URL + "2"), EndpointFields(URL))) == [
+    assert codes(await EndpointEditor().change(acme, await create_endpoint(acme, URL + "2"), EndpointFields(URL))) == [
         "duplicate_url"
     ]
 
 
 async def test_headers_that_another_origin_removes_get_a_warning(acme):
-    name = await added(acme, headers={"X-Key": "a"})
+    name = await create_endpoint(acme, headers={"X-Key": "a"})
     for fields, expected in (
         (EndpointFields("http://127.0.0.1:9/other"), []),
         (EndpointFields("http://127.0.0.1:10/", headers={"X-Key": "b"}), []),

@@ -9,9 +9,9 @@ from relay.errors import NotFoundError
 from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import history
 from relay.operator.endpoints.history import JobFilter
-from tests.support.endpoints.rows import DONE, added, job
+from tests.support.endpoints.rows import DONE, create_endpoint, job
+from tests.support.queries import column, rows
 from tests.support.schema.rows import connected
-from tests.support.table import column, rows
 
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1'", "locked_until": "now()"}
 IDS = "SELECT id FROM outbox.job ORDER BY id"
@@ -38,11 +38,11 @@ async def producer(database):
 
 
 async def test_a_later_tenant_does_not_see_a_job_that_the_erasure_has_missed(acme, producer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     missed = await job(producer, "acme")
     await erasure.erase_tenant(acme)
     await producer.execute("COMMIT")
-    await added(acme)
+    await create_endpoint(acme)
     own = await job(connection, "acme")
     assert [each.id for each in (await history.list_jobs(acme, JobFilter())).jobs] == [own]
     with pytest.raises(NotFoundError):
@@ -50,7 +50,7 @@ async def test_a_later_tenant_does_not_see_a_job_that_the_erasure_has_missed(acm
 
 
 async def test_a_replica_erases_the_jobs_of_a_transaction_that_was_open(acme, producer, connection):
-    await added(acme, topics=["order.paid"])
+    await create_endpoint(acme, topics=["order.paid"])
     await job(producer, "acme", topic="invoice.sent")
     await erasure.erase_tenant(acme)
     await sweep(acme)
@@ -68,7 +68,7 @@ async def test_the_jobs_of_a_later_tenant_are_spared(acme, database, connection)
         await early.execute("BEGIN")
         await erasure.erase_tenant(acme)
         unwanted = await job(connection, "acme")
-        await added(acme)
+        await create_endpoint(acme)
         own = [unwanted, await job(early, "acme"), await job(connection, "acme", DONE, destination="billing")]
         await early.execute("COMMIT")
     await sweep(acme)
@@ -77,7 +77,7 @@ async def test_the_jobs_of_a_later_tenant_are_spared(acme, database, connection)
 
 
 async def test_a_job_that_was_running_is_erased_when_it_has_finished(acme, connection):
-    await added(acme)
+    await create_endpoint(acme)
     running = await job(connection, "acme", RUNNING)
     await erasure.erase_tenant(acme)
     await sweep(acme)
@@ -90,14 +90,14 @@ async def test_a_job_that_was_running_is_erased_when_it_has_finished(acme, conne
 async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection):
     await job(connection, "acme", {"status": "'unrouted'", "holds_lane": "true", "finished_at": "NULL"})
     await erasure.erase_tenant(acme)
-    await added(acme)
+    await create_endpoint(acme)
     await route(acme.database, Routed(dry_run=False), actor="Ada")
     assert await rows(connection, "SELECT status, destination FROM outbox.job") == [("discarded", None)]
 
 
 async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, producer, connection, monkeypatch):
     monkeypatch.setattr(erasure, "SCAN_SIZE", 2)
-    await added(acme)
+    await create_endpoint(acme)
     for _ in range(5):
         await job(producer, "acme")
     await erasure.erase_tenant(acme)

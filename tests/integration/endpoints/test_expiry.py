@@ -3,20 +3,20 @@
 import pytest
 
 from relay.endpoints.scope import TenantScope
-from tests.integration.endpoints.failing import keeper
-from tests.support.endpoints.rows import added, job
-from tests.support.table import Connection, rows
+from tests.integration.endpoints.failing import make_maintenance
+from tests.support.endpoints.rows import create_endpoint, job
+from tests.support.queries import Connection, rows
 
 
 async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(
     acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.endpoints.maintenance._BATCH_SIZE", 2)
-    await added(acme)
+    await create_endpoint(acme)
     for _ in range(3):
         await job(connection, "acme", {"created_at": "now() - interval '10 years'"})
     await job(connection, "acme")
-    replica, statuses = keeper(acme), "SELECT status FROM outbox.job ORDER BY id"
+    replica, statuses = make_maintenance(acme), "SELECT status FROM outbox.job ORDER BY id"
     await replica.expire()
     assert await rows(connection, statuses) == [("discarded",)] * 2 + [("pending",)] * 2
     await replica.expire()

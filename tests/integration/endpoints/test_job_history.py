@@ -11,8 +11,8 @@ from relay.operator.bulk.erasure import Erasure
 from relay.operator.endpoints import history, outcomes, resending
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, job
-from tests.support.table import Connection, rows
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, create_endpoint, job
+from tests.support.queries import Connection, rows
 
 FIRST = DONE | {"run_at": "'2026-01-01 00:00:00Z'", "finished_at": "'2026-01-01 00:00:02Z'"}
 DELIVER = """
@@ -24,7 +24,7 @@ KEPT = "SELECT job_id FROM outbox.delivery"
 
 async def resent(scope: TenantScope, connection: Connection) -> int:
     """Returns a job that was delivered, resent, and delivered again."""
-    await added(scope)
+    await create_endpoint(scope)
     job_id = await job(connection, scope.tenant, FIRST)
     await resending.resend(scope, job_id)
     await connection.execute(DELIVER)
@@ -38,14 +38,14 @@ async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: TenantScope
     first, second = (await history.show_job(acme, job_id)).earlier_deliveries
     assert first == EarlierDelivery(3, datetime(2026, 1, 1, 0, 0, 2, tzinfo=UTC), 204, 2.0)
     assert (second.attempt, second.status) == (1, 200)
-    [shown] = await Jobs(acme.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
+    [shown] = await Jobs(acme.database, actor="Ada").show(str(job_id), by_key=False, attempt_limits={}, content=False)
     delivered = [each.event for each in shown.timeline if "succeeded" in each.event]
     assert delivered == ["request 1 succeeded with status 204", "request 2 succeeded with status 200"]
     assert await rows(connection, "SELECT FROM outbox.attempt") == []
 
 
 async def test_resending_a_dead_job_records_no_delivery(acme: TenantScope, connection: Connection) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     await resending.resend(acme, await job(connection, "acme", DEAD))
     assert await rows(connection, KEPT) == []
 
@@ -66,7 +66,7 @@ async def test_earlier_deliveries_end_with_their_job(
 
 
 async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: TenantScope, connection: Connection) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     usual = await history.show_job(acme, await job(connection, "acme", BACKING_OFF))
     own = await history.show_job(acme, await job(connection, "acme", BACKING_OFF | {"max_attempts": "5"}))
     assert (usual.job.attempts, usual.job.max_attempts, len(usual.schedule_s)) == (3, 12, 11)
@@ -76,8 +76,11 @@ async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: TenantSc
 async def test_the_outcomes_count_the_newest_jobs_of_each_endpoint(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
-    orders, invoices = await added(acme, topics=["order.*"]), await added(acme, topics=["invoice.sent"])
-    await added(globex)
+    orders, invoices = (
+        await create_endpoint(acme, topics=["order.*"]),
+        await create_endpoint(acme, topics=["invoice.sent"]),
+    )
+    await create_endpoint(globex)
     await job(connection, "acme", DEAD, topic="invoice.sent")
     await job(connection, "acme", DEAD)
     for state in (FIRST, FIRST, DEAD, BACKING_OFF, DEAD | {"status": "'discarded'"}):

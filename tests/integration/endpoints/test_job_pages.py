@@ -9,11 +9,11 @@ import pytest
 
 from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints import changes
-from tests.integration.endpoints.commands import result
+from tests.integration.endpoints.commands import run_json
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, added, job
+from tests.support.endpoints.rows import DEAD, create_endpoint, job
 from tests.support.installation import Installation
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS, log_in, site
 
 
@@ -31,21 +31,21 @@ def listed(page: httpx.Response) -> list[int]:
 async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
     acme: TenantScope, admin: httpx.AsyncClient, installation: Installation, connection: Connection
 ) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     deleted = {**DEAD, "status": "'discarded'", "discard_reason": "'endpoint deleted'"}
     ids = {"no subscriber": await job(connection, "globex"), "endpoint deleted": await job(connection, "acme", deleted)}
     for reason, job_id in ids.items():
         page = await admin.get("/admin/jobs", params={"discard_reason": reason})
         assert (listed(page), "after all" in page.text or "sends it anyway" in page.text) == ([job_id], False)
         assert f">{reason}</option>" in page.text
-        assert (await result(installation, "job list --discard-reason", reason))["id"] == job_id
+        assert (await run_json(installation, "job list --discard-reason", reason))["id"] == job_id
 
 
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
 async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
 ) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     ids = [await job(connection, "acme", DEAD, destination="billing")] if configured else []
     ids.append(await job(connection, "acme", DEAD))
 
@@ -60,7 +60,7 @@ async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
 async def test_the_find_box_takes_the_name_of_an_endpoint(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection
 ) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     assert (await admin.get(f"/admin/jobs?q={name}")).headers["location"] == f"/admin/endpoints/{name}"
     job_id = await job(connection, "acme", DEAD)
     await changes.delete(acme, name)

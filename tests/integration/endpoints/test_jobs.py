@@ -12,9 +12,9 @@ from relay.endpoints.scope import TenantScope
 from relay.errors import NotFoundError, QuotaExceededError, RelayError
 from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
-from tests.integration.paging import BEGAN, SmallPages
-from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, added, failed, job, with_policy
-from tests.support.table import Connection, rows
+from tests.integration.paging import TRANSACTION_AGES_H, SmallPages
+from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, create_endpoint, job, record_failure, with_policy
+from tests.support.queries import Connection, rows
 
 HOUR = timedelta(hours=1)
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1 1'", "locked_until": "now()"}
@@ -29,11 +29,11 @@ async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     unwanted = await job(connection, "acme")
-    await added(acme)
-    await added(globex)
+    await create_endpoint(acme)
+    await create_endpoint(globex)
     own, foreign = await job(connection, "acme", DEAD), await job(connection, "globex")
     internal = await job(connection, "acme", destination="billing")
-    await failed(connection, own)
+    await record_failure(connection, own)
     assert await listed(acme, JobFilter()) == [own]
     shown = await history.show_job(acme, own)
     assert (shown.payload, [each.response for each in shown.attempts]) == ('{"order_id": 7}', ["busy"])
@@ -43,8 +43,8 @@ async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(
 
 
 async def test_each_filter_selects_its_jobs(acme: TenantScope, connection: Connection) -> None:
-    await added(acme, topics=["order.*"])
-    invoices = await added(acme, topics=["invoice.sent"])
+    await create_endpoint(acme, topics=["order.*"])
+    invoices = await create_endpoint(acme, topics=["invoice.sent"])
     old = await job(connection, "acme", {**DONE, "created_at": "now() - interval '1 d'", "idempotency_key": "'k'"})
     invoice = await job(connection, "acme", entity_key="a", topic="invoice.sent")
     for wanted in (JobFilter(topic="order.*"), JobFilter(status="done"), JobFilter(idempotency_key="k")):
@@ -55,7 +55,7 @@ async def test_each_filter_selects_its_jobs(acme: TenantScope, connection: Conne
 
 
 async def test_a_page_scans_a_bounded_number_of_jobs(acme: TenantScope, connection: Connection) -> None:
-    await added(acme, topics=["order.paid"])
+    await create_endpoint(acme, topics=["order.paid"])
     ids = [await job(connection, "acme") for _ in range(3)]
     await connection.execute(MANY, ("invoice.sent", history.BATCH_SIZE))
     pages = [await history.list_jobs(acme, JobFilter(), limit=2)]
@@ -68,8 +68,11 @@ async def test_a_page_scans_a_bounded_number_of_jobs(acme: TenantScope, connecti
 async def test_every_range_lists_the_jobs_of_long_transactions_once(
     acme: TenantScope, connection: Connection, database: str, width: int, most: int
 ) -> None:
-    await added(acme)
-    began = {await job(connection, "acme", {"created_at": f"now() - interval '{hours} h'"}): hours for hours in BEGAN}
+    await create_endpoint(acme)
+    began = {
+        await job(connection, "acme", {"created_at": f"now() - interval '{hours} h'"}): hours
+        for hours in TRANSACTION_AGES_H
+    }
     async with (SmallPages if width == 2 else Database)(database, name="test", pool_size=1) as pool:
         scope = replace(acme, database=pool)
         for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (6, 0)]:
@@ -82,7 +85,7 @@ async def test_every_range_lists_the_jobs_of_long_transactions_once(
 
 
 async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: TenantScope, connection: Connection) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     await connection.execute(MANY, ("order.paid", history.BATCH_SIZE))
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '3 h'")
     await job(
@@ -98,7 +101,7 @@ async def test_newer_jobs_hide_no_waiting_one(
 ) -> None:
     monkeypatch.setattr(history, "BATCH_SIZE", 5)
     monkeypatch.setattr(history, "_MERGE_SIZE", 10)
-    await added(acme)
+    await create_endpoint(acme)
     ids = []
     for number in range(waiting):
         # The indexes have the newest jobs in the middle.
@@ -121,7 +124,7 @@ async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
 ) -> None:
     for name, value in (("BATCH_SIZE", 5), ("_MERGE_SIZE", 3), ("_SORT_SIZE", 6)):
         monkeypatch.setattr(history, name, value)
-    await added(acme)
+    await create_endpoint(acme)
     ids = []
     for number in range(14):
         ids.append(await job(connection, "acme", {"status": f"'{status}'"}, entity_key=f"order-{number % 4}"))
@@ -136,7 +139,7 @@ async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
 
 
 async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: TenantScope, connection: Connection) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     for state, entity_key in ((DONE, None), (DEAD, "a"), (BLOCKING, "b")):
         job_id = await job(connection, "acme", state, entity_key=entity_key)
         assert (await resending.resend(acme, job_id)).status == "pending"
@@ -144,7 +147,7 @@ async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Tenan
 
 
 async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     paid, shipped = await job(connection, "acme", DEAD), await job(connection, "acme", DEAD, topic="order.shipped")
     await connection.execute("DELETE FROM outbox.topic WHERE name = 'order.shipped'")
     with pytest.raises(RelayError, match="no longer in the catalog"):
@@ -157,7 +160,7 @@ async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: TenantScope,
 async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(
     acme: TenantScope, connection: Connection
 ) -> None:
-    name, limited = await added(acme), with_policy(acme, resends_per_hour=2)
+    name, limited = await create_endpoint(acme), with_policy(acme, resends_per_hour=2)
     await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '1 d'"})
     ids = [await job(connection, "acme", DEAD, entity_key="a") for _ in range(3)]
     first = await resending.resend_dead(limited, name, since=HOUR)
@@ -171,7 +174,7 @@ async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(
 async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
     topics = ("order.paid", "order.shipped", "invoice.sent")
     for topic in topics:
-        await added(acme, topics=[topic])
+        await create_endpoint(acme, topics=[topic])
     ids, limited = (
         [await job(connection, "acme", DEAD, topic=each) for each in topics],
         with_policy(acme, resends_per_hour=2),
@@ -181,7 +184,7 @@ async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connect
 
 
 async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: TenantScope, connection: Connection) -> None:
-    await added(acme, on_dead="block")
+    await create_endpoint(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
     with pytest.raises(RelayError, match="only a failed job"):
@@ -194,9 +197,9 @@ async def test_an_erasure_keeps_what_others_wait_for(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     await job(connection, "acme")
-    await added(acme)
-    await added(globex)
-    await failed(connection, await job(connection, "acme", BLOCKING, entity_key="a"))
+    await create_endpoint(acme)
+    await create_endpoint(globex)
+    await record_failure(connection, await job(connection, "acme", BLOCKING, entity_key="a"))
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
     running, foreign = await job(connection, "acme", RUNNING), await job(connection, "globex")
     delivered = await job(connection, "acme", DONE, destination="billing")

@@ -11,7 +11,7 @@ from relay.database.schema.migrate import migrate
 from relay.database.statements import Parameters
 from relay.operator.jobs.search.cursor import Order, Position
 from tests.integration.plans.lists import scan
-from tests.support.engine.plan import Mode, Plan, Planner, Statistics, buffers, nodes, scanned
+from tests.support.engine.plan import Mode, Plan, Planner, Statistics, buffers, nodes, seq_scanned_tables
 from tests.support.postgres import Postgres
 
 ENDPOINTS, JOBS = 10_000, 20_000
@@ -72,7 +72,7 @@ async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
 
 
 def check(plan: Plan, index: str | None) -> None:
-    assert not scanned(plan) & {"job", "attempt", "endpoint"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt", "endpoint"}
     read = [node for node in nodes(plan) if node["Actual Loops"] and node.get("Relation Name") in {"job", "endpoint"}]
     assert {node["Index Name"] for node in read if node["Relation Name"] == "job"} == {index} - {None}
     # A window and a sort of groups each look ahead.
@@ -87,14 +87,14 @@ def test_each_list_reads_only_its_index_and_few_pages(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters, index = CASES[name]
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         # The first run also reads the catalog, for the function that it calls.
         check([planner.explain(statement, parameters, mode, analyze=True) for _ in range(2)][-1], index)
 
 
 @pytest.mark.parametrize("statistics", get_args(Statistics))
 def test_the_lists_are_as_cheap_without_job_tenant(planner: Planner, statistics: Statistics) -> None:
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         planner.fetch("SELECT 1; DROP INDEX outbox.job_tenant")
         for statement, parameters, index in CASES.values():
             if index != "job_tenant":

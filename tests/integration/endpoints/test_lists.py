@@ -23,14 +23,14 @@ from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import count_jobs, list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from tests.integration.endpoints.commands import said
+from tests.integration.endpoints.commands import run_text
 from tests.integration.paging import SmallPages
-from tests.integration.web.pages import listed, tabs
+from tests.integration.web.pages import listed_job_ids, tabs
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, DONE, added, failed, job
+from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, job, record_failure
 from tests.support.installation import Installation
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.web.dashboard import TOKENS, log_in, site
 
 BLOCKED = {"status": "'blocked'"}
@@ -52,7 +52,7 @@ class World:
 
 @pytest.fixture
 async def world(acme: TenantScope, globex: TenantScope, connection: Connection) -> World:
-    ours, theirs = await added(acme, description="Warehouse"), await added(globex)
+    ours, theirs = await create_endpoint(acme, description="Warehouse"), await create_endpoint(globex)
     ids = {}
     for tenant, names in (("acme", "abcdefghi"), ("globex", "ABCDEFGHI")):
         kinds = (
@@ -69,7 +69,7 @@ async def world(acme: TenantScope, globex: TenantScope, connection: Connection) 
         for name, (state, entity, destination) in zip(names, kinds, strict=True):
             key = entity and f"{tenant}/{entity}"
             ids[name] = await job(connection, tenant, state, entity_key=key, destination=destination)
-    await failed(connection, ids["b"])
+    await record_failure(connection, ids["b"])
     return World(ours, theirs, ids)
 
 
@@ -153,7 +153,7 @@ async def test_a_tenants_jobs_are_on_the_first_page_however_many_others_are_newe
     assert [counts[status].jobs for status in ("done", "dead", "waiting")] == [1, 3, 4]
     stuck = await admin.get("/admin/jobs", params={"q": "acme/order-42"})
     # The first page of the timeline has the job, and the one that searches further keeps it.
-    assert world.names(await listed(admin, stuck.headers["location"])) == "bb"
+    assert world.names(await listed_job_ids(admin, stuck.headers["location"])) == "bb"
 
 
 @pytest.mark.usefixtures("any_indexes")
@@ -178,40 +178,40 @@ async def test_the_commands_show_a_reader_the_tenant_and_the_description_or_host
     installation.dsn = as_reader(database)
     installation.configure({}, endpoints=SECTION)
     for line, at in (("job list --status dead --destination ep.*", 2), ("dead list --destination ep.*", 1)):
-        table = (await said(installation, line)).splitlines()[:3]
+        table = (await run_text(installation, line)).splitlines()[:3]
         assert {tuple(re.split("  +", each)[at : at + 3]) for each in table} == {
             ("DESTINATION", "TENANT", "ENDPOINT"),
             (world.ours, "acme", "Warehouse"),
             (world.theirs, "globex", "127.0.0.1:9"),
         }
-    found = json.loads(await said(installation, "job list --tenant acme --entity acme/order-42 --json"))
+    found = json.loads(await run_text(installation, "job list --tenant acme --entity acme/order-42 --json"))
     assert (found["tenant"], found["endpoint"]) == (
         "acme",
         {"description": "Warehouse", "origin": "http://127.0.0.1:9"},
     )
-    assert await said(installation, "job list --status running --destination ep.*") == "no job matches\n"
+    assert await run_text(installation, "job list --status running --destination ep.*") == "no job matches\n"
     await changes.delete(acme, world.ours)
-    assert "(deleted)" in await said(installation, "dead list --destination", world.ours)
+    assert "(deleted)" in await run_text(installation, "dead list --destination", world.ours)
 
 
 async def test_a_tenants_text_stays_text(
     installation: Installation, admin: httpx.AsyncClient, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = "<b>\x1b[2J&x=1"
-    await added(TenantScope(acme.database, POLICY, tenant, "Ada"), description="<b>\u202e" + "long " * 200)
+    await create_endpoint(TenantScope(acme.database, POLICY, tenant, "Ada"), description="<b>\u202e" + "long " * 200)
     job_id = await job(connection, tenant, DEAD)
-    table = await said(installation, "job list --tenant", tenant)
+    table = await run_text(installation, "job list --tenant", tenant)
     assert (table.replace("\n", "").isprintable(), "<b>\\x1b[2J" in table, len(table) < 500) == (True, True, True)
     page = (await admin.get("/admin/jobs")).text
     [link] = re.findall(r'data-label="Tenant"><div><a href="([^"]+)"', page)
-    assert ("<b>" in page, await listed(admin, link)) == (False, [job_id])
+    assert ("<b>" in page, await listed_job_ids(admin, link)) == (False, [job_id])
 
 
 async def test_the_commands_change_dead_jobs_of_endpoints_only_if_they_are_named(
     installation: Installation, world: World, connection: Connection
 ) -> None:
     async def dead_after(line: str, says: str, code: int = 0) -> str:
-        assert says in await said(installation, line, code=code)
+        assert says in await run_text(installation, line, code=code)
         found = await rows(connection, "SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id")
         return world.names([job_id for (job_id,) in found])
 
@@ -252,7 +252,7 @@ async def test_a_page_says_which_jobs_a_change_of_all_leaves_out(
     admin: httpx.AsyncClient, world: World, path: str, shown: str, changed: str, *, warned: bool
 ) -> None:
     path = f"/admin/{path.format(ours=world.ours)}"
-    assert "".join(sorted(world.names(await listed(admin, path)))) == shown
+    assert "".join(sorted(world.names(await listed_job_ids(admin, path)))) == shown
     page = (await admin.get(path)).text
     [link] = re.findall(r'href="([^"]+)">(?:Erase|Discard) all', page)
     preview = (await admin.get(html.unescape(link))).text
@@ -271,11 +271,11 @@ async def test_a_list_of_all_endpoints_offers_no_change_of_all(admin: httpx.Asyn
 
 async def test_the_link_to_all_endpoints_shows_their_waiting_jobs(admin: httpx.AsyncClient, world: World) -> None:
     waiting = (await admin.get("/admin/jobs?destination=ep.*")).headers["location"]
-    assert "".join(sorted(world.names(await listed(admin, waiting)))) == "CDEcde"
+    assert "".join(sorted(world.names(await listed_job_ids(admin, waiting)))) == "CDEcde"
     counts = await tabs(admin, waiting.partition("?")[2])
     assert [counts[name] for name in ("Waiting", "Pending", "Blocked", "Dead")] == ["6", "2", "2", "2"]
     [everything] = re.findall(r'href="([^"]+)">All<', (await admin.get(waiting)).text)
-    assert len(await listed(admin, everything)) == 12
+    assert len(await listed_job_ids(admin, everything)) == 12
     attempts = (await admin.get("/admin/attempts?destination=ep.*")).text
     assert ("Warehouse" in attempts, "tenant globex" in attempts) == (True, True)
 
@@ -289,7 +289,7 @@ async def test_the_find_box_takes_a_tenant_or_an_entity_key_and_asks_if_a_text_h
         await log_in(viewer, TOKENS["viewer"])
         for sought, names in (("acme", "ihgfedcba"), ("globex/order-43", "CD")):
             answer = await viewer.get("/admin/jobs", params={"q": sought})
-            assert world.names(await listed(viewer, answer.headers["location"])) == names
+            assert world.names(await listed_job_ids(viewer, answer.headers["location"])) == names
         both = (await viewer.get("/admin/jobs", params={"q": number})).text
         assert re.findall(rf'href="/admin([^"]+)">([\w ]+) {number}<', both) == [
             (f"/jobs/{number}", "Job id"),

@@ -11,12 +11,12 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints import administration, changes
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.integration.endpoints.commands import said
+from tests.integration.endpoints.commands import run_text
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, added, job
+from tests.support.endpoints.rows import DEAD, create_endpoint, job
 from tests.support.installation import Installation
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 
@@ -26,20 +26,20 @@ async def findings(installation: Installation) -> list[tuple[str, str]]:
 
 
 async def why(scope: TenantScope, job_id: int) -> str:
-    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
+    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, attempt_limits={}, content=False)
     assert shown.job.tenant == scope.tenant
     return shown.why
 
 
 async def test_a_configuration_with_only_endpoints_passes_the_check(installation: Installation) -> None:
-    assert "the catalog of 3 topics matches" in await said(installation, "check")
-    assert "0 endpoints: 0 failing" in await said(installation, "status")
+    assert "the catalog of 3 topics matches" in await run_text(installation, "check")
+    assert "0 endpoints: 0 failing" in await run_text(installation, "status")
 
 
 async def test_the_check_names_each_difference_and_counts_missing_keys(
     installation: Installation, acme: TenantScope
 ) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     other = {"topics": {**SECTION["topics"], "new": {}}, "max_per_tenant": 3, "keys": [{"env": "OTHER_KEY"}]}
     installation.configure({}, endpoints={**SECTION, **other})
     differs, lacks = await findings(installation)
@@ -54,19 +54,19 @@ async def test_the_check_names_each_difference_and_counts_missing_keys(
 async def test_commands_for_configured_destinations_refuse_an_endpoint(
     installation: Installation, acme: TenantScope
 ) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     for line, code in (
         ("pause", 5),
         ("ping", 2),
         ("replay --since 1h --yes --destination", 5),
         ("backfill --from a", 5),
     ):
-        assert "is an endpoint" in await said(installation, line, name, code=code)
-    assert "0 dead letters" in await said(installation, "dead list --destination", name)
+        assert "is an endpoint" in await run_text(installation, line, name, code=code)
+    assert "0 dead letters" in await run_text(installation, "dead list --destination", name)
 
 
 async def test_a_job_says_what_its_endpoint_waits_for(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     job_id = await job(connection, "acme")
     assert "no replica" in await why(acme, job_id)
     await changes.pause(acme, name)
@@ -83,7 +83,7 @@ async def test_a_job_without_a_subscriber_is_not_redriven(acme: TenantScope, con
 
 
 async def test_route_sends_a_tenants_job_to_its_endpoints(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await connection.execute("UPDATE outbox.topic SET routed = false")
     for tenant in ("acme", "globex"):
         await job(connection, tenant)
@@ -95,7 +95,7 @@ async def test_route_sends_a_tenants_job_to_its_endpoints(acme: TenantScope, con
 
 
 async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await connection.execute(
         "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(0, %s)",
         (SCAN_SIZE,),
@@ -113,7 +113,7 @@ async def test_the_dashboard_finds_explains_and_disables_an_endpoint(
     database: str, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = replace(acme, tenant="<b>acme</b>")
-    name = await added(tenant, description="<b>ours</b>", filter='{"path": "$.a", "eq": "<b>"}')
+    name = await create_endpoint(tenant, description="<b>ours</b>", filter='{"path": "$.a", "eq": "<b>"}')
     job_id = await job(connection, tenant.tenant, DEAD)
     async with site(database, endpoints=POLICY) as found, found.browser() as admin, found.browser() as viewer:
         await log_in(admin, TOKENS["admin"], name="Ada")

@@ -8,10 +8,10 @@ from relay.endpoints.scope import TenantScope
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.selection import Selection
-from tests.integration.endpoints.failing import PROBING, is_sent_to
+from tests.integration.endpoints.failing import PROBING, is_loadable
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, EARLY_TRY_DUE, added, job
-from tests.support.table import Connection, rows
+from tests.support.endpoints.rows import BACKING_OFF, EARLY_TRY_DUE, create_endpoint, job
+from tests.support.queries import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER BY tenant"
@@ -22,7 +22,7 @@ PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER B
 async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
     acme: TenantScope, globex: TenantScope, connection: Connection, state: dict[str, str], by: str
 ) -> None:
-    name, _ = await added(acme), await added(globex)
+    name, _ = await create_endpoint(acme), await create_endpoint(globex)
     ids = tuple([await job(connection, "acme", state) for _ in range(2)])
     await job(connection, "globex", {**state, "topic": "'order.shipped'"})
     await connection.execute(PROBING)
@@ -35,12 +35,12 @@ async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
     retries = Retries(acme.database, actor="Ada")
 
     assert (await retries.retry(selection, dry_run=True)).changed == 2
-    assert not await is_sent_to(acme, name)
+    assert not await is_loadable(acme, name)
     report = await retries.retry(selection, why="repaired")
 
     assert (report.matched, report.destinations, report.reasons) == (2, {name: 2}, [])
     assert await rows(connection, PLANNED) == [("globex",)]
-    assert await is_sent_to(acme, name)
+    assert await is_loadable(acme, name)
     recorded = "SELECT actor, destination, detail FROM outbox.operation WHERE verb = 'endpoint retry'"
     assert await rows(connection, recorded) == [("Ada", name, {"tenant": "acme", "why": "repaired"})]
     assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []
@@ -49,7 +49,7 @@ async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
 async def test_a_job_that_no_probe_would_send_is_refused(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
-    _, paused = await added(acme), await added(globex)
+    _, paused = await create_endpoint(acme), await create_endpoint(globex)
     ids = await job(connection, "acme", {"run_at": "now() + interval '1 h'"}), await job(connection, "globex")
     await changes.pause(globex, paused)
     await connection.execute(PROBING)
@@ -63,7 +63,7 @@ async def test_a_job_that_no_probe_would_send_is_refused(
 async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_other(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
-    held, free = await added(acme), await added(globex)
+    held, free = await create_endpoint(acme), await create_endpoint(globex)
     for tenant in ("acme", "globex"):
         await job(connection, tenant, BACKING_OFF)
     await connection.execute(PROBING)
@@ -82,7 +82,7 @@ async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_othe
 async def test_the_page_of_a_failing_endpoint_offers_the_admin_a_retry(
     acme: TenantScope, database: str, connection: Connection
 ) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await job(connection, "acme")
     async with site(database, endpoints=POLICY) as found, found.browser() as admin, found.browser() as viewer:
         await log_in(admin, TOKENS["admin"], name="Ada")
@@ -94,4 +94,4 @@ async def test_the_page_of_a_failing_endpoint_offers_the_admin_a_retry(
         [link] = re.findall('href="([^"]*)">Retry now', (await admin.get(path)).text)
         form = {"form_token": form_token(await admin.get(link)), "destination": name}
         assert "1 job was retried" in (await admin.post("/admin/jobs/retry", data=form)).text
-    assert await is_sent_to(acme, name)
+    assert await is_loadable(acme, name)

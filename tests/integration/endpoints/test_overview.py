@@ -16,19 +16,19 @@ from relay.operator.status.traffic import load_traffic
 from relay.telemetry.counters import Counters
 from relay.web.admin import chart
 from tests.integration.cli.output import cells
-from tests.integration.endpoints.commands import result, said
-from tests.support.endpoints.outage import LINE, STATES, many_fail, outage
+from tests.integration.endpoints.commands import run_json, run_text
+from tests.support.endpoints.outage import STATES, SUMMARY_LINE, add_failing_endpoints, seed_outage
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DEAD, job
 from tests.support.installation import Installation
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS, log_in, site
 
 
 @pytest.fixture
 async def names(acme: TenantScope, connection: Connection) -> dict[str, str]:
     """The endpoints of `outage` by tenant."""
-    return await outage(acme, connection)
+    return await seed_outage(acme, connection)
 
 
 async def overview(database: str) -> str:
@@ -45,18 +45,18 @@ def sampler(scope: TenantScope, tally: Counters) -> Sampler:
 
 @pytest.mark.usefixtures("names")
 async def test_the_status_of_endpoints_alone_is_one_row(installation: Installation) -> None:
-    text = await said(installation, "status")
+    text = await run_text(installation, "status")
     assert (cells(text, "ep.*")["WAITING"], f"\n  {STATES}\n" in text, "no destination" in text) == ("5", True, False)
-    endpoints = (await result(installation, "status"))["endpoints"]
+    endpoints = (await run_json(installation, "status"))["endpoints"]
     assert (endpoints["counts"]["pending"], endpoints["counts"]["blocked"], endpoints["outage"]) == (3, 2, None)
 
 
 @pytest.mark.usefixtures("names")
 async def test_the_check_counts_endpoints_and_misses_their_replica(installation: Installation) -> None:
-    text = await said(installation, "check --json")
+    text = await run_text(installation, "check --json")
     found = {each["subject"]: (each["level"], each["sentence"]) for each in map(json.loads, text.splitlines())}
     assert "tenant endpoints only; longest deadline 60 s" in text
-    assert (found["tenants"], found["served"][0]) == (("ok", LINE), "warning")
+    assert (found["tenants"], found["served"][0]) == (("ok", SUMMARY_LINE), "warning")
 
 
 async def test_each_part_of_their_row_on_the_overview_is_a_link(database: str, names: dict[str, str]) -> None:
@@ -79,8 +79,12 @@ async def test_failures_need_attention_only_if_many_tenants_have_them(
     installation: Installation, database: str, connection: Connection
 ) -> None:
     assert "active endpoints are failing" not in await overview(database)
-    await many_fail(connection, 4)
-    for text in (await overview(database), await said(installation, "status"), await said(installation, "check")):
+    await add_failing_endpoints(connection, 4)
+    for text in (
+        await overview(database),
+        await run_text(installation, "status"),
+        await run_text(installation, "check"),
+    ):
         assert "5 of 6 active endpoints are failing" in text
 
 
@@ -129,7 +133,7 @@ async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoi
     [whole], [cut] = await acme.database.transact(
         ("endpoint_counts", {"limit": 4, "cap": 4}), ("endpoint_counts", {"limit": 2, "cap": 2})
     )
-    assert format_summary(whole.into(Census)) == LINE
+    assert format_summary(whole.into(Census)) == SUMMARY_LINE
     assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
 
 

@@ -8,9 +8,9 @@ from relay.endpoints.scope import TenantScope
 from relay.errors import QuotaExceededError
 from relay.operator.endpoints import changes, trial
 from relay.operator.endpoints.changes import EndpointFields
-from tests.integration.endpoints.failing import PROBING, is_sent_to
-from tests.support.endpoints.rows import URL, added, job, with_policy
-from tests.support.table import Connection, rows
+from tests.integration.endpoints.failing import PROBING, is_loadable
+from tests.support.endpoints.rows import URL, create_endpoint, job, with_policy
+from tests.support.queries import Connection, rows
 
 GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"
 Change = Callable[[TenantScope, str], Awaitable[object]]
@@ -42,12 +42,12 @@ async def pause_and_resume(scope: TenantScope, name: str) -> None:
 async def test_changes_cause_no_more_probes_than_the_allowance(
     acme: TenantScope, connection: Connection, failure: str, change: Change
 ) -> None:
-    scope, name, probed = with_policy(acme, tests_per_hour=2), await added(acme), []
+    scope, name, probed = with_policy(acme, tests_per_hour=2), await create_endpoint(acme), []
     await job(connection, "acme")
     for _ in range(4):
         await connection.execute(failure.encode())
         await change(scope, name)
-        probed.append(await is_sent_to(scope, name))
+        probed.append(await is_loadable(scope, name))
     assert probed == [True, True, False, False]
     with pytest.raises(QuotaExceededError):
         await trial.send_test(scope, name)
@@ -56,7 +56,7 @@ async def test_changes_cause_no_more_probes_than_the_allowance(
 async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_probe(
     acme: TenantScope, connection: Connection
 ) -> None:
-    scope, name = with_policy(acme, tests_per_hour=0), await added(acme)
+    scope, name = with_policy(acme, tests_per_hour=0), await create_endpoint(acme)
     await job(connection, "acme")
     await connection.execute(PROBING)
     await pause_and_resume(scope, name)
@@ -66,7 +66,7 @@ async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_pro
 
 
 async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await connection.execute(GONE)
     await changes.resume(with_policy(acme, tests_per_hour=0, probe_cap_s=600), name)
     planned = "SELECT probe_at BETWEEN now() + interval '5 min' AND now() + interval '10 min' FROM outbox.endpoint"
@@ -74,7 +74,7 @@ async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: Tenan
 
 
 async def test_a_change_that_brings_no_probe_is_not_counted(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await save_url(acme, name)
     await pause_and_resume(acme, name)
     await connection.execute(PROBING)

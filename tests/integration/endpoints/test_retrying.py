@@ -9,9 +9,26 @@ from relay.operator.endpoints import changes, retrying, viewing
 from relay.operator.endpoints.changes import EndpointFields
 from relay.operator.endpoints.editor import EndpointEditor
 from relay.operator.endpoints.retrying import Retried
-from tests.integration.endpoints.failing import BACK_OFF, NEW_URL, PROBING, do_chores, fill, is_sent_to, keeper
-from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, EARLY_TRY_DUE, URL, added, job, with_policy
-from tests.support.table import Connection, rows
+from tests.integration.endpoints.failing import (
+    BACK_OFF,
+    NEW_URL,
+    PROBING,
+    fill,
+    is_loadable,
+    make_maintenance,
+    run_maintenance,
+)
+from tests.support.endpoints.rows import (
+    BACKING_OFF,
+    BLOCKING,
+    DONE,
+    EARLY_TRY_DUE,
+    URL,
+    create_endpoint,
+    job,
+    with_policy,
+)
+from tests.support.queries import Connection, rows
 
 USED = "SELECT used FROM outbox.tenant_allowance"
 
@@ -24,7 +41,7 @@ async def due(connection: Connection) -> list[int]:
 async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
-    name, _ = await added(acme), await added(globex)
+    name, _ = await create_endpoint(acme), await create_endpoint(globex)
     failed = [await job(connection, "acme", BACKING_OFF | {"priority": str(priority)}) for priority in (0, 3)]
     await job(connection, "acme", {"run_at": "now() + interval '1 h'"})  # scheduled by its producer
     await job(connection, "globex", BACKING_OFF)
@@ -43,7 +60,7 @@ async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
 async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(
     acme: TenantScope, connection: Connection
 ) -> None:
-    await added(acme)
+    await create_endpoint(acme)
     first = await job(connection, "acme", BACKING_OFF, entity_key="order-1")
     later = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
     await job(connection, "acme", BACKING_OFF, entity_key="order-2")
@@ -53,7 +70,7 @@ async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(
 
 
 async def test_a_retry_that_cannot_help_says_what_does(acme: TenantScope, connection: Connection) -> None:
-    name = await added(acme, on_dead="block")
+    name = await create_endpoint(acme, on_dead="block")
     dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
     delivered, failed = await job(connection, "acme", DONE), await job(connection, "acme", BACKING_OFF)
@@ -75,7 +92,7 @@ async def test_a_retry_that_cannot_help_says_what_does(acme: TenantScope, connec
 
 
 async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
-    scope, name = with_policy(acme, tests_per_hour=3), await added(acme)
+    scope, name = with_policy(acme, tests_per_hour=3), await create_endpoint(acme)
     job_id = await job(connection, "acme")
     for end_waits in (
         lambda: retrying.retry_endpoint(scope, name),
@@ -84,7 +101,7 @@ async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connec
     ):
         await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
         await end_waits()
-        assert [await is_sent_to(scope, name) for _ in range(2)] == [True, False]
+        assert [await is_loadable(scope, name) for _ in range(2)] == [True, False]
 
     await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
     with pytest.raises(QuotaExceededError, match="a retry counts as a test"):
@@ -92,13 +109,13 @@ async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connec
     with pytest.raises(QuotaExceededError):
         await retrying.retry_job(scope, job_id)
     assert (await changes.change(scope, name, EndpointFields(URL))).url == URL
-    await do_chores(keeper(scope))
-    assert (await due(connection), await is_sent_to(scope, name)) == ([], False)
+    await run_maintenance(make_maintenance(scope))
+    assert (await due(connection), await is_loadable(scope, name)) == ([], False)
 
 
 @pytest.mark.parametrize("waiting", [BACK_OFF, PROBING], ids=["backoff", "probe"])
 async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme, connection, waiting) -> None:
-    scope, name = with_policy(acme, tests_per_hour=1), await added(acme)
+    scope, name = with_policy(acme, tests_per_hour=1), await create_endpoint(acme)
     await job(connection, "acme")
     warnings = []
     for fields in (
@@ -113,7 +130,7 @@ async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme,
 
 
 async def test_a_retry_that_ends_no_wait_is_not_counted(acme: TenantScope, connection: Connection) -> None:
-    name, job_id = await added(acme), await job(connection, "acme")
+    name, job_id = await create_endpoint(acme), await job(connection, "acme")
     assert await retrying.retry_endpoint(acme, name) == Retried(0, more=False, probe=False)
     assert (await retrying.retry_job(acme, await job(connection, "acme"))).id > job_id
     assert await rows(connection, USED) == []
@@ -132,19 +149,19 @@ async def test_a_retry_that_ends_no_wait_is_not_counted(acme: TenantScope, conne
 async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
     acme: TenantScope, connection: Connection, fields: EndpointFields, in_sql: str, way: str, *, is_retried: bool
 ) -> None:
-    name = await added(acme)
+    name = await create_endpoint(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
     if way == "api":
         await changes.change(acme, name, fields)
     else:
         await rows(connection, f"SELECT outbox.change_endpoint('acme', %s, {in_sql})", name)
         await viewing.show(acme, name, with_url=True)  # seals it, as a replica would
-        await do_chores(keeper(acme))
+        await run_maintenance(make_maintenance(acme))
     assert await due(connection) == ([job_id] if is_retried else [])
 
 
 async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantScope, connection: Connection) -> None:
-    name, replica = await added(acme), keeper(acme)
+    name, replica = await create_endpoint(acme), make_maintenance(acme)
     await fill(connection, 2 * bulk_retry.BATCH_SIZE + 7)
 
     assert await retrying.retry_endpoint(acme, name) == Retried(bulk_retry.BATCH_SIZE, more=True, probe=False)
@@ -158,7 +175,7 @@ async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantSco
         " SELECT unnest(%s::bigint[]), 3, 3, 'r1', 'status', '422', 0",
         (fail_again,),
     )
-    await do_chores(replica)
+    await run_maintenance(replica)
 
     assert len(await due(connection)) == 7
     assert await rows(connection, "SELECT FROM outbox.endpoint_chore") == []
@@ -167,21 +184,21 @@ async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantSco
 async def test_a_locked_job_keeps_its_chore_and_delays_no_other(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
-    names, replica = [await added(acme), await added(globex)], keeper(acme)
+    names, replica = [await create_endpoint(acme), await create_endpoint(globex)], make_maintenance(acme)
     jobs = [await job(connection, tenant, BACKING_OFF) for tenant in ("acme", "globex")]
     locked, free = jobs if names[0] < names[1] else jobs[::-1]
     await acme.database.transact(("endpoint_chore_retry", {"names": names}))
     async with connection.transaction():
         await connection.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", (locked,))
-        await do_chores(replica)
+        await run_maintenance(replica)
     assert await due(connection) == [free]
-    await do_chores(replica)
+    await run_maintenance(replica)
     assert await due(connection) == jobs
 
 
 @pytest.mark.parametrize("how", ["endpoint", "job"])
 async def test_a_retry_brings_the_planned_attempt_forward_while_an_early_try_is_due(acme, connection, how):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     job_id = await job(connection, "acme", EARLY_TRY_DUE)
     await job(connection, "acme", {**BACKING_OFF, "run_at": "now()"})
 

@@ -6,7 +6,7 @@ from relay.errors import InvalidFieldError
 from relay.operator.endpoints import changes, secret_rotation, viewing
 from relay.operator.endpoints.changes import EndpointFields
 from relay.web.portal.endpoint_form import EndpointForm
-from tests.support.endpoints.rows import added, with_policy
+from tests.support.endpoints.rows import create_endpoint, with_policy
 
 REPEATED = '{"path": "$.a", "exists": false, "exists": true}'
 IN_SQL = "SELECT outbox.change_endpoint('acme', %s, headers => %s, filter => %s)"
@@ -15,7 +15,7 @@ IN_SQL = "SELECT outbox.change_endpoint('acme', %s, headers => %s, filter => %s)
 @pytest.fixture
 async def name(acme, connection) -> str:
     """An endpoint with a filter that schema 44 has accepted."""
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await connection.execute("UPDATE outbox.endpoint SET filter = %s", [REPEATED])
     return name
 

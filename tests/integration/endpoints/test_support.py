@@ -9,20 +9,20 @@ import psycopg
 import pytest
 
 from relay.endpoints.scope import TenantScope
-from tests.integration.endpoints.commands import result, said
+from tests.integration.endpoints.commands import run_json, run_text
 from tests.support.endpoints.installation import KEY
-from tests.support.endpoints.outage import LINE, STATES, outage
+from tests.support.endpoints.outage import STATES, SUMMARY_LINE, seed_outage
 from tests.support.endpoints.policy import POLICY
 from tests.support.installation import Installation
-from tests.support.pages import ROOT
-from tests.support.table import Connection, rows
+from tests.support.markdown import ROOT
+from tests.support.queries import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 
 @pytest.fixture
 async def name(acme: TenantScope, connection: Connection) -> str:
     """The endpoint that fails."""
-    return (await outage(acme, connection))["acme"]
+    return (await seed_outage(acme, connection))["acme"]
 
 
 @pytest.fixture
@@ -42,9 +42,11 @@ def steps_of_support() -> list[str]:
 
 
 async def test_a_failing_endpoint_has_its_time_error_and_backlog(installation: Installation, name: str) -> None:
-    [row] = [each for each in (await said(installation, "endpoint list --state failing")).splitlines() if name in each]
+    [row] = [
+        each for each in (await run_text(installation, "endpoint list --state failing")).splitlines() if name in each
+    ]
     assert re.fullmatch(rf"{name} +acme +failing +\d{{4}}-\S+ \S+( UTC)? +4 +0 +http://127.0.0.1:9 +\* +HTTP 503", row)
-    shown = await said(installation, f"endpoint show {name}")
+    shown = await run_text(installation, f"endpoint show {name}")
     assert ("failing since" in shown, "active" in shown) == (True, False)
 
 
@@ -52,7 +54,7 @@ async def test_the_api_and_the_dashboard_have_them_too(database: str, name: str)
     async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/endpoints?state=failing")).text
-        async with found.program(TOKENS["viewer"]) as client:
+        async with found.api_client(TOKENS["viewer"]) as client:
             listed = (await client.get("/admin/api/v1/endpoints?state=failing")).json()["endpoints"]
     assert [(each["state"], each["condition"], each["failing_why"], each["waiting"]) for each in listed] == [
         ("active", "failing", "HTTP 503", 4),
@@ -67,31 +69,31 @@ async def test_a_reader_without_the_key_follows_every_documented_step(
 ) -> None:
     [(job_id,)] = await rows(connection, "SELECT job_id FROM outbox.attempt")
     steps = [re.sub(r"ep\.\w+", name, each).replace("4711", str(job_id)) for each in steps_of_support()]
-    told = "".join([await said(reader, each) for each in steps])
+    told = "".join([await run_text(reader, each) for each in steps])
     assert len(steps) >= 6
     assert (STATES in told, "has been failing since" in told, "order-42" in told) == (True, True, True)
     assert not re.search("hunter2|whsec_|encryption key is missing", told)
-    assert (await result(reader, f"endpoint show {name}"))["next_try_at"] is not None
+    assert (await run_json(reader, f"endpoint show {name}"))["next_try_at"] is not None
 
 
 @pytest.mark.parametrize("command", ["show --url", "secret", "test"])
 async def test_a_reader_gets_no_credential_even_with_the_key(reader: Installation, name: str, command: str) -> None:
     reader.environment["ENDPOINT_KEY"] = KEY
-    told = await said(reader, f"endpoint {command} {name}", code=3)
+    told = await run_text(reader, f"endpoint {command} {name}", code=3)
     assert ("permission denied" in told, re.search("hunter2|whsec_", told)) == (True, None)
 
 
 @pytest.mark.usefixtures("name")
 async def test_the_check_tells_a_reader_about_the_endpoints_and_advises_no_grant(reader: Installation) -> None:
-    told = await said(reader, "check", code=1)
-    assert (LINE in told, "cannot run a replica" in told, "outbox_relay" in told) == (True, True, False)
+    told = await run_text(reader, "check", code=1)
+    assert (SUMMARY_LINE in told, "cannot run a replica" in told, "outbox_relay" in told) == (True, True, False)
 
 
 async def test_only_a_role_that_may_read_it_learns_that_a_change_is_not_sealed_yet(
     installation: Installation, name: str, connection: Connection
 ) -> None:
     await connection.execute("SELECT outbox.change_endpoint('acme', %s, url => 'http://127.0.0.1:9/new')", (name,))
-    assert "is waiting for a replica to encrypt" in await said(installation, f"endpoint show {name}")
+    assert "is waiting for a replica to encrypt" in await run_text(installation, f"endpoint show {name}")
 
 
 async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
@@ -127,4 +129,4 @@ async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
     ],
 )
 async def test_a_reader_may_make_a_dry_run(reader: Installation, name: str, command: str) -> None:
-    assert "permission denied" not in await said(reader, f"{command.format(name=name)} --dry-run")
+    assert "permission denied" not in await run_text(reader, f"{command.format(name=name)} --dry-run")

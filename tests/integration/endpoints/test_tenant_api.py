@@ -13,11 +13,11 @@ from relay.endpoints.scope import TenantScope
 from relay.web.admin.access import Authenticator, ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.integration.web.documents import DOCUMENT, conforms
+from tests.integration.web.openapi import DOCUMENT, validate_response
 from tests.support.endpoints.policy import POLICY, policy
-from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, stored
+from tests.support.endpoints.rows import BLOCKING, URL, create_endpoint, dump_endpoints, job, record_failure
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, log_in, site
 from tests.support.web.routes import all_routes, is_for_endpoints
 
@@ -50,9 +50,11 @@ class Owned:
 
 @pytest.fixture
 async def owned(acme: TenantScope, connection: Connection, receiver: Receiver) -> Owned:
-    name = await added(acme, receiver.url("/hunter2-path"), on_dead="block", headers={"X-Key": "hunter2-header"})
+    name = await create_endpoint(
+        acme, receiver.url("/hunter2-path"), on_dead="block", headers={"X-Key": "hunter2-header"}
+    )
     job_id = await job(connection, "acme", BLOCKING, entity_key="order-of-acme")
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     return Owned(name, job_id)
 
 
@@ -69,10 +71,10 @@ async def application(shared: ServedDashboard, database: str) -> AsyncIterator[h
     async def validate(answer: httpx.Response) -> None:
         await answer.aread()
         path = answer.request.url.raw_path.decode().partition("?")[0].removeprefix(API)
-        conforms(answer.request.method, path, answer.status_code, answer.json())
+        validate_response(answer.request.method, path, answer.status_code, answer.json())
 
     assert database
-    async with shared.program(ENDPOINTS_TOKEN) as client:
+    async with shared.api_client(ENDPOINTS_TOKEN) as client:
         client.event_hooks["response"] = [validate]
         yield client
 
@@ -103,7 +105,7 @@ async def test_no_route_reaches_another_tenants_endpoint_or_job(
     application: httpx.AsyncClient, owned: Owned, globex: TenantScope, connection: Connection, receiver: Receiver,
     method: str, path: str,
 ) -> None:  # fmt: skip
-    await added(globex)
+    await create_endpoint(globex)
     before = await of_acme(connection)
     answer = await send(application, method, path, owned, "globex")
     if path.count("{") > 1:
@@ -144,20 +146,20 @@ def test_the_holder_of_the_only_token_cannot_sign_an_administrators_session(role
 async def test_the_viewer_changes_nothing_and_sees_no_credential(
     shared: ServedDashboard, owned: Owned, connection: Connection
 ) -> None:
-    before = await stored(connection)
-    async with shared.program(TOKENS["viewer"]) as viewer, shared.program(None) as nobody:
+    before = await dump_endpoints(connection)
+    async with shared.api_client(TOKENS["viewer"]) as viewer, shared.api_client(None) as nobody:
         for method, path in FOR_ENDPOINTS:
             answer = await send(viewer, method, path, owned)
             assert answer.status_code == (200 if method == "GET" and not path.endswith("/secret") else 403), path
             assert not any(word in answer.text for word in ("hunter2", "whsec_", 'order_id\\": 7', "busy")), path
             assert (await send(nobody, method, path, owned)).status_code == 401
-    assert await stored(connection) == before
+    assert await dump_endpoints(connection) == before
 
 
 async def test_the_operator_disables_what_the_application_cannot_enable(
     shared: ServedDashboard, application: httpx.AsyncClient, owned: Owned
 ) -> None:
-    async with shared.program(TOKENS["admin"]) as admin:
+    async with shared.api_client(TOKENS["admin"]) as admin:
         await send(admin, "POST", "/v1/endpoints/{name}/disable", owned)
         refused = await send(application, "POST", "/v1/tenants/{tenant}/endpoints/{name}/resume", owned)
         assert (refused.status_code, refused.json()["field"]) == (400, "state")
@@ -178,7 +180,7 @@ async def test_a_tenant_is_any_text(application: httpx.AsyncClient, connection: 
 async def test_an_error_names_its_field_and_nothing_is_written(
     application: httpx.AsyncClient, connection: Connection
 ) -> None:
-    before, path = await stored(connection), f"{API}/v1/tenants/acme/endpoints"
+    before, path = await dump_endpoints(connection), f"{API}/v1/tenants/acme/endpoints"
     for field, value in (
         ("url", 7),
         ("url", "mailto:a"),
@@ -202,7 +204,7 @@ async def test_an_error_names_its_field_and_nothing_is_written(
         assert (answer.status_code, answer.json()["error"].split()[0]) == (status, start)
     for field in ("entity", "key"):
         assert (await application.get(f"{API}/v1/tenants/acme/jobs?{field}=%00")).json()["field"] == field
-    assert await stored(connection) == before
+    assert await dump_endpoints(connection) == before
 
 
 async def test_too_many_endpoints_are_refused(application: httpx.AsyncClient, connection: Connection) -> None:
@@ -213,20 +215,20 @@ async def test_too_many_endpoints_are_refused(application: httpx.AsyncClient, co
 
 
 async def test_a_spent_allowance_says_when_to_try_again(database: str, owned: Owned) -> None:
-    async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.program(ENDPOINTS_TOKEN) as client:
+    async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.api_client(ENDPOINTS_TOKEN) as client:
         answer = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
     assert (answer.status_code, answer.headers["Retry-After"]) == (429, "3600")
 
 
 async def test_without_the_section_every_route_says_so(database: str, owned: Owned) -> None:
-    async with site(database) as found, found.program(TOKENS["admin"]) as admin:
+    async with site(database) as found, found.api_client(TOKENS["admin"]) as admin:
         for method, path in FOR_ENDPOINTS:
             answer = await send(admin, method, path, owned)
             assert (answer.status_code, "no endpoints section" in answer.text) == (409, True), path
 
 
 async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: TenantScope) -> None:
-    name, path = await added(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
+    name, path = await create_endpoint(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
     first, second = [
         (await application.post(path, json={"url": url, "idempotency_key": "k"})).json() for url in (URL, URL + "2")
     ]

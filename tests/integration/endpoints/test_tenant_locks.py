@@ -10,9 +10,9 @@ from relay.database.connection import lock_wait
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.operator.endpoints import changes
-from tests.support.endpoints.rows import URL, added
+from tests.support.endpoints.rows import URL, create_endpoint
+from tests.support.queries import until, value
 from tests.support.schema.rows import connected
-from tests.support.table import until, value
 
 ADD = "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/', idempotency_key => 'first')"
 CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FROM outbox.endpoint"
@@ -30,19 +30,19 @@ def patient(monkeypatch):
 
 
 def changing(scope, call, name):
-    return added(scope) if call == "add" else getattr(changes, call)(scope, name)
+    return create_endpoint(scope) if call == "add" else getattr(changes, call)(scope, name)
 
 
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("call", ["add", "pause", "delete"])
 async def test_calls_that_wait_for_one_tenant_leave_the_connections_to_others(acme, database, connection, call):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     async with Database(database, name="web", pool_size=2) as pool, connection.transaction():
         locked, other = (dataclasses.replace(acme, database=pool, tenant=each) for each in ("acme", "globex"))
         await connection.execute(f"{ADD}; {CHANGE}")
         waiting = [asyncio.create_task(changing(locked, call, name)) for _ in range(6)]
         await somebody_waits_for(connection)
-        await added(other)
+        await create_endpoint(other)
         ended = [each for each in waiting if each.done()]
         for each in waiting:
             each.cancel()
@@ -51,7 +51,7 @@ async def test_calls_that_wait_for_one_tenant_leave_the_connections_to_others(ac
 
 
 async def test_a_call_that_waits_too_long_is_told_to_try_again(acme, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     async with connection.transaction():
         await connection.execute(f"{ADD}; {CHANGE}")
         calls = [changing(acme, call, name) for call in ("add", "pause", "delete")]
@@ -76,4 +76,4 @@ async def test_a_producer_cannot_hold_up_a_tenants_additions(acme, database):
     async with connected(database) as producer:
         await producer.execute("SET ROLE outbox_producer")
         await producer.execute("SELECT pg_advisory_lock(hashtextextended('acme', 7236828795))")
-        assert (await added(acme)).startswith("ep.")
+        assert (await create_endpoint(acme)).startswith("ep.")

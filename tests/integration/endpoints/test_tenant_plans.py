@@ -11,7 +11,7 @@ import pytest
 from relay.database.schema.migrate import migrate
 from relay.database.statements import Parameters
 from tests.integration.plans.tenants import CASES, SEARCH
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, scanned
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, seq_scanned_tables
 from tests.support.postgres import Postgres
 
 # The table has more than 500 pages.
@@ -53,9 +53,9 @@ VARIANTS = {
 def test_each_statement_reads_only_its_indexes_and_few_pages(
     planner: Planner, name: str, parameters: Parameters, mode: Mode, statistics: Statistics
 ) -> None:
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         # The first run also reads the catalog, for the functions that it calls.
         plan = [planner.explain(name, parameters, mode, analyze=True) for _ in range(2)][-1]
-    assert not scanned(plan) & {"job", "attempt"}
+    assert not seq_scanned_tables(plan) & {"job", "attempt"}
     assert {index for index in indexes(plan) if re.match("job_|attempt_", index)} <= named_indexes(name)
     assert buffers(plan) <= MOST

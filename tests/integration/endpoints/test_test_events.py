@@ -9,12 +9,12 @@ from relay.errors import InvalidFieldError, QuotaExceededError, RelayError
 from relay.operator.endpoints import administration, secret_rotation
 from relay.operator.endpoints.trial import send_test
 from tests.support.endpoints.policy import policy
-from tests.support.endpoints.rows import added, with_policy
+from tests.support.endpoints.rows import create_endpoint, with_policy
 from tests.support.receiver import Arrival, Receiver
 
 
 async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: TenantScope, receiver: Receiver) -> None:
-    name = await added(acme, receiver.url(), topics=["order.*"])
+    name = await create_endpoint(acme, receiver.url(), topics=["order.*"])
     secrets = [
         (await secret_rotation.show_secret(acme, name)).secret,
         (await secret_rotation.rotate(acme, name)).secret,
@@ -31,7 +31,7 @@ async def test_the_response_is_bounded_text_without_credentials(acme: TenantScop
         return web.Response(status=500, body=b"\xff" + arrival.target.encode() + b"x" * 10_000)
 
     receiver.answer = echo
-    tried = await send_test(acme, await added(acme, receiver.url("/hunter2-long-path")))
+    tried = await send_test(acme, await create_endpoint(acme, receiver.url("/hunter2-long-path")))
     assert (tried.delivered, tried.status) == (False, 500)
     assert tried.response.startswith("\ufffd[withheld]xxx")
     assert len(tried.response) <= 4096
@@ -39,7 +39,7 @@ async def test_the_response_is_bounded_text_without_credentials(acme: TenantScop
 
 async def test_a_refused_name_does_not_reveal_its_address(acme: TenantScope, receiver: Receiver) -> None:
     public = with_policy(acme, template=policy(egress="public").template)
-    tried = await send_test(public, await added(public, f"http://localhost:{receiver.port}/"))
+    tried = await send_test(public, await create_endpoint(public, f"http://localhost:{receiver.port}/"))
     assert str(tried.error).startswith("egress")
     assert not any(address in str(tried) for address in ("127.0.0.1", "::1"))
     assert receiver.arrivals == []
@@ -48,16 +48,16 @@ async def test_a_refused_name_does_not_reveal_its_address(acme: TenantScope, rec
 async def test_tests_are_limited_for_each_tenant(acme: TenantScope, globex: TenantScope, receiver: Receiver) -> None:
     one, other = with_policy(acme, tests_per_hour=1), with_policy(globex, tests_per_hour=1)
     with pytest.raises(InvalidFieldError, match="topic"):
-        await send_test(one, await added(one, receiver.url()), "internal.topic")
-    await send_test(one, await added(one, receiver.url()))
+        await send_test(one, await create_endpoint(one, receiver.url()), "internal.topic")
+    await send_test(one, await create_endpoint(one, receiver.url()))
     with pytest.raises(QuotaExceededError):
-        await send_test(one, await added(one, receiver.url()))
-    await send_test(other, await added(other, receiver.url()))
+        await send_test(one, await create_endpoint(one, receiver.url()))
+    await send_test(other, await create_endpoint(other, receiver.url()))
     assert len(receiver.arrivals) == 2
 
 
 async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: TenantScope, receiver: Receiver) -> None:
-    name = (await administration.disable(acme, await added(acme, receiver.url()))).name
+    name = (await administration.disable(acme, await create_endpoint(acme, receiver.url()))).name
     with pytest.raises(RelayError, match="the operator has disabled"):
         await send_test(acme, name)
     assert receiver.arrivals == []
@@ -66,6 +66,6 @@ async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: Tenant
 async def test_the_result_has_the_headers_that_arrived_without_the_endpoints_own_values(
     acme: TenantScope, receiver: Receiver
 ) -> None:
-    tried = await send_test(acme, await added(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))
+    tried = await send_test(acme, await create_endpoint(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))
     assert tried.request_headers == {**receiver.arrivals[0].headers, "X-Pin": "[withheld]"}
     assert "hunter2" not in str(tried)

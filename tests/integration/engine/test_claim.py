@@ -11,7 +11,7 @@ from psycopg import sql
 from relay.database.connection.pool import Database
 from relay.model.claim import START, ClaimRange
 from relay.operator.destinations.registry import Destinations
-from tests.support.engine.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges
+from tests.support.engine.jobs import LEASE_S, PAYLOAD_BUDGET, Jobs, claim, claim_ids, ranges
 from tests.support.engine.store import Store
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
@@ -97,7 +97,7 @@ async def test_a_claim_starts_no_more_jobs_than_there_are_free_slots(store: Stor
 async def test_a_backlog_takes_no_slots_of_another_destination(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(50)
     ids = await jobs.add_many(5, destination="b")
-    claimed = await store.claim([*ranges("a", free=1), *ranges("b", free=5)], payload_bytes=BUDGET)
+    claimed = await store.claim([*ranges("a", free=1), *ranges("b", free=5)], payload_bytes=PAYLOAD_BUDGET)
     assert sorted(job.id for job in claimed.jobs if job.destination == "b") == ids
     assert len(claimed.jobs) == 6
 
@@ -108,7 +108,7 @@ async def test_jobs_of_a_paused_destination_are_not_claimed(
     ids = await jobs.add_many(3)
     registry = Destinations(await open_database())
     await registry.pause("a", "maintenance")
-    claimed = await store.claim(ranges(), payload_bytes=BUDGET)
+    claimed = await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)
     assert (claimed.jobs, claimed.scanned) == ([], [])
     assert await jobs.statuses(*ids) == ["pending"] * 3
     await registry.resume("a")
@@ -155,14 +155,14 @@ async def test_concurrent_claims_never_start_the_same_job(replica: Callable[...,
 
 async def test_a_claim_returns_the_number_of_scanned_rows_and_the_last(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(5, priority=2)
-    claimed = await store.claim(ranges(width=3), payload_bytes=BUDGET)
+    claimed = await store.claim(ranges(width=3), payload_bytes=PAYLOAD_BUDGET)
     [looked] = claimed.scanned
     assert (looked.destination, looked.priority, looked.rows, looked.last.id) == ("a", 2, 3, ids[2])
     assert looked.last.run_at == (await jobs.row(ids[2]))["run_at"]
 
 
 async def test_a_range_without_due_rows_is_not_returned(store: Store) -> None:
-    assert (await store.claim(ranges(), payload_bytes=BUDGET)).scanned == []
+    assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
 
 
 async def test_the_next_claim_continues_after_the_last_scanned_row(store: Store, jobs: Jobs) -> None:
@@ -171,7 +171,7 @@ async def test_the_next_claim_continues_after_the_last_scanned_row(store: Store,
     seen: list[int] = []
     after = START
     for _ in range(4):
-        claimed = await store.claim([ClaimRange("a", 1, 10, 2, after)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 2, after)], payload_bytes=PAYLOAD_BUDGET)
         seen += [job.id for job in claimed.jobs]
         after = claimed.scanned[0].last
     assert seen == [1, quiet]
@@ -182,17 +182,17 @@ async def test_a_claim_continues_past_a_window_full_of_one_locked_lane(store: St
     quiet = await jobs.add("quiet")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute(ROW_LOCK, [lane[0]])
-        claimed = await store.claim([ClaimRange("a", 1, 10, 4, START)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 4, START)], payload_bytes=PAYLOAD_BUDGET)
         assert (claimed.jobs, claimed.scanned[0].rows) == ([], 4)
         assert await jobs.statuses(*lane) == ["pending"] * 5
-        claimed = await store.claim([ClaimRange("a", 1, 10, 8, claimed.scanned[0].last)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 8, claimed.scanned[0].last)], payload_bytes=PAYLOAD_BUDGET)
         assert [job.id for job in claimed.jobs] == [quiet]
 
 
 async def test_a_cursor_separates_rows_of_equal_due_time_by_id(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(4, run_at=datetime(2020, 1, 1, tzinfo=UTC))
-    first = await store.claim([ClaimRange("a", 1, 2, 2, START)], payload_bytes=BUDGET)
-    second = await store.claim([ClaimRange("a", 1, 2, 2, first.scanned[0].last)], payload_bytes=BUDGET)
+    first = await store.claim([ClaimRange("a", 1, 2, 2, START)], payload_bytes=PAYLOAD_BUDGET)
+    second = await store.claim([ClaimRange("a", 1, 2, 2, first.scanned[0].last)], payload_bytes=PAYLOAD_BUDGET)
     assert sorted(job.id for job in first.jobs) + sorted(job.id for job in second.jobs) == ids
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.engine.claim_cost import FROM_THE_FRONT, MOST_RATIO, SMALL, Costs, costs
+from tests.support.engine.claim_cost import FROM_THE_FRONT, MAX_RATIO, SMALL, Costs, costs
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.slow
@@ -27,6 +27,6 @@ async def large(postgres: Postgres, template: str) -> Costs:
 def test_a_claim_costs_at_most_1_5_times_its_cost_when_small(small: Costs, large: Costs) -> None:
     ratios = {where: cost / small[where[0], where[1], "analysed"] for where, cost in large.items()}
     from_the_front = {where: ratio for where, ratio in ratios.items() if where[0] == FROM_THE_FRONT}
-    assert {where: ratio for where, ratio in ratios.items() if ratio > MOST_RATIO} == from_the_front
+    assert {where: ratio for where, ratio in ratios.items() if ratio > MAX_RATIO} == from_the_front
     # Only the claimer's cursor avoids the dead rows. A scan from the start has to pass them.
     assert from_the_front

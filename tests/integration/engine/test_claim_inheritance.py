@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.claim import ClaimRange
-from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges, release, retry
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs, claim, claim_ids, done, ranges, release, retry
 from tests.support.engine.store import Store
 
 # Every eighth claim searches in this order.
@@ -45,7 +45,7 @@ async def test_a_holder_that_loses_the_slot_to_a_more_urgent_job_is_next(store: 
 async def test_a_retry_that_finds_no_slot_for_retries_is_next(store: Store, jobs: Jobs) -> None:
     holder, urgent = await imported(jobs), await jobs.add("e")
     await jobs.change(holder, "attempts = 1, claims = 1")
-    assert (await store.claim([ClaimRange("a", 1, 1, 1, retries_free=0)], payload_bytes=BUDGET)).jobs == []
+    assert (await store.claim([ClaimRange("a", 1, 1, 1, retries_free=0)], payload_bytes=PAYLOAD_BUDGET)).jobs == []
     assert await delivered(store, 2) == [holder, urgent]
 
 
@@ -89,5 +89,5 @@ async def test_each_holder_inherits_the_most_urgent_priority_of_its_own_lane(sto
 async def test_a_holder_that_inherits_nothing_keeps_its_place(store: Store, jobs: Jobs) -> None:
     holder, _ = await imported(jobs), await jobs.add("e", priority=3)
     before = await jobs.row(holder)
-    await store.claim(ranges(free=1), payload_bytes=BUDGET)
+    await store.claim(ranges(free=1), payload_bytes=PAYLOAD_BUDGET)
     assert await jobs.row(holder) == before

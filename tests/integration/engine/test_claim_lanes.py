@@ -6,7 +6,7 @@ from psycopg import sql
 
 from relay.model.claim import ClaimRange
 from tests.support.engine.fixtures import ROLES
-from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs, claim, claim_ids, done, ranges
 from tests.support.engine.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
@@ -32,13 +32,13 @@ async def test_no_other_replica_claims_a_job_of_a_running_lane(store: Store, oth
 async def test_one_entity_key_is_a_separate_lane_for_each_destination(store: Store, jobs: Jobs) -> None:
     await jobs.add("e", destination="a")
     await jobs.add("e", destination="b")
-    assert len((await store.claim([*ranges("a"), *ranges("b")], payload_bytes=BUDGET)).jobs) == 2
+    assert len((await store.claim([*ranges("a"), *ranges("b")], payload_bytes=PAYLOAD_BUDGET)).jobs) == 2
 
 
 async def test_a_claim_does_not_scan_blocked_jobs(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(10, "e")
     await claim(store)
-    assert (await store.claim(ranges(), payload_bytes=BUDGET)).scanned == []
+    assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
 
 
 async def test_a_job_in_backoff_holds_its_lane(store: Store, jobs: Jobs) -> None:
@@ -70,7 +70,9 @@ async def test_a_more_urgent_job_does_not_overtake_in_its_lane(store: Store, job
 async def test_a_due_job_leads_to_a_holder_outside_the_window(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(second, "run_at = now() - interval '1 hour'")
-    assert [job.id for job in (await store.claim([ClaimRange("a", 1, 1, 1)], payload_bytes=BUDGET)).jobs] == [head]
+    assert [job.id for job in (await store.claim([ClaimRange("a", 1, 1, 1)], payload_bytes=PAYLOAD_BUDGET)).jobs] == [
+        head
+    ]
     assert await jobs.statuses(second) == ["blocked"]
 
 

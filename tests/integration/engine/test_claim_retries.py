@@ -8,7 +8,7 @@ import pytest
 from relay.engine.claim.search import PRIORITIES
 from relay.model.claim import ClaimRange
 from relay.model.delivery import Job, Settlement
-from tests.support.engine.jobs import BUDGET, Jobs
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs
 from tests.support.engine.store import Store
 
 JOBS = 40
@@ -60,7 +60,7 @@ async def test_retries_and_first_attempts_finish_in_order(store: Store, jobs: Jo
     done = 0
     for _ in range(ROUNDS):
         ranges = asked(dice)
-        started = (await store.claim(ranges, payload_bytes=BUDGET)).jobs
+        started = (await store.claim(ranges, payload_bytes=PAYLOAD_BUDGET)).jobs
         assert len(started) <= ranges[0].free
         assert sum(job.is_retry for job in started) <= ranges[0].retries_free
         for job in started:

@@ -7,7 +7,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.model.claim import ClaimResult
-from tests.support.engine.jobs import BUDGET, Jobs, done, ranges
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs, done, ranges
 from tests.support.engine.store import Store
 from tests.support.schema.rows import connected
 
@@ -16,7 +16,9 @@ LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 
 async def claim(store: Store, total: int, free: int = 64) -> ClaimResult:
     """Claims jobs of `a`, of which the whole fleet may run `total`."""
-    return await store.claim_within_limits({"a": total}, ranges("a", free=free, width=free), payload_bytes=BUDGET)
+    return await store.claim_within_limits(
+        {"a": total}, ranges("a", free=free, width=free), payload_bytes=PAYLOAD_BUDGET
+    )
 
 
 async def test_running_jobs_of_every_replica_count(store: Store, other: Store, jobs: Jobs) -> None:
@@ -73,7 +75,7 @@ async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> N
     await jobs.add_many(5, destination="a")
     await jobs.add_many(5, destination="b")
     asked = [*ranges("a", free=9, width=9), *ranges("b", free=9, width=9)]
-    claimed = await store.claim_within_limits({"a": 1, "b": 3}, asked, payload_bytes=BUDGET)
+    claimed = await store.claim_within_limits({"a": 1, "b": 3}, asked, payload_bytes=PAYLOAD_BUDGET)
     assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]
 
 

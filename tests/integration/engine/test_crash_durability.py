@@ -7,12 +7,12 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.engine.vacuum.watermarks import read_sessions
-from tests.support.engine.crash import CrashingDatabase, crashable
+from tests.support.engine.crash import CrashingDatabase, crashable_postgres
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
 from tests.support.engine.store import Store
+from tests.support.environment import POOLER
 from tests.support.postgres import Postgres
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 pytestmark = [
     pytest.mark.linux,
@@ -26,7 +26,7 @@ Crash = Callable[[Callable[[Jobs], Awaitable[None]]], Awaitable[list[str]]]
 @pytest.fixture(scope="module")
 def server() -> Iterator[Postgres]:
     """The server that crashes."""
-    with crashable() as postgres:
+    with crashable_postgres() as postgres:
         yield postgres
 
 
@@ -54,7 +54,7 @@ def crash(database: str, connection: Connection) -> Crash:
 
     async def crash(work: Callable[[Jobs], Awaitable[None]]) -> list[str]:
         crashing = CrashingDatabase(database)
-        await crashing.hold_back()
+        await crashing.pause_wal_writer()
         await work(Jobs(connection))
         await crashing.crash()
         async with crashing.connect() as survivor:

@@ -11,7 +11,7 @@ from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.lanes.locking import lane_parameters
 from relay.model.claim import ClaimRange, Cursor
-from tests.support.engine.backlog import freeze
+from tests.support.engine.backlog import disable_autovacuum
 from tests.support.engine.plan import Mode, Planner, buffers
 from tests.support.postgres import Postgres
 
@@ -68,7 +68,7 @@ def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
     """A session on a table whose jobs were almost all delivered during another session's transaction."""
     dsn = postgres.create_database("held_back", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection, psycopg.connect(dsn) as holder:
-        freeze(connection)
+        disable_autovacuum(connection)
         holder.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
         holder.execute("SELECT FROM outbox.destination")
         for each in (_FILL, _CLAIM, _SETTLE, _WEAR, "ANALYZE outbox.job"):
@@ -80,7 +80,7 @@ def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("name", STATEMENTS)
 def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name: str, mode: Mode) -> None:
-    with held_back.knowing("analysed"):
+    with held_back.use_statistics("analysed"):
         one_pass = buffers(held_back.explain("first_due", {"known": []}, mode, analyze=True))
         pages = buffers(held_back.explain(name, STATEMENTS[name], mode, analyze=True))
     assert one_pass > 1_000
@@ -89,7 +89,7 @@ def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name:
 
 @pytest.mark.parametrize("mode", get_args(Mode))
 def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mode) -> None:
-    with held_back.knowing("analysed"):
+    with held_back.use_statistics("analysed"):
         [(now_s, last_id)] = held_back.fetch("SELECT extract(epoch FROM now())::float8, max(id) FROM outbox.job")
         statements: dict[str, Parameters] = {
             "first_pending": {"served": ["shop", "lanes"], "since_s": now_s, **NO_RANGES},
@@ -120,7 +120,7 @@ def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(
         ranges = claim_parameters([ClaimRange("lanes", 1, 8, 8, Cursor(run_at))], single_row=False)
         return passes("claim", {**ranges, "payload_bytes": 1 << 20})
 
-    with held_back.knowing("analysed"):
+    with held_back.use_statistics("analysed"):
         # One pass is the check of the unique index, when a job starts.
         assert claim_the_next_job() == 2
         assert claim_the_next_job() == 0

@@ -11,8 +11,8 @@ from relay.model.destination import Destination
 from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
-from tests.support.engine.fleets import compare
-from tests.support.table import rows
+from tests.support.engine.fleets import publish_fingerprints
+from tests.support.queries import rows
 
 SHOP = Destination("shop", "https://shop.example/hunter2", secrets=(b"hunter2",))
 MOVED = replace(SHOP, url="https://staging.example/")
@@ -46,7 +46,7 @@ async def found(connections):
 
 async def test_different_urls_are_found_until_a_reload_ends_them(connections, fleets):
     a, b = fleets([SHOP], [MOVED, MAIL])
-    await compare(a, b)
+    await publish_fingerprints(a, b)
     assert await found(connections) == {"shop": (["url"], [["a"], ["b"]])}
     b.served.replace([SHOP, MAIL])
     await b.heartbeat({}, idle=False)
@@ -54,7 +54,7 @@ async def test_different_urls_are_found_until_a_reload_ends_them(connections, fl
 
 
 async def test_different_secrets_are_found_while_both_replicas_live(connections, connection, fleets):
-    await compare(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
+    await publish_fingerprints(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
     assert await found(connections) == {"shop": (["secrets"], [["a"], ["b"]])}
     await connection.execute(
         "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name = 'b'", [HEARTBEAT_TTL_S + 1]
@@ -63,25 +63,25 @@ async def test_different_secrets_are_found_while_both_replicas_live(connections,
 
 
 async def test_a_rollout_is_no_disagreement(connections, connection, fleets):
-    await compare(*fleets([SHOP], [MOVED]), ago_s=ROLLOUT_S / 2)
+    await publish_fingerprints(*fleets([SHOP], [MOVED]), ago_s=ROLLOUT_S / 2)
     assert [list(each) for _, each in await rows(connection, STORED)] == [["shop"], ["shop"]]
     assert await found(connections) == {}
 
 
 async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own_time(connections, fleets):
     a, b = fleets([SHOP], [replace(SHOP, secrets=(b"new", *SHOP.secrets))])
-    await compare(a, b)
+    await publish_fingerprints(a, b)
     assert await found(connections) == {}
     b.served.replace([replace(SHOP, secrets=(b"new",))])
-    await compare(a, b, ago_s=0)
+    await publish_fingerprints(a, b, ago_s=0)
     assert await found(connections) == {}
 
 
 async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connections, connection, fleets):
     a, b = fleets([SHOP], [MOVED])
-    await compare(a, b)
+    await publish_fingerprints(a, b)
     b.served.replace([replace(MOVED, headers=(("Authorization", "Bearer renewed"),)), MAIL])
-    await compare(a, b, ago_s=0)
+    await publish_fingerprints(a, b, ago_s=0)
     assert list(await found(connections)) == ["shop"]
     await connection.execute("DELETE FROM outbox.replica WHERE name = 'b'")
     await b.heartbeat({}, idle=False)
@@ -90,24 +90,24 @@ async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connection
 
 @pytest.mark.parametrize("other", [SHOP, MAIL], ids=["the same destination", "another destination"])
 async def test_replicas_that_cannot_disagree_store_nothing_about_single_secrets(connection, fleets, other):
-    await compare(*fleets([SHOP], [other]))
+    await publish_fingerprints(*fleets([SHOP], [other]))
     assert await rows(connection, STORED) == [(True, {}), (True, {})]
 
 
 async def test_a_replica_alone_stores_no_fingerprint(connection, fleets):
-    await compare(*fleets([SHOP]))
+    await publish_fingerprints(*fleets([SHOP]))
     assert await rows(connection, STORED) == [(False, {})]
 
 
 async def test_fingerprints_hold_no_secret_and_are_withdrawn_after_a_rollout(connection, fleets):
     a, b = fleets([SHOP], [MOVED])
-    await compare(a, b)
+    await publish_fingerprints(a, b)
     stored = str(await rows(connection, "SELECT r::text FROM outbox.replica r"))
     assert "since" in stored
     for text in ("hunter2", "example", b"hunter2".hex(), hashlib.sha256(b"hunter2").hexdigest()[:8]):
         assert text not in stored
     await a.leave(idle=False)
-    await compare(b)
+    await publish_fingerprints(b)
     assert await rows(connection, STORED) == [(True, {})]
 
 
@@ -115,6 +115,6 @@ async def test_a_replica_that_reports_nothing_is_left_out(connections, connectio
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('old', '0.1.0', now(), '{shop}')"
     )
-    await compare(*fleets([SHOP]))
+    await publish_fingerprints(*fleets([SHOP]))
     assert await rows(connection, STORED) == [(True, {}), (False, {})]
     assert await found(connections) == {}

@@ -13,7 +13,7 @@ from relay.model.destination_state import DestinationState
 from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.model.flow import StoredHold
 from relay.model.served import ServedDestinations
-from tests.support.table import Connection, rows, until, value
+from tests.support.queries import Connection, rows, until, value
 
 Join = Callable[[str], Awaitable[FleetStore]]
 EXPIRE = f"UPDATE outbox.replica SET seen_at = now() - interval '{HEARTBEAT_TTL_S + 1} s' WHERE name = %s"  # noqa: S608

@@ -13,7 +13,7 @@ from relay.rules.outcomes.classify import classify_body_error
 from tests.support.engine.jobs import FAILURE, claim, done, retry
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.stage import job
-from tests.support.logged import records
+from tests.support.log_records import relay_records
 from tests.support.waiting import eventually
 
 TIMES = (
@@ -73,7 +73,7 @@ class Story:
         )
 
     def log(self):
-        return [each.getMessage().removeprefix("destination_") for each in records(self.caplog)]
+        return [each.getMessage().removeprefix("destination_") for each in relay_records(self.caplog)]
 
     def breaker(self):
         """The first replica's breaker, in the metrics and in its row."""

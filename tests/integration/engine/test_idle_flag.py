@@ -8,7 +8,7 @@ from relay.database.schema.migrate import migrate
 from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from tests.support.databases import connected
-from tests.support.table import value
+from tests.support.queries import value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'shop', '{}' FROM generate_series(1, %s)"
 FLAG = "SELECT pg_sequence_last_value('outbox.idle')"

@@ -20,7 +20,7 @@ from tests.support.engine.fixtures import ROLES
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, claim_ids, dead, done, retry, statement, webhook
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 every_role = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

@@ -11,22 +11,22 @@ from dataclasses import dataclass
 import psycopg
 import pytest
 
-from benchmarks.kit.jobs import NAME, PAYLOAD
-from benchmarks.kit.sides import ONE_A_LANE, RELAY, SLOTS, Side
-from benchmarks.kit.stage import OPTIONS, Stage, watched
-from benchmarks.ours import BY_TOPIC
+from benchmarks.kit.jobs import DESTINATION, PAYLOAD
+from benchmarks.kit.side_runner import OPTIONS, SideRunner, instrumented_postgres
+from benchmarks.kit.sides import ONE_JOB_PER_LANE, RELAY, SLOTS, Side
+from benchmarks.ours import INSERT_BY_TOPIC
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import prune_jobs
 from relay.model.claim import ClaimRange
 from tests.support.baseline import BASELINE
-from tests.support.engine.jobs import BUDGET, LEASE_S, done
+from tests.support.engine.jobs import LEASE_S, PAYLOAD_BUDGET, done
 from tests.support.engine.store import Store
 
 pytestmark = pytest.mark.slow
 
 JOBS = 16 * SLOTS
-SIDES = {"unordered": RELAY, "ordered": ONE_A_LANE}
+SIDES = {"unordered": RELAY, "ordered": ONE_JOB_PER_LANE}
 # What was measured, and how many times as much passes.
 INSERT_WAL_BYTES = {"unordered": 885, "ordered": 1_090}
 LIFE_WAL_BYTES = {"unordered": 1_600, "ordered": 1_980}
@@ -46,12 +46,12 @@ class Cost:
 Life = dict[str, Cost]
 
 
-async def life_of(stage: Stage, *, keep_done: bool = True) -> Life:
+async def life_of(stage: SideRunner, *, keep_done: bool = True) -> Life:
     """Inserts jobs by topic, each with a commit of its own, then delivers and deletes them."""
     life: Life = {}
     # The stage counts the statements of the role in its DSN, and not the watcher's.
     with stage.connect() as watcher, psycopg.connect(stage.dsn, autocommit=True) as producer:
-        watcher.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{bench}')", [NAME])
+        watcher.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{bench}')", [DESTINATION])
 
         @contextmanager
         def step(name: str) -> Iterator[None]:
@@ -62,14 +62,14 @@ async def life_of(stage: Stage, *, keep_done: bool = True) -> Life:
 
         with step("insert"):
             for number in range(JOBS):
-                producer.execute(BY_TOPIC, (PAYLOAD, stage.key(number)))
+                producer.execute(INSERT_BY_TOPIC, (PAYLOAD, stage.key(number)))
         watcher.execute("ANALYZE outbox.job")
         async with Database(stage.dsn, name="life", pool_size=1) as database:
             store = Store(database, locked_by="life", lease_s=LEASE_S, keep_done=keep_done)
-            ranges = [ClaimRange(NAME, priority, SLOTS, SLOTS) for priority in range(4)]
+            ranges = [ClaimRange(DESTINATION, priority, SLOTS, SLOTS) for priority in range(4)]
             with step("delivery"):
                 for _ in range(JOBS // SLOTS):
-                    jobs = (await store.claim(ranges, payload_bytes=BUDGET)).jobs
+                    jobs = (await store.claim(ranges, payload_bytes=PAYLOAD_BUDGET)).jobs
                     assert len(jobs) == SLOTS
                     await store.settle([done(job) for job in jobs])
             with step("deletion"):
@@ -80,14 +80,14 @@ async def life_of(stage: Stage, *, keep_done: bool = True) -> Life:
 
 
 @pytest.fixture(scope="module")
-def new_stage() -> Iterator[Callable[[Side], Stage]]:
+def new_stage() -> Iterator[Callable[[Side], SideRunner]]:
     options = OPTIONS | {"fsync": "off", "autovacuum": "off", "full_page_writes": "off"}
-    with Sandbox() as sandbox, watched(sandbox, options=options) as postgres:
-        yield lambda side: Stage(sandbox, postgres, side)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, options=options) as postgres:
+        yield lambda side: SideRunner(sandbox, postgres, side)
 
 
 @pytest.fixture(scope="module")
-async def lives(new_stage: Callable[[Side], Stage]) -> dict[str, Life]:
+async def lives(new_stage: Callable[[Side], SideRunner]) -> dict[str, Life]:
     return {kind: await life_of(new_stage(side)) for kind, side in SIDES.items()}
 
 
@@ -118,7 +118,7 @@ def test_the_life_of_a_job_touches_few_buffers(lives: dict[str, Life], kind: str
 
 
 async def test_a_settle_that_deletes_the_job_saves_wal(
-    lives: dict[str, Life], new_stage: Callable[[Side], Stage]
+    lives: dict[str, Life], new_stage: Callable[[Side], SideRunner]
 ) -> None:
     deleting = await life_of(new_stage(RELAY), keep_done=False)
     assert deleting["whole"].wal_bytes < lives["unordered"]["whole"].wal_bytes

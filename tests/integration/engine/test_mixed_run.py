@@ -15,7 +15,7 @@ from tests.support import oracle
 from tests.support.cases import long_except
 from tests.support.engine.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
 from tests.support.engine.store import Store
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow

@@ -14,9 +14,9 @@ from relay.model.delivery import NO_RECENT_RESULTS, FailureMode, RecentResults, 
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.databases import connected
 from tests.support.engine.plan import buffers
+from tests.support.failure_scenarios import Reply, to_send_result
+from tests.support.queries import rows, value
 from tests.support.retries import insert_planned, insert_waiting
-from tests.support.table import rows, value
-from tests.support.troubles import Reply, result_of
 
 SHOP = Destination("shop", "http://127.0.0.1:1/")
 PLAN = "SELECT status, attempts, planned_at FROM outbox.job ORDER BY id"
@@ -50,7 +50,7 @@ class Relay:
         return jobs[0]
 
     async def send(self, id_, status, retry_after_s=None, observed=NO_RECENT_RESULTS):
-        result, job = result_of(Reply(status, retry_after_s)), await self.claim(id_)
+        result, job = to_send_result(Reply(status, retry_after_s)), await self.claim(id_)
         ended = decide_outcome(
             job, result, self.destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0, recent=observed
         )

@@ -9,26 +9,26 @@ from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
 from tests.support.engine.store import Store
-from tests.support.proxies.silencing import Proxy
-from tests.support.surroundings import POOLER
+from tests.support.environment import POOLER
+from tests.support.proxies.silencing import SilencingProxy
 
 
 @pytest.fixture
-async def proxy(pooled: str) -> AsyncIterator[Proxy]:
+async def proxy(pooled: str) -> AsyncIterator[SilencingProxy]:
     """A proxy to the database that counts round trips."""
-    async with Proxy(int(str(conninfo_to_dict(pooled)["port"]))) as proxy:
+    async with SilencingProxy(int(str(conninfo_to_dict(pooled)["port"]))) as proxy:
         yield proxy
 
 
 @pytest.fixture
-async def store(proxy: Proxy, pooled: str, _roles: None) -> AsyncIterator[Store]:
+async def store(proxy: SilencingProxy, pooled: str, _roles: None) -> AsyncIterator[Store]:
     """A store that connects through the proxy, with one connection."""
     dsn = make_conninfo(pooled, user="relay_plain", host="127.0.0.1", port=proxy.port)
     async with Database(dsn, name="far", pool_size=1, prepared_statements=not POOLER) as database:
         yield Store(database, locked_by="far", lease_s=LEASE_S)
 
 
-async def counted(proxy: Proxy, work: Callable[[], Awaitable[object]]) -> int:
+async def counted(proxy: SilencingProxy, work: Callable[[], Awaitable[object]]) -> int:
     """Returns the round trips of the second run. The first one opens the connection."""
     await work()
     before = proxy.round_trips
@@ -36,12 +36,12 @@ async def counted(proxy: Proxy, work: Callable[[], Awaitable[object]]) -> int:
     return proxy.round_trips - before
 
 
-async def test_a_claim_is_one_round_trip(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+async def test_a_claim_is_one_round_trip(proxy: SilencingProxy, store: Store, jobs: Jobs) -> None:
     await jobs.add_many(20)
     assert await counted(proxy, lambda: claim(store, free=1)) == 1
 
 
-async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: SilencingProxy, store: Store, jobs: Jobs) -> None:
     await jobs.add_many(20, "lane")
     running = await claim(store)
 
@@ -52,7 +52,9 @@ async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: Proxy, sto
     assert await counted(proxy, work) == 1
 
 
-async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(proxy: Proxy, store: Store, jobs: Jobs) -> None:
+async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(
+    proxy: SilencingProxy, store: Store, jobs: Jobs
+) -> None:
     job_id = await jobs.add("lane")
     [job] = await claim(store)
 

@@ -23,7 +23,7 @@ from tests.support.engine.jobs import (
     settled_ids,
 )
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs) -> None:

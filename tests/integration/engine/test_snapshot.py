@@ -11,7 +11,7 @@ from relay.engine.settle.store import batch_lanes, failure_parameters, outcome_p
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # A claim first reads whether a destination is paused. This view pauses it at that point.
 CLOSE = """

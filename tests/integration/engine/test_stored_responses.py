@@ -25,7 +25,7 @@ async def deliver(store, body):
 
 
 async def shown(store, job_id):
-    [details] = await Jobs(store.database, actor="test").details([job_id], budgets={}, content=False)
+    [details] = await Jobs(store.database, actor="test").details([job_id], attempt_limits={}, content=False)
     return details
 
 

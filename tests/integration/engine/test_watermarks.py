@@ -28,7 +28,7 @@ from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
 from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 AN_HOUR_AGO = sql.SQL("now() - interval '1 h'")
 OPERATION = "INSERT INTO outbox.operation (actor, verb) VALUES ('test', 'redrive')"
@@ -152,7 +152,7 @@ async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
     pool: Database, store: Store, jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", 0.0)
-    monkeypatch.setattr(rules, "_FULL_PASS_FACTOR", 0)
+    monkeypatch.setattr(rules, "_FULL_SCAN_INTERVAL_FACTOR", 0)
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])
@@ -261,7 +261,7 @@ async def test_jobs_that_a_mark_leaves_out_are_counted_reclaimed_and_repaired(
     sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 2)
-    monkeypatch.setattr(sweep, "_FULL_PASS_FACTOR", math.inf)
+    monkeypatch.setattr(sweep, "_FULL_SCAN_INTERVAL_FACTOR", math.inf)
     stranded = await jobs.add("e", status="blocked")
     await jobs.add_many(3, None, "b")
     beyond = await jobs.add()

@@ -75,13 +75,13 @@ def _all() -> Iterator[tuple[object, str, int]]:
         yield from ((module, cap, value) for cap, value in caps.items())
 
 
-def outdated() -> list[str]:
+def find_outdated() -> list[str]:
     """Returns the caps that the relay no longer has."""
     return [f"{module.__name__}.{cap}" for module, cap, _ in _all() if not hasattr(module, cap)]
 
 
 @contextlib.contextmanager
-def lowered(n: int) -> Iterator[None]:
+def lower_caps(n: int) -> Iterator[None]:
     """Lowers the caps in this process, in proportion to `n`, the size of a part. No cap is raised."""
     with contextlib.ExitStack() as stack:
         # A sample reads other lanes beside a count that has paused, so the speed of the machine must not decide that.

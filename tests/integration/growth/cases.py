@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 
-class Whole(enum.Enum):
+class GrowthLimit(enum.Enum):
     """How many times as much all statements of a case may cost beside an incident of ten times the size."""
 
     #: One job, one entity or one request of a page. An index that gains a level explains up to twice the buffers.
@@ -26,7 +26,7 @@ class Case:
     #: The method of `Outbox` that runs it.
     kind: str
     line: str
-    whole: Whole = Whole.BOUNDED
+    whole: GrowthLimit = GrowthLimit.BOUNDED
     story: str = ""
     #: The body of a request.
     fields: Mapping[str, object] = field(default_factory=dict, compare=False)
@@ -66,6 +66,6 @@ _VALUES = {
 }
 
 
-def values_of(name: str, choices: Iterable[str] = ()) -> tuple[str, ...]:
+def filter_values(name: str, choices: Iterable[str] = ()) -> tuple[str, ...]:
     """Returns the values for a filter; none for one that this file does not know."""
     return _VALUES.get(name.removeprefix("idempotency_")) or tuple(choices)

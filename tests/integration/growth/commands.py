@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import click
 
 from relay.cli.main import main
-from tests.integration.growth.cases import Case, Whole, values_of
+from tests.integration.growth.cases import Case, GrowthLimit, filter_values
 from tests.support.repository import ROOT
 
-BOUNDED, STEPS = Whole.BOUNDED, Whole.STEPS
+BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
 NOT_RUN = {
     "demo": "It has a database of its own.",
@@ -36,30 +36,30 @@ def _below(name: str, command: click.Command) -> Iterator[tuple[str, click.Comma
 COMMANDS = dict(found for name, command in main.commands.items() for found in _below(name, command))
 
 
-def options_of(name: str) -> dict[str, click.Option]:
+def filter_options(name: str) -> dict[str, click.Option]:
     """Returns the options by which a command may choose jobs."""
     options = [each for each in COMMANDS[name].params if isinstance(each, click.Option)]
     return {each.opts[0]: each for each in options if each.opts[0] not in NEUTRAL}
 
 
-def name_in(line: str) -> str:
+def command_name(line: str) -> str:
     """Returns the command of a line."""
     first, second, *_ = *line.split(), ""
     return f"{first} {second}" if f"{first} {second}" in COMMANDS else first
 
 
-def _filtered(line: str, *, of_entity: Whole = BOUNDED, but: str = "") -> Iterator[Case]:
+def _filtered(line: str, *, of_entity: GrowthLimit = BOUNDED, but: str = "") -> Iterator[Case]:
     """Yields the line with each value of each filter. `but` has the flags to leave out."""
-    for flag, option in options_of(name_in(line)).items():
+    for flag, option in filter_options(command_name(line)).items():
         if option.is_flag or flag in {*line.split(), *but.split()}:
             continue
         # The routes try every value with the same statements, in short requests.
-        for place, value in enumerate(values_of(flag[2:].replace("-", "_"), getattr(option.type, "choices", ()))):
+        for place, value in enumerate(filter_values(flag[2:].replace("-", "_"), getattr(option.type, "choices", ()))):
             whole = of_entity if flag == "--entity" else STEPS
             yield Case("command", f"{line} {flag} {shlex.quote(value)}", whole, is_long=place > 0)
 
 
-def _lines(whole: Whole, *lines: str, story: str = "", code: int = 0) -> list[Case]:
+def _lines(whole: GrowthLimit, *lines: str, story: str = "", code: int = 0) -> list[Case]:
     return [Case("command", line, whole, story, code=code) for line in lines]
 
 

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from tests.integration.growth.cases import Case, Whole
+from tests.integration.growth.cases import Case, GrowthLimit
 from tests.integration.growth.meter import Cost, Execution
-from tests.support.surroundings import MAJOR
+from tests.support.environment import MAJOR
 
 #: Stands for all statements of a case together.
-IN_ALL = "in all"
+TOTAL = "in all"
 # A statement below its cap may double, as when a window ends at the table's end only in the smaller incident. A pass
 # over one part of the larger incident reads 2,000 rows, or 100 pages of an index, where that of the smaller reads 200.
 _SLACK = Cost(buffers=30, rows=200)
@@ -16,13 +16,13 @@ _SLACK = Cost(buffers=30, rows=200)
 _SLACK_OF_LOOPS = Cost(buffers=300, rows=300)
 # Before PostgreSQL 17, `id = ANY (...)` descends the index once per id. The larger incident's index has three levels
 # instead of two, so ten times as many rows take 15 times as many buffers.
-_BATCHED_BUFFERS = 15 if MAJOR in {"14", "15", "16"} else Whole.STEPS.value
+_BATCHED_BUFFERS = 15 if MAJOR in {"14", "15", "16"} else GrowthLimit.STEPS.value
 
 Run = Sequence[Sequence[Execution]]
 
 
 class Growth(NamedTuple):
-    """The cost of a statement, or IN_ALL, beside the smaller and the larger incident."""
+    """The cost of a statement, or TOTAL, beside the smaller and the larger incident."""
 
     what: str
     small: Cost
@@ -55,17 +55,19 @@ def statements_in(run: Run) -> set[str]:
     return {each.statement for request in run for each in request}
 
 
-def grown(case: Case, small: Run, large: Run) -> list[Growth]:
+def find_growth(case: Case, small: Run, large: Run) -> list[Growth]:
     """Returns what costs more beside the larger incident than the case allows.
 
     A statement that only the larger incident needs is compared with the dearest one of the smaller.
     """
-    slack, before = _SLACK_OF_LOOPS if case.whole is Whole.LOOPS else _SLACK, statements_in(small)
+    slack, before = _SLACK_OF_LOOPS if case.whole is GrowthLimit.LOOPS else _SLACK, statements_in(small)
     each = [
         Growth(name, dearest(small, name if name in before else None), dearest(large, name))
         for name in sorted(statements_in(large))
     ]
     found = [growth for growth in each if growth.exceeds(Cost(2, 2), slack)]
-    whole = Growth(IN_ALL, in_all(small), in_all(large))
-    factors = Cost(buffers=_BATCHED_BUFFERS if case.whole is Whole.STEPS else case.whole.value, rows=case.whole.value)
+    whole = Growth(TOTAL, in_all(small), in_all(large))
+    factors = Cost(
+        buffers=_BATCHED_BUFFERS if case.whole is GrowthLimit.STEPS else case.whole.value, rows=case.whole.value
+    )
     return [*found, whole] if case.whole.value and whole.exceeds(factors, slack) else found

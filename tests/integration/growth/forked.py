@@ -20,7 +20,7 @@ def recorded() -> contextlib.AbstractContextManager[None]:
 def _recorded(file: str, n: int, statements: list[str], relations: str) -> Iterator[None]:
     with (
         Path(file).open("a", buffering=1) as lines,
-        caps.lowered(n),
+        caps.lower_caps(n),
         meter.metered(statements, relations, lambda execution: lines.write(json.dumps(execution) + "\n")),
     ):
         yield

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import psycopg
 
-from tests.support.configuration import merged
+from tests.support.configuration import merge_groups
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.endpoints.tenants import SECRET
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 
 #: The smallest number of jobs in each of the incident's 16 large parts. It fills the longest page of a list twice.
-SMALLEST = 200
+MIN_PART_SIZE = 200
 _ENDPOINTS = {"down": "acme", "quiet": "acme", "other": "globex"}
 _INDEXES = "SELECT indexrelid::regclass::text FROM pg_index WHERE indrelid = 'outbox.job'::regclass"
 _TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'"
@@ -37,7 +37,7 @@ def configure(installation: Installation, receiver: Receiver, destinations: Mapp
     installation.environment["ENDPOINT_KEY"] = KEY
     # At full length, one case resends more jobs than the default hourly limit allows.
     installation.groups = {"endpoints": {**SECTION, "resends_per_hour": 100_000_000}}
-    installation.configure(merged(usual, destinations), **groups)
+    installation.configure(merge_groups(usual, destinations), **groups)
 
 
 def add_endpoints(dsn: str, receiver: Receiver) -> dict[str, str]:
@@ -67,7 +67,7 @@ def fill(dsn: str, n: int, endpoints: Mapping[str, str], *, sparse: bool) -> Non
 
 
 @dataclass(frozen=True)
-class Names:
+class Placeholders:
     """The placeholders: `{down}` is an endpoint, `{dead}` a job of billing, and `{ep_dead}` one of `down`."""
 
     connection: psycopg.Connection

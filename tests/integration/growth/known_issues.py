@@ -4,23 +4,23 @@ import re
 from typing import NamedTuple
 
 from tests.integration.growth.cases import Case
-from tests.integration.growth.comparison import IN_ALL, Growth
+from tests.integration.growth.comparison import TOTAL, Growth
 
 
-class Fault(NamedTuple):
-    """`what` grows in the cases whose names match `cases`. It is a statement, or IN_ALL."""
+class KnownIssue(NamedTuple):
+    """`what` grows in the cases whose names match `cases`. It is a statement, or TOTAL."""
 
     what: str
     cases: str
     cause: str
 
 
-FAULTS = [
-    Fault(
-        IN_ALL, r"admin POST /replays$", "The start counts the whole range in one request, to find refused entities."
+KNOWN_ISSUES = [
+    KnownIssue(
+        TOTAL, r"admin POST /replays$", "The start counts the whole range in one request, to find refused entities."
     ),
 ]
 
 
-def fault_of(case: Case, growth: Growth) -> Fault | None:
-    return next((each for each in FAULTS if each.what == growth.what and re.search(each.cases, str(case))), None)
+def find_known_issue(case: Case, growth: Growth) -> KnownIssue | None:
+    return next((each for each in KNOWN_ISSUES if each.what == growth.what and re.search(each.cases, str(case))), None)

@@ -69,7 +69,7 @@ class Outbox:
         self.size, self.smaller = size, smaller
         self._stack = contextlib.ExitStack()
         self.connection = self._stack.enter_context(psycopg.connect(installation.dsn, autocommit=True))
-        self.names = incident.Names(self.connection, endpoints)
+        self.names = incident.Placeholders(self.connection, endpoints)
         self.relations = meter.relations(self.connection)
 
     def close(self) -> None:

@@ -9,22 +9,22 @@ from pathlib import Path
 import psycopg
 
 from tests.integration.growth import forked
-from tests.integration.growth.cases import Case, Whole
-from tests.integration.growth.incident import SMALLEST
+from tests.integration.growth.cases import Case, GrowthLimit
+from tests.integration.growth.incident import MIN_PART_SIZE
 from tests.integration.growth.meter import Execution
 from tests.integration.growth.outbox import Outbox, run_command
 from tests.integration.growth.statements import MEASURED
+from tests.support.forkserver import WRAPPER_VARIABLE
 from tests.support.receiver import accept, status
-from tests.support.waiting import PATIENCE_S, eventually_sync
-from tests.support.warm import AROUND
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually_sync
 
 LOOPS_NOT_AWAITED = {
     "reload": "It reads files.",
     "databases": "It reads the list of databases, and no job.",
-    "registry": "It reads jobs only for a database that has missed a sync; rare.py has that statement.",
-    "glance": "It needs a crowd of destinations; rare.py has its statement.",
-    "flag": "It reads jobs only while producers are busy; rare.py has that statement.",
-    "renew": "It needs a request that lasts for a third of a lease; rare.py has its statements.",
+    "registry": "It reads jobs only for a database that has missed a sync; rare_statements.py has that statement.",
+    "glance": "It needs a crowd of destinations; rare_statements.py has its statement.",
+    "flag": "It reads jobs only while producers are busy; rare_statements.py has that statement.",
+    "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }
 #: The commands that run until they are stopped, and so run beside a replica.
 COMMANDS = ["run", "tail --destination search", "tail --entity one", "run --until-idle --time-limit 1m"]
@@ -61,7 +61,7 @@ class _Watched:
         self.executions: list[Execution] = []
         arguments = {"file": str(self._file), "n": outbox.smaller, "statements": list(MEASURED)}
         outbox.installation.environment |= {
-            AROUND: f"{forked.__name__}:recorded",
+            WRAPPER_VARIABLE: f"{forked.__name__}:recorded",
             forked.ARGUMENTS: json.dumps({**arguments, "relations": outbox.relations}),
         }
 
@@ -85,11 +85,11 @@ class _Watched:
             return [name for name in names.split() if counts[name] < times]
 
         # Some statements run only after a scan of the whole backlog, which is larger at full length.
-        within_s = PATIENCE_S * self._outbox.smaller / SMALLEST
+        within_s = WAIT_TIMEOUT_S * self._outbox.smaller / MIN_PART_SIZE
         try:
             eventually_sync(lambda: not missing(), within_s=within_s, every_s=0.1)
         except TimeoutError:
-            raise AssertionError(f"{missing()} did not run; {self._outbox.installation.last_words()}") from None
+            raise AssertionError(f"{missing()} did not run; {self._outbox.installation.log_tails()}") from None
 
     def first(self, names: str, *, times: int = 1) -> list[Execution]:
         """Waits for the first executions of these statements, and returns only them.
@@ -221,4 +221,4 @@ _SCRIPTS = {
     "with a deleted endpoint": _with_a_deleted_endpoint,
     "until idle": _until_idle,
 }
-CASES = [Case("replica", "", Whole.LOOPS, story, script=script) for story, script in _SCRIPTS.items()]
+CASES = [Case("replica", "", GrowthLimit.LOOPS, story, script=script) for story, script in _SCRIPTS.items()]

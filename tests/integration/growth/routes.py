@@ -12,12 +12,12 @@ from relay.web.admin.access import ProxyAuth
 from relay.web.admin.guard import Guard
 from relay.web.portal import events, messages
 from relay.web.portal.app import Portal
-from tests.integration.growth.cases import Case, Whole, values_of
+from tests.integration.growth.cases import Case, GrowthLimit, filter_values
 from tests.support.endpoints.policy import POLICY
 from tests.support.web import portal
 from tests.support.web.dashboard import ALL_TOKENS
 
-BOUNDED, STEPS = Whole.BOUNDED, Whole.STEPS
+BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
 #: They need no database.
 NOT_RUN = {"GET /login", "POST /login", "POST /logout", "GET /api/openapi.json"}
@@ -100,11 +100,11 @@ def _queries(kind: str, route: str, names: Sequence[str]) -> Iterator[dict[str, 
     if route == "GET /entity":
         names = [name for name in names if name != "search"]  # it continues a search, as a cursor does
     for name in names:
-        for value in values_of(name, _choices(kind, route, name)):
+        for value in filter_values(name, _choices(kind, route, name)):
             yield {name: value, **({"since": "1d"} if name == "payload" else {})}
     if "status" in names and route.endswith(("/jobs", "/events")) and not route.startswith("GET /api/v1/jobs"):
         for status in _choices(kind, route, "status"):
-            yield from ({"status": status, name: values_of(name)[0]} for name in ("entity", "topic"))
+            yield from ({"status": status, name: filter_values(name)[0]} for name in ("entity", "topic"))
             yield from ({"status": status, "sort": sort} for sort in _CHOICES["sort"] if "sort" in names)
 
 
@@ -126,7 +126,7 @@ def _gets(kind: str, routes: dict[str, Sequence[str]]) -> Iterator[Case]:
             yield Case(kind, f"{_example(route)}?{given}".removesuffix("?"), whole, is_long=is_long)
 
 
-def _sent(kind: str, story: str, requests: dict[str, dict[str, object]], whole: Whole = BOUNDED) -> list[Case]:
+def _sent(kind: str, story: str, requests: dict[str, dict[str, object]], whole: GrowthLimit = BOUNDED) -> list[Case]:
     return [Case(kind, line, whole, story, fields) for line, fields in requests.items()]
 
 

@@ -5,17 +5,17 @@ from collections.abc import Iterator
 
 import psycopg
 
-from tests.integration.growth import commands, incident, rare, replicas, routes
+from tests.integration.growth import commands, incident, rare_statements, replicas, routes
 from tests.integration.growth.cases import Case
 from tests.integration.growth.comparison import Run
 from tests.integration.growth.outbox import Outbox, run_command
 from tests.support.installation import Installation
 from tests.support.scenario import Length
 
-_CASES = [*commands.READS, *routes.READS, *commands.CHANGES, *routes.CHANGES, *replicas.CASES, *rare.CASES]
+_CASES = [*commands.READS, *routes.READS, *commands.CHANGES, *routes.CHANGES, *replicas.CASES, *rare_statements.CASES]
 
 
-def cases_of(length: Length) -> list[Case]:
+def select_cases(length: Length) -> list[Case]:
     return [each for each in _CASES if not (each.is_long and length.is_short)]
 
 
@@ -42,7 +42,7 @@ class Runs:
         run_command(empty, "endpoint rekey")
         for size in self._sizes:
             dsn = self._stack.enter_context(self._database(f"growth_{size}", "growth"))
-            incident.fill(dsn, size, self._endpoints, sparse=n == incident.SMALLEST)
+            incident.fill(dsn, size, self._endpoints, sparse=n == incident.MIN_PART_SIZE)
         self._unchanged = [self._stack.enter_context(self._copy(size, "read")) for size in self._sizes]
 
     def of(self, case: Case) -> tuple[Run, Run]:

@@ -44,16 +44,16 @@ def _paths() -> dict[str, str]:
 
 
 #: The name of each statement on the job's tables, by its path.
-ON_JOBS = _paths()
-MEASURED = {name for name in ON_JOBS.values() if name in SQL}
+JOB_STATEMENTS = _paths()
+MEASURED = {name for name in JOB_STATEMENTS.values() if name in SQL}
 
 
-def with_unindexed_range() -> list[str]:
+def find_unindexed_ranges() -> list[str]:
     """Returns the files that query first attempts in a form that job_due cannot serve; see DEVELOPMENT.md."""
     files = [*_PACKAGE.rglob("*.sql"), *ROOT.glob("schema/*.sql")]
     return [each.name for each in files if re.search(r"attempts > 0\) = false", _code(each.read_text()))]
 
 
-def excuse_of(path: str) -> str | None:
+def find_exemption(path: str) -> str | None:
     """Returns the key of NOT_RUN that covers a statement."""
     return next((each for each in NOT_RUN if f"{path}/".startswith(f"{each}/")), None)

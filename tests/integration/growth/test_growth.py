@@ -1,7 +1,7 @@
 """Nothing that the relay runs grows with the outbox: every case runs beside an incident, and beside ten times that.
 
 incident.sql has the jobs, and comparison.py the limits. The cases are in commands.py, routes.py, replicas.py and
-rare.py. A new cap on a statement's rows belongs in caps.py, or the statement seems to grow.
+rare_statements.py. A new cap on a statement's rows belongs in caps.py, or the statement seems to grow.
 
 `-k 'command and cancel'` runs some cases. `--length full` tries more values, beside incidents of ten times the size.
 The nightly stage `growth-14` repeats the cases on PostgreSQL 14.
@@ -12,42 +12,48 @@ import re
 import pytest
 
 from relay.model.loop import LoopName
-from tests.integration.growth import caps, commands, known, replicas, routes, statements
-from tests.integration.growth.cases import Whole
-from tests.integration.growth.comparison import grown, statements_in
-from tests.integration.growth.runs import cases_of
+from tests.integration.growth import caps, commands, known_issues, replicas, routes, statements
+from tests.integration.growth.cases import GrowthLimit
+from tests.integration.growth.comparison import find_growth, statements_in
+from tests.integration.growth.runs import select_cases
 from tests.support.scenario import Length
 
-IN_THE_GATE = cases_of(Length("short"))
+IN_THE_GATE = select_cases(Length("short"))
 
 # A test that runs alone has to run every case first.
 pytestmark = pytest.mark.timeout(1_800)
 
 
 def test_the_cost_does_not_grow(runs, case):
-    found = [each for each in grown(case, *runs.of(case)) if not known.fault_of(case, each)]
-    if found and case.whole is Whole.LOOPS:
+    found = [each for each in find_growth(case, *runs.of(case)) if not known_issues.find_known_issue(case, each)]
+    if found and case.whole is GrowthLimit.LOOPS:
         # A stall of the machine lets a replica collect one large batch, such as a settle of 60 jobs instead of 6. The
         # size of the outbox does that to the same statement in every run.
-        repeated = {each.what for each in grown(case, *runs.again(case))}
+        repeated = {each.what for each in find_growth(case, *runs.again(case))}
         found = [each for each in found if each.what in repeated]
     if found:
         pytest.fail("; ".join(map(str, found)), pytrace=False)
 
 
 def test_every_known_fault_still_shows(runs):
-    shown = {known.fault_of(case, each) for case, *both in runs.completed() for each in grown(case, *both)}
+    shown = {
+        known_issues.find_known_issue(case, each)
+        for case, *both in runs.completed()
+        for each in find_growth(case, *both)
+    }
 
-    assert set(known.FAULTS) - shown == set()
+    assert set(known_issues.KNOWN_ISSUES) - shown == set()
 
 
 def test_every_statement_on_jobs_has_run_or_has_a_reason(runs):
     ran = {name for _, small, large in runs.completed() for name in statements_in(small) & statements_in(large)}
-    not_run = [path for path, name in statements.ON_JOBS.items() if name not in ran or path.startswith("testing/")]
+    not_run = [
+        path for path, name in statements.JOB_STATEMENTS.items() if name not in ran or path.startswith("testing/")
+    ]
 
-    unexcused = sorted(path for path in not_run if not statements.excuse_of(path))
+    unexcused = sorted(path for path in not_run if not statements.find_exemption(path))
     assert not unexcused, f"add a case that runs each of these, or a reason to NOT_RUN: {' '.join(unexcused)}"
-    assert set(statements.NOT_RUN) == set(map(statements.excuse_of, not_run))
+    assert set(statements.NOT_RUN) == set(map(statements.find_exemption, not_run))
 
 
 def test_every_loop_has_run_or_has_a_reason(runs):
@@ -59,10 +65,10 @@ def test_every_loop_has_run_or_has_a_reason(runs):
 
 def test_every_command_and_option_has_a_case():
     lines = [case.line for case in IN_THE_GATE if case.kind == "command"] + replicas.COMMANDS
-    tried = {(commands.name_in(line), word) for line in lines for word in ["", *line.split()]}
+    tried = {(commands.command_name(line), word) for line in lines for word in ["", *line.split()]}
     needed = commands.COMMANDS.keys() - commands.NOT_RUN.keys()
 
-    missing = {(name, flag) for name in needed for flag in ["", *commands.options_of(name)]} - tried
+    missing = {(name, flag) for name in needed for flag in ["", *commands.filter_options(name)]} - tried
     assert not missing, f"add cases to commands.py, or values to cases.py: {sorted(missing)}"
 
 
@@ -80,8 +86,8 @@ def test_every_route_and_filter_has_a_case(kind, declared):
 
 
 def test_no_statement_compares_the_kind_of_a_range_with_a_plain_false():
-    assert statements.with_unindexed_range() == []
+    assert statements.find_unindexed_ranges() == []
 
 
 def test_every_lowered_cap_exists():
-    assert caps.outdated() == []
+    assert caps.find_outdated() == []

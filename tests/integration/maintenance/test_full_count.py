@@ -11,7 +11,7 @@ from relay.maintenance import counting
 from relay.maintenance.counting import SharedCount
 from relay.operator.status import full_count
 from relay.operator.status.full_count import count_with_timeout
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
 
 _ADD = """

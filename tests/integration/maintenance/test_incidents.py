@@ -15,9 +15,9 @@ from relay.maintenance.gauges import Sampler
 from relay.maintenance.incidents.observations import INCIDENT_CODES
 from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import Jobs
-from tests.support.incidents import check_twice, tracker
-from tests.support.table import rows
-from tests.support.web.story import record_incident
+from tests.support.incident_tracker import check_twice, make_tracker
+from tests.support.queries import rows
+from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_beats")
 
@@ -68,7 +68,7 @@ def sampler(pool, *, every_s=0.0):
         clock=DatabaseClock(),
         every_s=lambda: every_s,
         rng=random.Random(1),
-        incidents=tracker(pool),
+        incidents=make_tracker(pool),
     )
 
 
@@ -115,7 +115,7 @@ async def test_the_event_names_the_topic_and_the_database_but_quotes_no_response
 async def test_concurrent_checks_write_one_event(connection, pool):
     await prepare(connection)
     for _ in range(2):
-        await asyncio.gather(*(tracker(pool).check() for _ in range(3)))
+        await asyncio.gather(*(make_tracker(pool).check() for _ in range(3)))
     assert await events(connection) == [("delayed", "billing", "jobs_failing")]
 
 
@@ -134,7 +134,7 @@ async def test_an_escalation_is_not_a_recovery(connection, pool, code):
     await prepare(connection)
     await check_twice(pool)
     await connection.execute(ESCALATIONS[code])
-    assert [each.code for each in (await tracker(pool).check()).status.findings] == [code]
+    assert [each.code for each in (await make_tracker(pool).check()).status.findings] == [code]
     await check_twice(pool)
     assert len(await events(connection)) == 1
     await connection.execute(DELIVER)
@@ -175,7 +175,7 @@ async def test_only_a_backlog_that_does_not_shrink_is_reported(connection, pool,
             "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE id = %s", [job_id]
         )
         await jobs.add_many(arriving, None, "search")
-        assert (await tracker(pool).check()).status.findings
+        assert (await make_tracker(pool).check()).status.findings
     assert len(await events(connection)) == expected
 
 

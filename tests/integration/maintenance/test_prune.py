@@ -16,7 +16,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.support.engine.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
 from tests.support.engine.store import Store
-from tests.support.retention import retain_dead
+from tests.support.retention import prune_dead
 from tests.support.waiting import eventually
 
 HOUR_S = 3600.0
@@ -58,7 +58,7 @@ async def test_unfinished_jobs_are_never_deleted(store: Store, jobs: Jobs) -> No
     for id_ in (head, second, pending, unrouted):
         await jobs.change(id_, "created_at = '2000-01-01', run_at = '2000-01-01'")
     assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 0
-    assert not await retain_dead(store.database, HOUR_S, limit=10)
+    assert not await prune_dead(store.database, HOUR_S, limit=10)
     assert await jobs.statuses() == ["running", "blocked", "pending", "unrouted"]
 
 
@@ -117,7 +117,7 @@ async def test_retention_skips_locked_jobs(store: Store, jobs: Jobs, database: s
 async def test_dead_jobs_are_deleted_after_their_retention(store: Store, jobs: Jobs) -> None:
     await finished(jobs, "dead", HOUR_S + 60, 2)
     [young] = await finished(jobs, "dead", HOUR_S - 60)
-    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 2}
+    assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 2}
     assert await jobs.value("SELECT array_agg(id) FROM outbox.job") == [young]
 
 
@@ -125,7 +125,7 @@ async def test_deleting_a_dead_job_unblocks_its_lane(store: Store, jobs: Jobs) -
     await buried(jobs, HOUR_S + 60, "e")
     following = await jobs.add_many(2, "e")
     assert await claim_ids(store) == []
-    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 1}
+    assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 1}
     assert await claim_ids(store) == following[:1]
     assert await jobs.stranded() == []
 
@@ -134,8 +134,8 @@ async def test_a_locked_dead_job_does_not_keep_others_from_deletion(store: Store
     locked, *_ = [await buried(jobs, HOUR_S + 60, f"e{n}") for n in range(3)]
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
-        assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 2}
-    assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 1}
+        assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 2}
+    assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 1}
 
 
 async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, jobs: Jobs, database: str) -> None:
@@ -143,7 +143,7 @@ async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, j
     holder = await jobs.add("e")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [holder])
-        assert await retain_dead(store.database, HOUR_S, limit=10) == {"a": 3}
+        assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 3}
     assert await jobs.statuses() == ["pending"]
 
 
@@ -256,7 +256,7 @@ async def test_deliveries_redrives_and_retention_do_not_deadlock(
 
     async def clean() -> None:
         deleted["finished"] += (await prune_jobs(store.database, 0.0, limit=7)).rows
-        deleted["dead"] += (await retain_dead(store.database, 0.0, limit=5)).total()
+        deleted["dead"] += (await prune_dead(store.database, 0.0, limit=5)).total()
         if deleted["finished"] > 500 and deleted["dead"] > 50:
             over.set()
 

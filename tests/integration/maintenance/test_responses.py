@@ -13,7 +13,7 @@ from relay.maintenance.deletion import prune_jobs
 from relay.model.served import ServedDestinations
 from tests.support.engine.jobs import LEASE_S, claim, dead, done, retry
 from tests.support.engine.store import Store
-from tests.support.retention import retain_dead
+from tests.support.retention import prune_dead
 
 RESPONSES = "SELECT array_agg(response ORDER BY job_id, claim) FROM outbox.attempt"
 QUEUED = "SELECT count(*) FROM outbox.orphan_queue"
@@ -58,7 +58,7 @@ async def test_deleting_a_finished_job_clears_its_responses(store, jobs, destina
 
 async def test_deleting_a_dead_letter_clears_its_responses(store, jobs):
     await fail_once(store, jobs, lambda job: dead(job, blocks=False))
-    await retain_dead(store.database, 0.0, limit=10)
+    await prune_dead(store.database, 0.0, limit=10)
     assert await jobs.value(RESPONSES) == [b""]
 
 

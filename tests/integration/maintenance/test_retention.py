@@ -13,7 +13,7 @@ from relay.maintenance import retention as retention_module
 from relay.maintenance.retention import Pruner
 from relay.model.destination import Destination, DestinationRetention
 from relay.model.served import ServedDestinations
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 OLD = """
 INSERT INTO outbox.job (destination, topic, payload, entity_key, status, holds_lane, finished_at)

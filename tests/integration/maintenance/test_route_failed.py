@@ -7,8 +7,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.maintenance.routing import Router
+from tests.support.queries import column, rows, value
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import column, rows, value
 
 STATUSES = "SELECT status FROM outbox.job ORDER BY id"
 

@@ -3,8 +3,8 @@
 from relay.database.connection.pool import Database
 from relay.operator.multidb import missed_sync
 from tests.support.engine.jobs import webhook
+from tests.support.queries import column
 from tests.support.schema.rows import insert
-from tests.support.table import column
 
 
 async def test_every_unrouted_job_is_handed_over_although_they_need_several_steps(database, connection, monkeypatch):

@@ -19,8 +19,8 @@ from relay.operator.status import vacuum
 from relay.operator.status.snapshot import Status
 from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import Jobs
-from tests.support.table import Connection
-from tests.support.waiting import PATIENCE_S
+from tests.support.queries import Connection
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 USUAL_DEAD_ROWS = table_rules.MIN_DEAD_ROWS
 SNAPSHOT = b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1"
@@ -49,7 +49,7 @@ def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
 
     async def named_(label: str) -> Status:
         await jobs.add()
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while True:
                 found = await diagnose(pool, ExpectedConfig({}, 0))
                 if found.vacuum_holder and found.vacuum_holder.label == label:
@@ -115,6 +115,6 @@ async def test_the_sample_has_the_holder_as_a_label(named: Named, pool: Database
     one = Sampler(
         pool, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
     )
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
         while [each.holder for each in one.gauges if each.name == "relay.vacuum.holder"] != [label]:
             await one.step()

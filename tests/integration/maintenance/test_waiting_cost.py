@@ -1,4 +1,4 @@
-"""The buffers that maintenance reads beside jobs that wait. tests/stress/limits has the same for whole replicas."""
+"""The buffers that maintenance reads beside jobs that wait. tests/stress/cost_regression has the same for whole replicas."""
 
 import asyncio
 import contextlib
@@ -21,9 +21,9 @@ from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import webhook
 from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
-from tests.support.waiting_jobs import add_waiting, buffers, deliver
+from tests.support.waiting_jobs import add_waiting, buffers_read, deliver
 
 pytestmark = pytest.mark.slow
 
@@ -68,7 +68,7 @@ class Maintenance:
         async with self.pool._connection() as own:
             for each in (own, self.connection):
                 await each.execute("SELECT pg_stat_force_next_flush()")
-        return await buffers(self.connection)
+        return await buffers_read(self.connection)
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from relay.database.connection.probe import probe_database
 from relay.errors import DatabaseUnavailableError
 from relay.multidb.listing import read_list
 from tests.support import clock
-from tests.support import names as resolving
-from tests.support.proxies.silencing import Proxy
+from tests.support import fake_dns as resolving
+from tests.support.proxies.silencing import SilencingProxy
 from tests.support.waiting import eventually
 
 names, skip_time = resolving.names, clock.skip_time
@@ -92,7 +92,7 @@ async def test_an_attempt_to_connect_that_times_out_closes_its_socket(port: sock
 
 
 async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(database: str) -> None:
-    async with Proxy(int(str(conninfo_to_dict(database)["port"]))) as proxy, asyncio.timeout(30):
+    async with SilencingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy, asyncio.timeout(30):
         lent = asyncio.Event()
 
         async def borrow() -> None:

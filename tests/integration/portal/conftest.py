@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.fixtures import database, globex  # noqa: F401 - fixtures
 from tests.support.endpoints.policy import POLICY
-from tests.support.names import names  # noqa: F401 - a fixture
+from tests.support.fake_dns import names  # noqa: F401 - a fixture
 from tests.support.web.portal import Customer, ServedPortal, site
 
 

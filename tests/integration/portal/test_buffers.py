@@ -3,8 +3,8 @@
 import pytest
 
 from relay.operator.endpoints import history
-from tests.support.surroundings import MAJOR
-from tests.support.web.portal_buffers import MOST, meter
+from tests.support.environment import MAJOR
+from tests.support.web.portal_buffers import MAX_BUFFERS, meter
 
 
 @pytest.mark.skipif(MAJOR == "14", reason="a session of PostgreSQL 14 cannot be told to report its counts")
@@ -15,6 +15,6 @@ async def test_no_page_reads_more_when_the_tables_double(postgres, template, mon
         small = await measured.pages()
         await measured.grow(endpoints=2_000, jobs=64_000, every=2)
         large = await measured.pages()
-    assert 0 < min(large.values()) <= max(large.values()) <= MOST
+    assert 0 < min(large.values()) <= max(large.values()) <= MAX_BUFFERS
     # An index may have gained a level.
     assert {page: (small[page], large[page]) for page in large if large[page] > 1.4 * small[page] + 20} == {}

@@ -14,10 +14,10 @@ from tests.support.endpoints.fixtures import installation  # noqa: F401 - a fixt
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import (
     URL,
-    added,  # noqa: F401 - a fixture
+    create_endpoint,  # noqa: F401 - a fixture
 )
 from tests.support.installation import Installation
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 from tests.support.web.dashboard import TOKENS, log_in, site
 from tests.support.web.portal import Customer, text
 
@@ -28,7 +28,7 @@ ENDPOINTS = "/admin/api/v1/tenants/acme/endpoints"
 
 @pytest.fixture
 async def api(database: str) -> AsyncIterator[httpx.AsyncClient]:
-    async with site(database, endpoints=POLICY) as found, found.program(TOKENS["admin"]) as client:
+    async with site(database, endpoints=POLICY) as found, found.api_client(TOKENS["admin"]) as client:
         client.headers["Origin"] = found.origin
         yield client
 

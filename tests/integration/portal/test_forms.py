@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from relay.operator.endpoints import secret_rotation, viewing
-from tests.support.endpoints.rows import BLOCKING, URL, added, job
+from tests.support.endpoints.rows import BLOCKING, URL, create_endpoint, job
 from tests.support.web.portal import event, text
 
 pytestmark = pytest.mark.usefixtures("names")
@@ -40,7 +40,7 @@ async def test_a_form_that_sql_refuses_says_whether_to_correct_a_field_or_to_mak
     invalid = await customer.post("/endpoints/new", FORM | {"description": "x" * 1_025})
     assert "Nothing was saved. Correct the highlighted field." in text(invalid)
     assert '<span class="fault">has more than 1024 bytes</span>' in invalid.text
-    await added(acme)
+    await create_endpoint(acme)
     await connection.execute("UPDATE outbox.endpoint_setting SET max_per_tenant = 1")
     full = await customer.post("/endpoints/new", FORM)
     assert "Nothing was saved. You have reached the endpoint limit. Delete an endpoint first." in text(full)
@@ -48,7 +48,7 @@ async def test_a_form_that_sql_refuses_says_whether_to_correct_a_field_or_to_mak
 
 async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme, customer):
     for decision, names in (({"headers": "X-New: 1"}, ["X-New"]), ({"remove_headers": "on"}, [])):
-        name = await added(acme, headers={"X-Key": "k3y"})
+        name = await create_endpoint(acme, headers={"X-Key": "k3y"})
         refused = await customer.post(f"/endpoints/{name}/settings", FORM | {"url": ELSEWHERE})
         assert 'aria-describedby="headers-hint" aria-invalid="true"' in refused.text
         kept = await viewing.show(acme, name, with_url=True)
@@ -59,7 +59,7 @@ async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme,
 
 
 async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, customer):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     path = f"/endpoints/{name}/secret"
     form = hidden(await customer.get(path))
     first, second = [await customer.submit(path, form) for _ in range(2)]
@@ -71,7 +71,7 @@ async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, cust
 
 
 async def test_the_result_of_a_test_can_be_loaded_again_but_only_in_its_session(acme, portal, customer, receiver):
-    name = await added(acme, receiver.url(), headers={"X-Key": "k3y"})
+    name = await create_endpoint(acme, receiver.url(), headers={"X-Key": "k3y"})
     path = (await customer.post(f"/endpoints/{name}/test")).headers["location"].removeprefix(customer.home)
     for _ in range(2):
         page = await customer.read(path)
@@ -80,7 +80,7 @@ async def test_the_result_of_a_test_can_be_loaded_again_but_only_in_its_session(
         assert ("X-Key: [withheld]" in page, "k3y" in page) == (True, False)
     assert len(receiver.arrivals) == 1
     assert "accepted" not in await (await portal.enter()).read(path)
-    assert "accepted" not in await customer.read(path.replace(name, await added(acme)))
+    assert "accepted" not in await customer.read(path.replace(name, await create_endpoint(acme)))
     assert (await customer.get(f"/events/{path.partition('=')[2]}")).status_code == 404
 
 
@@ -93,7 +93,7 @@ async def test_the_url_of_a_result_is_short_whatever_the_response_and_the_header
     receiver.answer = answer
     many = {noise[start : start + 400]: "1" for start in range(0, 8_000, 400)}
     for headers, shown in (({}, noise[:1_000]), (many, "HTTP 500")):
-        name = await added(acme, receiver.url(), headers=headers)
+        name = await create_endpoint(acme, receiver.url(), headers=headers)
         location = (await customer.post(f"/endpoints/{name}/test")).headers["location"]
         assert len(location.partition("?")[2]) < 2_048
         page = await customer.read(location)
@@ -102,7 +102,7 @@ async def test_the_url_of_a_result_is_short_whatever_the_response_and_the_header
 
 
 async def test_every_form_of_an_ended_session_says_that_nothing_was_saved(acme, portal, customer, connection):
-    name, job_id = await added(acme), await job(connection, "acme", BLOCKING, entity_key="order-1")
+    name, job_id = await create_endpoint(acme), await job(connection, "acme", BLOCKING, entity_key="order-1")
     paths = [
         page.path.replace("/events/{event}", event(job_id)) for page in portal.portal.pages if page.method == "POST"
     ]
@@ -127,7 +127,7 @@ async def test_a_url_that_is_taken_or_will_be_refused_is_saved_with_a_warning(ac
     assert 'role="alert"' not in (await customer.submit("/endpoints/new", FORM)).text
     twin = await customer.submit("/endpoints/new", FORM | {"key": "other"})
     assert "Another of your endpoints has the same URL" in text(twin)
-    name = await added(acme)
+    name = await create_endpoint(acme)
     refused = await customer.submit(f"/endpoints/{name}/settings", FORM | {"url": "https://intranet.test/"})
     assert "The settings were saved. The URL's host does not resolve to an allowed IP address" in text(refused)
     assert "10.1.2.3" not in refused.text

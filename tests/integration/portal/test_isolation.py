@@ -8,8 +8,8 @@ import pytest
 from relay.operator.endpoints.resending import resend
 from relay.operator.endpoints.secret_rotation import show_secret
 from relay.web.portal.guard import PageRoute
-from tests.support.endpoints.rows import BLOCKING, added, failed, job
-from tests.support.table import rows
+from tests.support.endpoints.rows import BLOCKING, create_endpoint, job, record_failure
+from tests.support.queries import rows
 from tests.support.web.portal import KEYS, Customer, text
 
 OPEN = {"/static", "/", "/open", "/theme.css", "/logo"}
@@ -34,9 +34,11 @@ class Owned:
 
 async def owned_by(scope, connection, receiver) -> Owned:
     url = receiver.url("/hunter2")
-    name = await added(scope, url, description=f"of-{scope.tenant}", headers={"X-Hunter2": "hunter2"}, on_dead="block")
+    name = await create_endpoint(
+        scope, url, description=f"of-{scope.tenant}", headers={"X-Hunter2": "hunter2"}, on_dead="block"
+    )
     job_id = await job(connection, scope.tenant, BLOCKING, entity_key=f"entity-of-{scope.tenant}")
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     return Owned(name, job_id, url)
 
 

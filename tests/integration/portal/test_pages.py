@@ -9,8 +9,8 @@ from aiohttp import web
 from relay.operator.endpoints import changes, history, viewing
 from relay.operator.endpoints.secret_rotation import show_secret
 from relay.web.portal.messages import indent_json
-from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, added, failed, job, with_policy
-from tests.support.table import rows
+from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, create_endpoint, job, record_failure, with_policy
+from tests.support.queries import rows
 from tests.support.web.portal import event, site, text
 
 MARKUP = "<img src=x>"
@@ -51,7 +51,9 @@ async def test_an_invalid_field_is_marked_and_the_input_is_kept(customer):
 
 
 async def test_saving_keeps_the_patterns_and_headers_that_the_application_has_set(acme, customer):
-    name = await added(acme, topics=["order.*"], headers={"X-Key": "k3y-value"}, filter='{"path": "$.a", "eq": 1}')
+    name = await create_endpoint(
+        acme, topics=["order.*"], headers={"X-Key": "k3y-value"}, filter='{"path": "$.a", "eq": 1}'
+    )
     page = await customer.get(f"/endpoints/{name}/settings")
     assert "k3y-value" not in page.text
     form = {"url": URL, "topics": re.findall(r'name="topics" value="([^"]+)" checked', page.text)}
@@ -77,7 +79,7 @@ async def test_the_snippet_verifies_a_request_with_the_previous_and_the_new_secr
 
 
 async def test_tests_beyond_the_allowance_are_refused_with_the_time_to_wait(acme, receiver):
-    name = await added(acme, receiver.url())
+    name = await create_endpoint(acme, receiver.url())
     async with site(with_policy(acme, tests_per_hour=1)) as portal:
         customer = await portal.enter()
         answers = [await customer.submit(f"/endpoints/{name}/test") for _ in range(2)]
@@ -90,10 +92,10 @@ async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver)
         return web.Response(status=500, text=MARKUP, content_type="text/html")
 
     receiver.answer = answer
-    name = await added(acme, receiver.url(), description=MARKUP, on_dead="block")
+    name = await create_endpoint(acme, receiver.url(), description=MARKUP, on_dead="block")
     job_id = await job(connection, "acme", BLOCKING, entity_key=MARKUP)
     await job(connection, "acme", entity_key=MARKUP)
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     await connection.execute("UPDATE outbox.job SET payload = %s, idempotency_key = '<img'", (json.dumps(MARKUP),))
     await connection.execute("UPDATE outbox.attempt SET response = %s", (MARKUP.encode(),))
     await connection.execute("UPDATE outbox.topic SET description = %s", (MARKUP,))
@@ -109,9 +111,9 @@ async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver)
 
 async def test_bidirectional_characters_are_spelled_out_except_in_the_fields_of_forms(acme, portal, connection):
     turned = "a\u202eb"
-    name = await added(acme, URL, on_dead="block")
+    name = await create_endpoint(acme, URL, on_dead="block")
     job_id = await job(connection, "acme", BLOCKING, entity_key=turned)
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     await connection.execute("UPDATE outbox.endpoint SET description = %s", (turned,))
     await connection.execute("UPDATE outbox.job SET payload = %s", (json.dumps(turned),))
     await connection.execute("UPDATE outbox.attempt SET response = %s", (turned.encode(),))
@@ -125,7 +127,7 @@ async def test_bidirectional_characters_are_spelled_out_except_in_the_fields_of_
 
 async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, customer, connection):
     await connection.execute("SELECT setval('outbox.job_id_seq', %s)", (FIRST_ID,))
-    name = await added(acme, on_dead="block")
+    name = await create_endpoint(acme, on_dead="block")
     states = [BLOCKING, {"status": "'blocked'"}, {}, DEAD, DONE, *[DONE] * 25]
     ids = [await job(connection, "acme", state, entity_key="order-1") for state in states]
     await connection.execute(
@@ -149,13 +151,13 @@ async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, 
 
 
 async def test_an_endpoint_that_fails_some_events_names_their_type(acme, customer, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
     assert "Some events with the topic order.shipped are retrying" in await customer.read(f"/endpoints/{name}")
 
 
 async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(acme, customer, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await job(connection, "acme", {"run_at": "now() + interval '90 min'"})
     sentences = {
         "state = 'active'": "Next request in 1 h.",
@@ -177,7 +179,7 @@ async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(ac
 
 
 async def test_an_endpoint_shows_which_entity_waits_behind_which_event(acme, customer, connection):
-    name = await added(acme, on_dead="block")
+    name = await create_endpoint(acme, on_dead="block")
     dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
     retry = {"attempts": "1", "claims": "1", "run_at": "now() + interval '150 min'"}
     await job(connection, "acme", retry, entity_key="order-2", topic="invoice.sent")
@@ -190,7 +192,7 @@ async def test_an_endpoint_shows_which_entity_waits_behind_which_event(acme, cus
 
 
 async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_page(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     old = {**DEAD, "created_at": "'2020-01-01 12:00Z'", "idempotency_key": "'key-1'"}
     wanted = await job(connection, "acme", old, entity_key="order-1", topic="invoice.sent")
     await connection.execute(
@@ -210,7 +212,7 @@ async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_
 
 
 async def test_a_range_includes_its_last_minute_or_second(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     wanted = await job(connection, "acme", {"created_at": "'2020-01-01 19:15:30.5Z'"})
     later = await job(connection, "acme", {"created_at": "'2020-01-01 19:16Z'"})
     for until, found in {"19:15": True, "19:15:30": True, "19:15:29": False, "19:15:00": False}.items():
@@ -219,7 +221,7 @@ async def test_a_range_includes_its_last_minute_or_second(acme, customer, connec
 
 
 async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     wanted = await job(connection, "acme", {"created_at": "'2020-01-01 12:00Z'"})
     await connection.execute(
         "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(1, %s)",
@@ -230,7 +232,7 @@ async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
 
 async def test_newer_events_hide_no_failed_or_waiting_one_of_an_entity(acme, customer, connection, monkeypatch):
     monkeypatch.setattr(history, "BATCH_SIZE", 2)
-    await added(acme)
+    await create_endpoint(acme)
     wanted = [await job(connection, "acme", state, entity_key="order-42") for state in (DEAD, {})]
     other = await job(connection, "acme", DEAD, entity_key="order-43")
     for _ in range(2):
@@ -240,7 +242,7 @@ async def test_newer_events_hide_no_failed_or_waiting_one_of_an_entity(acme, cus
 
 
 async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     ids = [await job(connection, "acme", DEAD) for _ in range(3)]
     async with site(with_policy(acme, resends_per_hour=2)) as portal:
         customer = await portal.enter()
@@ -261,7 +263,7 @@ def test_a_payload_is_indented_without_changing_a_value():
 
 
 async def test_the_secret_page_leads_to_the_libraries(acme, customer):
-    page = await customer.get(f"/endpoints/{await added(acme)}/secret")
+    page = await customer.get(f"/endpoints/{await create_endpoint(acme)}/secret")
     assert 'href="https://github.com/standard-webhooks/standard-webhooks/tree/main/libraries"' in page.text
 
 

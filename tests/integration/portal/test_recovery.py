@@ -6,7 +6,7 @@ import pytest
 
 from relay.operator.endpoints import changes
 from tests.integration.endpoints.failing import PROBING
-from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DEAD, DONE, create_endpoint, job, record_failure
 from tests.support.web.portal import event, text
 
 
@@ -15,7 +15,7 @@ async def offers_retry(customer, *paths):
 
 
 async def test_a_retry_is_offered_only_while_it_would_end_a_wait(acme, customer, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     pages = (f"/endpoints/{name}", f"/endpoints/{name}/resend")
     first = event(await job(connection, "acme", BACKING_OFF, entity_key="a"))
     behind = event(await job(connection, "acme", {"status": "'blocked'"}, entity_key="a"))
@@ -34,7 +34,7 @@ async def test_a_retry_is_offered_only_while_it_would_end_a_wait(acme, customer,
 
 
 async def test_the_resend_tab_names_the_events_that_wait_after_failures(acme, customer, connection):
-    tab = f"/endpoints/{await added(acme)}/resend"
+    tab = f"/endpoints/{await create_endpoint(acme)}/resend"
     assert "still waiting" not in await customer.read(tab)
     await job(connection, "acme", BACKING_OFF)
     for page in (await customer.read(tab), text(await customer.post(tab, {"since": "1h"}))):
@@ -43,19 +43,19 @@ async def test_the_resend_tab_names_the_events_that_wait_after_failures(acme, cu
 
 
 async def test_an_event_shows_its_attempt_and_the_schedule(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     page = await customer.read(event(job_id))
     assert re.search("Attempts left ?9 of 12", page)
     assert "Minimum delays between attempts: 50 ms, 100 ms, 200 ms (9 times)." in page
 
 
 async def test_an_events_requests_are_numbered_and_say_whether_they_used_an_attempt(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     job_id = await job(connection, "acme", {**BACKING_OFF, "attempts": "2"})
     for claim, attempt in enumerate((1, 2, 2), 1):
-        await failed(connection, job_id, claim=claim, attempt=attempt)
+        await record_failure(connection, job_id, claim=claim, attempt=attempt)
     page = await customer.read(event(job_id))
     assert re.findall(r"(\d) (Not counted|\d of 12) Failed", page) == [
         ("3", "2 of 12"),
@@ -67,32 +67,32 @@ async def test_an_events_requests_are_numbered_and_say_whether_they_used_an_atte
 
 @pytest.mark.parametrize(("state", "is_first"), [(BACKING_OFF, True), (DONE, False)])
 async def test_a_failed_response_comes_first_unless_a_delivery_followed(acme, customer, connection, state, is_first):
-    await added(acme)
+    await create_endpoint(acme)
     job_id = await job(connection, "acme", state)
-    await failed(connection, job_id)
+    await record_failure(connection, job_id)
     await connection.execute("UPDATE outbox.attempt SET response = 'account is locked'")
     before, _ = (await customer.read(event(job_id))).split("account is locked")
     assert ("Payload" not in before) == is_first
 
 
 async def test_an_event_mentions_its_forgotten_requests(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
-    await failed(connection, job_id, claim=3, attempt=3)
+    await record_failure(connection, job_id, claim=3, attempt=3)
     assert "Up to 2 other requests are no longer stored" in await customer.read(event(job_id))
 
 
 async def test_a_resent_event_keeps_its_first_delivery_among_the_attempts(acme, customer, connection):
-    await added(acme)
+    await create_endpoint(acme)
     job_id = await job(connection, "acme", DONE)
     await customer.post(f"{event(job_id)}/resend")
     await connection.execute("UPDATE outbox.job SET attempts = 1, claims = claims + 1")
-    await failed(connection, job_id, claim=4)
+    await record_failure(connection, job_id, claim=4)
     assert re.search("2 1 of 12 Failed .* 1 3 of 12 Succeeded HTTP 204", await customer.read(event(job_id)))
 
 
 async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     for state in (DONE, DONE, DEAD, BACKING_OFF):
         await job(connection, "acme", state)
     for path in ("/", f"/endpoints/{name}"):
@@ -101,7 +101,7 @@ async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connectio
 
 @pytest.mark.parametrize(("state", "status"), [(DEAD, "failed"), (BACKING_OFF, "waiting")])
 async def test_newer_events_hide_no_open_one(acme, customer, connection, state, status):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     hidden = event(await job(connection, "acme", state))
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
@@ -114,7 +114,7 @@ async def test_newer_events_hide_no_open_one(acme, customer, connection, state, 
 
 
 async def test_the_resend_tab_offers_the_period_of_the_failures(acme, customer, connection):
-    tab = f"/endpoints/{await added(acme)}/resend"
+    tab = f"/endpoints/{await create_endpoint(acme)}/resend"
     await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '6 d'"})
     [since] = re.findall(r'value="(\d{4}-[^"]+)"', (await customer.get(tab)).text)
     assert "1 event will be sent again" in text(await customer.post(tab, {"since": since}))

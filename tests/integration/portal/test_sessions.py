@@ -8,9 +8,9 @@ import pytest
 from relay.endpoints.erasure import erase_tenant
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.portal_links import prune_sessions
-from tests.support.endpoints.policy import FIRST, OTHER
-from tests.support.endpoints.rows import added, with_policy
-from tests.support.table import rows
+from tests.support.endpoints.policy import KEY_BYTES, OTHER_KEY_BYTES
+from tests.support.endpoints.rows import create_endpoint, with_policy
+from tests.support.queries import rows
 from tests.support.web.portal import BASE, KEYS, site, text
 
 BACK = "https://app.example/settings?tab=webhooks"
@@ -74,12 +74,12 @@ async def test_the_database_holds_no_token(portal, customer, connection):
 
 
 async def test_another_process_accepts_the_session_even_after_a_new_key_was_added(acme, customer):
-    async with site(with_policy(acme, keys=(OTHER, FIRST))) as other:
+    async with site(with_policy(acme, keys=(OTHER_KEY_BYTES, KEY_BYTES))) as other:
         assert "first webhook" in await dataclasses.replace(customer, client=other.client).read("/")
 
 
 async def test_two_tenants_in_one_browser_have_a_cookie_each_and_never_mix(portal, globex, customer):
-    await added(globex, description="of globex")
+    await create_endpoint(globex, description="of globex")
     answer = await portal.use(await portal.link("globex"))
     assert f"Path={answer.json()['home']};" in answer.headers["set-cookie"]
     other = await portal.enter("globex")

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from psycopg import IsolationLevel
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
 # What a destination has of each entity, in the order in which it is delivered.
@@ -35,5 +35,5 @@ async def begin(database: str) -> AsyncIterator[Begin]:
         yield open_
 
 
-class DeadError(Exception):
+class SimulatedCrashError(Exception):
     """The process has ended."""

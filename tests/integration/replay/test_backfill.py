@@ -21,11 +21,11 @@ from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.progress import LastProgress
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Plan, Replays
-from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, DeadError
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError
 from tests.support.engine.jobs import Jobs, claim, dead, done
 from tests.support.engine.store import Store
-from tests.support.retention import retain_dead
-from tests.support.table import Connection
+from tests.support.queries import Connection
+from tests.support.retention import prune_dead
 
 
 class Backfilling:
@@ -172,7 +172,7 @@ async def test_a_backfill_that_dies_after_every_step_ends_the_same(
         found = await transact(*statements, **options)
         if (step := statements[-1][0]).startswith("backfill_") and found != [[(0, 0)]]:
             steps.append(step)
-            raise DeadError
+            raise SimulatedCrashError
         return found
 
     monkeypatch.setattr(backfilling.database, "transact", die)
@@ -180,7 +180,7 @@ async def test_a_backfill_that_dies_after_every_step_ends_the_same(
     while not ended:
         for key in ("e", "f"):
             await jobs.connection.execute(ENQUEUE, [key, f"{len(steps)}"])
-        with suppress(DeadError):
+        with suppress(SimulatedCrashError):
             await backfilling.run()
             ended = True
     assert steps[:3] == ["backfill_start", "backfill_register", "backfill_cutoff"]
@@ -235,16 +235,16 @@ async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     async def die(*statements: Any, **options: Any) -> Any:
         found = await transact(*statements, **options)
         if statements[-1][0] in ("backfill_copy", "backfill_undo"):
-            raise DeadError
+            raise SimulatedCrashError
         return found
 
     with monkeypatch.context() as patched:
         patched.setattr(database, "transact", die)
-        with suppress(DeadError):
+        with suppress(SimulatedCrashError):
             await backfilling.run()
         for number in range(2):
             await jobs.connection.execute(ENQUEUE, ["e", f"routed {number}"])
-        with suppress(DeadError):
+        with suppress(SimulatedCrashError):
             await aborting.abort(name, why="too much")
     with pytest.raises(RelayError, match="is being aborted"):
         await backfilling.run()
@@ -308,7 +308,7 @@ async def test_what_would_break_the_seam_is_refused_meanwhile(
     assert "or a backfill of m is in progress" in await refusal(planned)
     [dead_letter] = await jobs.add_many(1, destination="u")
     await jobs.change(dead_letter, "status = 'dead', holds_lane = false, finished_at = now() - interval '1 d'")
-    assert await retain_dead(store.database, 1, limit=10) == {}
+    assert await prune_dead(store.database, 1, limit=10) == {}
     # It adds the destination without topics.
     assert (await registry.pause(name, "too early", for_s=0)).changed
     assert "is itself being backfilled" in await refusal(Backfilling(database, "x").run(destination=name))

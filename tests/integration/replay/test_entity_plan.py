@@ -23,7 +23,7 @@ def planner(postgres, template):
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
 def test_the_entity_is_found_by_its_index_and_scanned_by_id(planner, mode, statistics):
-    with planner.knowing(statistics):
+    with planner.use_statistics(statistics):
         found = planner.explain("replay_entity", {"entity_key": "e1", "batch_size": 10}, mode)
         scanned = planner.explain("replay_scan", {**SCAN, "ids": [1, 2]}, mode)
 

@@ -19,7 +19,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, list_backfills
-from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, DeadError
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.store import Store
 
@@ -72,7 +72,7 @@ class Merging:
 
         def check_stop() -> bool:
             if next(left, None) is None:
-                raise DeadError
+                raise SimulatedCrashError
             return False
 
         monkeypatch.setattr(self.backfiller.stop, "is_set", check_stop)
@@ -247,7 +247,7 @@ async def test_a_merge_that_dies_at_every_step_ends_the_same(merging: Merging, m
         # The earlier phases begin anew, so each run gets further. A move continues where it was.
         steps = 2 if state and state.phase == "move" else steps + 1
         merging.die_after(monkeypatch, steps)
-        with suppress(DeadError):
+        with suppress(SimulatedCrashError):
             await merging.run()
         state = await merging.backfiller.state(merging.name)
         assert state is not None
@@ -272,7 +272,7 @@ async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: p
             phase = await merging.jobs.value("SELECT phase FROM outbox.backfill")
             runs[phase] += 1
             merging.die_after(patched, runs[phase])
-            with suppress(DeadError):
+            with suppress(SimulatedCrashError):
                 await merging.run()
     # The steps of an older release, which would copy jobs twice or remove the destination.
     for statement in ("backfill_cutoff", "backfill_abort"):
@@ -291,7 +291,7 @@ async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: p
 async def test_the_jobs_that_an_aborted_backfill_discarded_are_copied_after_a_sync(
     merging: Merging, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with monkeypatch.context() as patched, suppress(DeadError):
+    with monkeypatch.context() as patched, suppress(SimulatedCrashError):
         merging.die_after(patched, 0)
         await merging.run()
     await merging.insert("e1")
@@ -331,7 +331,7 @@ async def test_the_last_pause_or_resume_during_a_backfill_holds_after_it(
 ) -> None:
     if registered:
         await merging.sync()
-    with monkeypatch.context() as patched, suppress(DeadError):
+    with monkeypatch.context() as patched, suppress(SimulatedCrashError):
         merging.die_after(patched, 0)
         await merging.run()
     assert (await merging.registry.pause(merging.name, "incident", for_s=for_s)).backfilled

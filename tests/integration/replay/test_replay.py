@@ -21,7 +21,7 @@ from tests.integration.cli.jobs import ENTITY_INDEX
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
 from tests.support.engine.store import Store
-from tests.support.table import Connection, column
+from tests.support.queries import Connection, column
 
 
 class Replaying:

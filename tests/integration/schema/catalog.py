@@ -1,6 +1,6 @@
 """Everything that a migration can create, as lines of text."""
 
-from tests.support.table import Connection, column
+from tests.support.queries import Connection, column
 
 QUERIES = {
     "column": """

@@ -8,11 +8,11 @@ import pytest
 from psycopg import sql
 
 from relay.local.sandbox import Sandbox
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import binaries
+from tests.support.queries import Connection
 from tests.support.schema.captured import new_shop, shop, shop_dsn  # noqa: F401
-from tests.support.surroundings import MAJOR, OPTIONS
-from tests.support.table import Connection
 
 LOGINS = {"schema_producer": "outbox_producer", "schema_relay": "outbox_relay", "schema_reader": "outbox_reader"}
 

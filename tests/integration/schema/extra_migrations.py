@@ -5,7 +5,7 @@ from relay.database.schema.migration import Migration, load_migrations
 NAMES = [migration.name for migration in load_migrations()]
 
 
-def following(sql: str, *, transactional: bool = True, name: str = "next") -> tuple[Migration, ...]:
+def append_migration(sql: str, *, transactional: bool = True, name: str = "next") -> tuple[Migration, ...]:
     """Returns this version's migrations and one more."""
     version = len(NAMES) + 1
     one = Migration(

@@ -67,7 +67,7 @@ _BREAKS = [
 ]
 _SOON = sql.SQL("now() + interval '5 s'")
 # For each column of the relay: its default, and other values.
-RELAYS = {
+RELAY_COLUMNS = {
     "id": [1, 1000],
     "status": ["pending", "unrouted", "blocked", "done", "other", None],
     "holds_lane": [True, False],
@@ -142,7 +142,7 @@ def generate(draw: random.Random) -> Case:
     role = draw.choice([PRODUCER, PRODUCER, PRODUCER, WRITER, OWNER])
     columns = [name for name in _CONTRACT if name in {"topic", "payload"} or draw.random() < 0.4]
     if draw.random() < (0.1 if role == PRODUCER else 0.6):
-        columns += draw.sample(sorted(RELAYS), draw.choice([1, 1, 2]))
+        columns += draw.sample(sorted(RELAY_COLUMNS), draw.choice([1, 1, 2]))
     invalid = draw.choice([0, 0, 0, 0.2, 0.4, 0.7])
     return Case(
         rows=[_row(draw, columns, invalid, form) for _ in range(draw.choice([1, 2] if invalid else [1, 2, 4]))],
@@ -156,7 +156,7 @@ def generate(draw: random.Random) -> Case:
     )
 
 
-def breaking_rules() -> list[dict[str, object]]:
+def rule_violations() -> list[dict[str, object]]:
     """Returns a row for each rule, and one for each pair of rules that are at most two apart in rank."""
     valid = {"topic": "order.paid", "payload": "{}"}
     pairs = [(one, other) for rank, one in enumerate(_BREAKS) for other in _BREAKS[rank : rank + 3]]
@@ -169,7 +169,7 @@ def breaking_rules() -> list[dict[str, object]]:
 def _row(draw, columns, invalid, form):
     row = {}
     for name in columns:
-        accepted, refused = _CONTRACT.get(name) or (RELAYS[name], [])
+        accepted, refused = _CONTRACT.get(name) or (RELAY_COLUMNS[name], [])
         row[name] = draw.choice(refused if refused and draw.random() < invalid else accepted)
         if form == "VALUES" and name not in {"topic", "payload"} and draw.random() < 0.15:
             row[name] = DEFAULT

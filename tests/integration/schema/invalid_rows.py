@@ -18,7 +18,7 @@ def headers(*names_and_values: tuple[str, object]) -> list[dict[str, object]]:
 
 
 # Each constraint on a producer's input, with rows that only this constraint refuses.
-REFUSED: dict[str, list[dict[str, object]]] = {
+INVALID_ROWS: dict[str, list[dict[str, object]]] = {
     "job_needs_exactly_one_of_payload_and_body": [
         {"payload": None},
         {"payload": "{}", "body": b"x", "content_type": "text/plain"},

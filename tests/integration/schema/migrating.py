@@ -11,8 +11,8 @@ import relay.database.schema.migrate
 from relay.database.schema.migrate import migrate
 from relay.database.schema.upgrade import build_script
 from relay.local.postgres import find_binaries
-from tests.support.command import completed
-from tests.support.table import value
+from tests.support.command import run_relay_sync
+from tests.support.queries import value
 
 CONCURRENT = """\
 -- a half-built index is of no use
@@ -21,24 +21,24 @@ CREATE INDEX CONCURRENTLY job_topic ON outbox.job (topic);
 """
 
 
-async def with_the_command(dsn):
+async def migrate_with_command(dsn):
     await migrate(dsn)
 
 
-async def with_another_tool(dsn):
+async def migrate_with_script(dsn):
     async with await psycopg.AsyncConnection.connect(dsn) as connection:
         await connection.execute(
             build_script(await value(connection, "SELECT max(version) FROM outbox.migration")).encode()
         )
 
 
-both_ways = pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
+each_migration_method = pytest.mark.parametrize("upgrade", [migrate_with_command, migrate_with_script])
 
 
 def relay(dsn: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs the command line in a separate process."""
     environment = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": dsn}
-    return completed(arguments, environment)
+    return run_relay_sync(arguments, environment)
 
 
 def psql(dsn: str, sql: str) -> subprocess.CompletedProcess[str]:

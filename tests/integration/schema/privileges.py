@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from psycopg import errors, sql
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 WRITABLE = {
     "topic", "destination", "entity_key", "payload", "body", "content_type", "headers", "idempotency_key", "run_at",
@@ -12,7 +12,7 @@ WRITABLE = {
 }  # fmt: skip
 
 
-async def refused(connection: Connection, statement: str | sql.Composed) -> bool:
+async def is_denied(connection: Connection, statement: str | sql.Composed) -> bool:
     """Returns whether PostgreSQL refuses a statement for lack of privileges."""
     try:
         await connection.execute(statement.encode() if isinstance(statement, str) else statement)
@@ -21,6 +21,6 @@ async def refused(connection: Connection, statement: str | sql.Composed) -> bool
     return False
 
 
-async def accepted(connection: Connection, statements: Sequence[str]) -> list[str]:
+async def allowed_statements(connection: Connection, statements: Sequence[str]) -> list[str]:
     """Returns the statements that are not refused."""
-    return [statement for statement in statements if not await refused(connection, statement)]
+    return [statement for statement in statements if not await is_denied(connection, statement)]

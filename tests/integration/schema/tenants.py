@@ -8,8 +8,8 @@ from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.installation import KEY
+from tests.support.queries import Connection, rows, until, value
 from tests.support.schema.rows import insert
-from tests.support.table import Connection, rows, until, value
 
 URL = "https://acme.example/hooks/path-token?query-token"
 SECTION = """
@@ -20,7 +20,7 @@ endpoints:
 """
 
 
-async def write_catalogue(dsn: str, folder: Path) -> None:
+async def write_catalog(dsn: str, folder: Path) -> None:
     """Enables endpoints as `relay sync` does, although the indexes are missing."""
     (folder / "relay.yaml").write_text(SECTION)
     policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": dsn, "KEY": KEY}).resolved_endpoints()

@@ -4,7 +4,7 @@
 import pytest
 from psycopg import errors
 
-from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
 
 FAULT = "capture-fault"
 ORDERS = {"schema": "app", "table": "orders"}
@@ -59,7 +59,7 @@ def test_a_renamed_table_keeps_its_topic_and_its_lanes(shop: Shop) -> None:
     assert [(*each[:4], each.payload["table"]) for each in shop.events()] == [
         ("orders.created", "orders:1", None, None, "orders")
     ]
-    assert one(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
+    assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
 
 
 def test_a_migration_can_change_rows_and_then_alter_the_table(shop: Shop) -> None:
@@ -76,7 +76,7 @@ def test_a_migration_can_change_rows_and_then_alter_the_table(shop: Shop) -> Non
 def test_a_captured_table_can_be_dropped_and_frees_its_topic(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders'); DROP TABLE orders")
     shop.owner.execute("CREATE TABLE sales (id int PRIMARY KEY); SELECT outbox.capture('sales', 'orders')")
-    assert one(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
+    assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
 
 
 def test_a_captured_table_can_join_a_captured_parent_only_after_its_capture_is_removed(shop: Shop) -> None:
@@ -102,7 +102,7 @@ def test_a_named_column_that_is_gone_is_left_out_and_listed(shop: Shop, change: 
     shop.owner.execute(f"ALTER TABLE orders {change}")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new')")
     assert [(each.destination, each.payload["row"]) for each in shop.events()] == [(None, {"status": "new"})]
-    assert one(shop.owner, "SELECT missing FROM outbox.captures()") == ["total"]
+    assert fetch_value(shop.owner, "SELECT missing FROM outbox.captures()") == ["total"]
 
 
 @pytest.mark.parametrize("columns", [None, ["status"]])

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.schema.captures import problems, warnings
-from tests.support.schema.captured import Shop, one
+from tests.support.schema.captured import Shop, fetch_value
 
 pytestmark = pytest.mark.slow
 
@@ -57,7 +57,7 @@ def test_a_large_row_gives_the_events_of_a_small_one(shop: Shop, options: str) -
 def test_a_large_row_converts_no_other_column(shop: Shop) -> None:
     shop.owner.execute(f"{COUNTED} ALTER TABLE orders ADD m mood DEFAULT 'good', ADD document text; {CHOSEN}")
     shop.writer.execute(f"INSERT INTO orders (document) VALUES ({NOISE.format(1000)})")
-    assert (len(shop.lanes()), one(shop.owner, "SELECT is_called FROM conversions")) == (1, False)
+    assert (len(shop.lanes()), fetch_value(shop.owner, "SELECT is_called FROM conversions")) == (1, False)
 
 
 def test_a_large_row_survives_the_loss_of_a_chosen_column(shop: Shop) -> None:
@@ -83,6 +83,6 @@ def test_the_cost_grows_with_the_number_of_columns_and_not_with_its_square(shop:
         shop.owner.execute(f"ALTER TABLE t{columns} ADD PRIMARY KEY (c0)")
         shop.owner.execute(f"SELECT outbox.capture('t{columns}', columns => %s, as_text => %s)", [names, names])
         insert = f"EXPLAIN (ANALYZE, FORMAT JSON) INSERT INTO t{columns} (c0) SELECT generate_series(%s::int, %s)"
-        return min(one(shop.writer, insert, 20 * n, 20 * n + 19)[0]["Execution Time"] for n in range(5))
+        return min(fetch_value(shop.writer, insert, 20 * n, 20 * n + 19)[0]["Execution Time"] for n in range(5))
 
     assert milliseconds(1600) < 2 * 8 * milliseconds(200)

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from psycopg import Error, errors
 
-from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
 from tests.support.waiting import eventually_sync
 
 CAPTURE = "SELECT outbox.capture('orders');"
@@ -70,10 +70,10 @@ def test_of_two_sessions_that_want_one_topic_only_the_first_gets_it(new_shop: Sh
     shop.owner.execute(f"BEGIN; {CAPTURE}")
     with ThreadPoolExecutor() as pool:
         late = pool.submit(second.execute, f"BEGIN ISOLATION LEVEL {level}; SELECT outbox.capture('sales', 'orders')")
-        eventually_sync(lambda: late.done() or one(shop.admin, waits))
+        eventually_sync(lambda: late.done() or fetch_value(shop.admin, waits))
         shop.owner.execute("COMMIT")
     assert isinstance(late.exception(), error)
-    assert one(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "orders"
+    assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "orders"
 
 
 def test_the_error_has_the_statement_that_an_owner_without_create_needs(new_shop: Shop) -> None:
@@ -98,14 +98,14 @@ def test_the_error_has_the_statement_that_an_owner_without_create_needs(new_shop
 )
 def test_a_trigger_that_does_not_fire_is_listed_until_the_capture_is_renewed(shop: Shop, damage: str) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE + damage)
-    assert one(shop.owner, "SELECT enabled FROM outbox.captures()") is False
+    assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is False
     shop.owner.execute(CAPTURE)
-    assert one(shop.owner, "SELECT enabled FROM outbox.captures()") is True
+    assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is True
 
 
 def test_another_primary_key_is_listed(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD PRIMARY KEY (id, account)")
-    assert one(shop.owner, "SELECT key_is_primary FROM outbox.captures()") is False
+    assert fetch_value(shop.owner, "SELECT key_is_primary FROM outbox.captures()") is False
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])

@@ -5,7 +5,7 @@ import hashlib
 
 import pytest
 
-from tests.support.schema.captured import Shop, one
+from tests.support.schema.captured import Shop, fetch_value
 
 ORDERS = {"schema": "app", "table": "orders"}
 NEW = {"id": 1, "status": "new", "total": 5, "account": None}
@@ -63,10 +63,10 @@ def test_a_second_call_replaces_the_definition(shop: Shop) -> None:
 
 def test_stop_capture_ends_the_events_and_says_whether_there_were_any(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders')")
-    assert [one(shop.owner, "SELECT outbox.stop_capture('orders')") for _ in range(2)] == [True, False]
+    assert [fetch_value(shop.owner, "SELECT outbox.stop_capture('orders')") for _ in range(2)] == [True, False]
     shop.writer.execute(LIFE)
     assert shop.events() == []
-    assert one(shop.owner, "SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass") == 0
+    assert fetch_value(shop.owner, "SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass") == 0
 
 
 def test_a_composite_key_is_an_array_in_the_order_of_the_primary_key(shop: Shop) -> None:
@@ -154,13 +154,13 @@ def test_the_example_is_the_payload_of_an_insert_and_writes_nothing(shop: Shop) 
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id,total}', as_text => '{id}')")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new', 5)")
     shop.owner.execute("SET default_transaction_read_only = on")
-    example = one(shop.owner, "SELECT outbox.capture_example(t.*)::text FROM orders t")
+    example = fetch_value(shop.owner, "SELECT outbox.capture_example(t.*)::text FROM orders t")
     assert [event.text for event in shop.events()] == [example]
 
 
 def test_an_empty_table_has_an_example(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', shape => 'row')")
-    example = one(shop.owner, "SELECT outbox.capture_example(jsonb_populate_record(NULL::orders, '{}'))")
+    example = fetch_value(shop.owner, "SELECT outbox.capture_example(jsonb_populate_record(NULL::orders, '{}'))")
     assert example == dict.fromkeys(NEW)
 
 

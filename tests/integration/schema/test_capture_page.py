@@ -15,8 +15,8 @@ from sqlalchemy import create_engine
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
-from tests.support.pages import ROOT, snippet, table
-from tests.support.schema.captured import Shop, one
+from tests.support.markdown import ROOT, snippet, table
+from tests.support.schema.captured import Shop, fetch_value
 from tests.support.schema.rows import connected
 
 PAGE = "docs/produce/triggers.md"
@@ -147,7 +147,7 @@ def test_a_migration_of_django_starts_and_stops_it(shop: Shop, tmp_path: Path) -
     command = [sys.executable, "-c", DJANGO, json.dumps(database)]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert one(shop.owner, "SELECT count(*) FROM shop_order") == 2
+    assert fetch_value(shop.owner, "SELECT count(*) FROM shop_order") == 2
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 

@@ -12,10 +12,10 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from relay.operator.check.database import check_database
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.schema.captured import PARTITIONED, Shop, one
-from tests.support.schema.restored import dump, program, restore
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
+from tests.support.schema.dump_restore import dump, restore, run_pg_program
 
 CAPTURE = "SELECT outbox.capture('orders', columns => '{total}', changed => '{total}', tenant => 'account');"
 DEFINITIONS = "SELECT jsonb_agg(c) FROM outbox.captures() c"
@@ -36,7 +36,7 @@ async def test_a_restore_makes_no_events_and_the_capture_goes_on(
 ) -> None:
     # A restore gives the columns after a dropped one other numbers.
     shop.owner.execute(f"{PARTITIONED} ALTER TABLE orders DROP status; INSERT INTO orders VALUES (50, 5); {CAPTURE}")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *options, shop.dsn)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *options, shop.dsn)
     restore(postgres, tmp_path / "dump", new_database)
     told: list[str] = []
     await migrate(new_database, report=told.append)
@@ -44,10 +44,10 @@ async def test_a_restore_makes_no_events_and_the_capture_goes_on(
     assert await sentences(new_database) == []
 
     with psycopg.connect(new_database, autocommit=True, options="-c search_path=app") as admin:
-        assert one(admin, DEFINITIONS) == one(shop.admin, DEFINITIONS)
+        assert fetch_value(admin, DEFINITIONS) == fetch_value(shop.admin, DEFINITIONS)
         admin.execute("GRANT USAGE ON SCHEMA app TO PUBLIC; GRANT ALL ON orders, orders_id_seq TO capture_writer")
         admin.execute("SET SESSION AUTHORIZATION capture_writer; INSERT INTO orders VALUES (DEFAULT, 6, 'acme')")
-        assert one(admin, "SELECT lastval()") == 1
+        assert fetch_value(admin, "SELECT lastval()") == 1
         admin.execute("RESET SESSION AUTHORIZATION")
         jobs = admin.execute("SELECT entity_key, tenant, destination, payload -> 'row' FROM outbox.job").fetchall()
         assert jobs == [("orders:1", "acme", None, {"total": 6})]
@@ -58,7 +58,9 @@ def test_a_restore_of_rows_makes_events_unless_triggers_are_off(
     shop: Shop, postgres: Postgres, tmp_path: Path, options: tuple[str, ...], count: int
 ) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE}")
-    program(postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path / 'dump'}", shop.dsn)
+    run_pg_program(
+        postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path / 'dump'}", shop.dsn
+    )
     shop.owner.execute("TRUNCATE orders")
     restore(postgres, tmp_path / "dump", shop.dsn, "--data-only", *options)
     assert len(shop.lanes()) == count
@@ -79,7 +81,7 @@ def test_no_change_is_committed_while_the_outbox_is_away(new_shop: Shop, postgre
 def test_the_statement_of_the_page_removes_all_captures(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
     shop.connect("capture_outbox").execute(snippet("docs/produce/triggers.md", "remove").encode())
-    assert one(shop.admin, "SELECT count(*) FROM pg_trigger WHERE tgname ~ '^outbox_capture'") == 0
+    assert fetch_value(shop.admin, "SELECT count(*) FROM pg_trigger WHERE tgname ~ '^outbox_capture'") == 0
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     shop.owner.execute(CAPTURE)
     shop.writer.execute("INSERT INTO orders VALUES (2)")
@@ -90,8 +92,8 @@ def test_the_statement_of_the_page_uninstalls_the_relay(new_shop: Shop) -> None:
     new_shop.owner.execute(f"{CAPTURE} INSERT INTO orders VALUES (1)")
     new_shop.connect("capture_outbox").execute(snippet("docs/deploy/database.md", "sql uninstall").encode())
     new_shop.writer.execute("INSERT INTO orders VALUES (2)")
-    assert one(new_shop.owner, "SELECT count(*) FROM orders") == 2
-    assert one(new_shop.admin, "SELECT count(*) FROM pg_namespace WHERE nspname ~ '^outbox'") == 0
+    assert fetch_value(new_shop.owner, "SELECT count(*) FROM orders") == 2
+    assert fetch_value(new_shop.admin, "SELECT count(*) FROM pg_namespace WHERE nspname ~ '^outbox'") == 0
 
 
 @pytest.mark.parametrize(
@@ -134,7 +136,7 @@ async def test_the_check_reports_a_restore_without_privileges_until_it_is_repair
     if captured:
         with psycopg.connect(copy, autocommit=True) as connection:
             connection.execute("CREATE TABLE orders (id serial PRIMARY KEY); SELECT outbox.capture('orders')")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
     restore(postgres, tmp_path / "dump", new_database, "--no-acl")
     assert await levels() == [level]
     await migrate(new_database)

@@ -4,7 +4,7 @@
 import pytest
 from psycopg import errors
 
-from tests.support.schema.captured import Shop, one
+from tests.support.schema.captured import Shop, fetch_value
 
 CAPTURE = "SELECT outbox.capture('orders');"
 FAULT = "capture-fault"
@@ -102,9 +102,9 @@ def test_a_trigger_that_a_writer_has_replaced_is_listed_until_the_capture_is_ren
     shop.writer.execute("""
         CREATE OR REPLACE TRIGGER outbox_capture_update BEFORE UPDATE ON orders
             FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()""")
-    assert one(shop.owner, "SELECT enabled FROM outbox.captures()") is False
+    assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is False
     shop.owner.execute(CAPTURE)
-    assert one(shop.owner, "SELECT enabled FROM outbox.captures()") is True
+    assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is True
 
 
 @pytest.mark.parametrize("function", ["lock('mine', NULL, false)", "save('mine', NULL, '{}', 0)"], ids=["read", "end"])
@@ -122,7 +122,7 @@ def test_a_producer_cannot_reach_a_snapshot_by_giving_its_topic_to_another_table
 def test_the_sequence_for_lastval_keeps_no_id(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} SELECT setval('orders_id_seq', 7000)")
     shop.writer.execute("INSERT INTO orders DEFAULT VALUES")
-    assert one(shop.admin, "SELECT last_value FROM outbox_capture.last_id") == 0
+    assert fetch_value(shop.admin, "SELECT last_value FROM outbox_capture.last_id") == 0
 
 
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
@@ -209,4 +209,4 @@ def test_default_privileges_neither_open_the_schema_nor_stop_the_writers(new_sho
         ALTER DEFAULT PRIVILEGES FOR ROLE capture_outbox REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC""")
     new_shop.owner.execute(CAPTURE)
     new_shop.writer.execute("INSERT INTO orders VALUES (1)")
-    assert not one(new_shop.writer, "SELECT has_schema_privilege('outbox_capture', 'USAGE, CREATE')")
+    assert not fetch_value(new_shop.writer, "SELECT has_schema_privilege('outbox_capture', 'USAGE, CREATE')")

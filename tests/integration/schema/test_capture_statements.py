@@ -4,8 +4,8 @@
 import pytest
 from psycopg import errors
 
-from tests.support.majors import ONLY_STANDARD_STRINGS
-from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.postgres_versions import ONLY_STANDARD_STRINGS
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
 
 CAPTURE = "SELECT outbox.capture('orders')"
 
@@ -25,17 +25,17 @@ def test_lastval_is_the_id_of_the_new_row(shop: Shop, user: str | None) -> None:
     shop.owner.execute(f"{CAPTURE}; SELECT setval('orders_id_seq', 7000)")
     session = shop.connect(user)
     session.execute("INSERT INTO orders (total) VALUES (1), (2)")
-    assert one(session, "SELECT lastval()") == 7002
+    assert fetch_value(session, "SELECT lastval()") == 7002
     for statement in ("UPDATE orders SET total = 3", "UPDATE orders SET id = -id", "DELETE FROM orders"):
         session.execute(statement)
-        assert one(session, "SELECT lastval()") == 7002
+        assert fetch_value(session, "SELECT lastval()") == 7002
 
 
 def test_each_session_keeps_its_own_lastval(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     for session in (shop.writer, shop.owner):
         session.execute("INSERT INTO orders DEFAULT VALUES")
-    assert [one(session, "SELECT lastval()") for session in (shop.writer, shop.owner)] == [1, 2]
+    assert [fetch_value(session, "SELECT lastval()") for session in (shop.writer, shop.owner)] == [1, 2]
 
 
 def test_a_writer_that_has_drawn_no_id_gets_none_from_lastval(shop: Shop) -> None:
@@ -68,9 +68,9 @@ def test_the_settings_of_the_writer_stay_as_they_are(shop: Shop) -> None:
     settings = "SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name !~ '^plpgsql'"
     shop.owner.execute(CAPTURE)
     shop.writer.execute("BEGIN; SET timezone = 'Asia/Kathmandu'; SET datestyle = 'German'; SET bytea_output = 'escape'")
-    before = one(shop.writer, settings)
+    before = fetch_value(shop.writer, settings)
     shop.writer.execute("INSERT INTO orders VALUES (1)")
-    assert one(shop.writer, settings) == before
+    assert fetch_value(shop.writer, settings) == before
 
 
 def test_the_same_row_gives_the_same_bytes_in_any_session(shop: Shop) -> None:
@@ -165,7 +165,7 @@ def test_row_level_security_hides_no_change_and_still_applies(shop: Shop) -> Non
     shop.writer.execute("INSERT INTO orders (id, total) VALUES (1, 5)")
     with pytest.raises(errors.InsufficientPrivilege, match="row-level security"):
         shop.writer.execute("INSERT INTO orders (id, total) VALUES (2, 5), (3, 0)")
-    assert one(shop.writer, "SELECT count(*) FROM orders") == 0
+    assert fetch_value(shop.writer, "SELECT count(*) FROM orders") == 0
     assert changes(shop) == [("created", 1, 5)]
 
 
@@ -183,13 +183,13 @@ def test_a_change_whose_job_cannot_be_inserted_fails(shop: Shop) -> None:
         shop.admin.execute("LOCK TABLE outbox.job")
         with pytest.raises(errors.LockNotAvailable):
             shop.writer.execute("INSERT INTO orders VALUES (1)")
-    assert one(shop.owner, "SELECT count(*) FROM orders") == 0
+    assert fetch_value(shop.owner, "SELECT count(*) FROM orders") == 0
 
 
 def test_the_jobs_of_a_statement_need_no_subtransaction(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("INSERT INTO orders (total) SELECT generate_series(1, 100)")
-    assert one(shop.admin, "SELECT count(DISTINCT xmin::text) FROM outbox.job") == 1
+    assert fetch_value(shop.admin, "SELECT count(DISTINCT xmin::text) FROM outbox.job") == 1
 
 
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])

@@ -14,11 +14,11 @@ from relay.database.schema.migration import load_migrations
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.schema.captures import SWAP, problems, warnings
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.schema.captured import PARTITIONED, Shop, one
-from tests.support.schema.restored import program, restore
-from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
+from tests.support.postgres_versions import binaries
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
+from tests.support.schema.dump_restore import restore, run_pg_program
 
 CAPTURE = "SELECT outbox.capture('orders');"
 UNDER = """
@@ -134,9 +134,9 @@ async def test_a_partition_that_was_captured_as_one_is_sound(shop: Shop) -> None
 
 def test_a_clean_restore_of_one_table_removes_its_capture(shop: Shop, postgres: Postgres, tmp_path) -> None:
     shop.owner.execute(f"ALTER TABLE orders ALTER id DROP DEFAULT; {CAPTURE}")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
     restore(postgres, tmp_path / "dump", shop.dsn, "--clean", "--table=orders")
-    assert one(shop.admin, "SELECT count(*) FROM outbox.captures()") == 0
+    assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.captures()") == 0
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
@@ -145,7 +145,7 @@ def test_a_second_definition_keeps_enable_always(shop: Shop, table: str) -> None
     for verb in ("insert", "update", "delete"):
         shop.owner.execute(f"ALTER TABLE orders ENABLE ALWAYS TRIGGER outbox_capture_{verb}")
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}')")
-    assert one(shop.admin, MODES) == "A"
+    assert fetch_value(shop.admin, MODES) == "A"
 
 
 @pytest.mark.parametrize(
@@ -179,7 +179,9 @@ def test_a_write_without_the_outbox_names_the_capture_and_its_removal(
         new_shop.writer.execute("INSERT INTO orders VALUES (1)")
         new_shop.admin.execute("DROP SCHEMA outbox CASCADE")
     else:
-        program(postgres, "pg_dump", "-Fc", "--exclude-schema=outbox", f"--file={tmp_path / 'dump'}", new_shop.dsn)
+        run_pg_program(
+            postgres, "pg_dump", "-Fc", "--exclude-schema=outbox", f"--file={tmp_path / 'dump'}", new_shop.dsn
+        )
         restore(postgres, tmp_path / "dump", new_database)
         new_shop.dsn = new_database
     writer = new_shop.writer if way == "dropped" else new_shop.connect("capture_writer")
@@ -216,7 +218,9 @@ async def test_a_snapshot_has_the_rows_of_inheriting_tables_that_got_the_trigger
         shop.owner.execute(trigger.replace(" ON app.orders ", " ON app.chunk "))
     assert await problems(shop.dsn) == {}
     shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
-    assert any(one(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 2)") for _ in range(5))
+    assert any(
+        fetch_value(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 2)") for _ in range(5)
+    )
     shop.writer.execute("DELETE FROM orders WHERE id = 2")
     assert [(each["op"], each["key"]["id"]) for each in shop.payloads()] == [
         ("snapshot", 1), ("snapshot", 2), ("snapshot", 3), ("deleted", 2),
@@ -234,9 +238,9 @@ async def test_the_index_that_is_suggested_for_a_temporal_key_ends_the_sorting(s
 
     def rows_read_by_a_step() -> int:
         with shop.owner.transaction():
-            before = one(shop.owner, read)
+            before = fetch_value(shop.owner, read)
             shop.owner.execute("SELECT outbox.snapshot_step('rates', NULL, 10)")
-            return one(shop.owner, read) - before
+            return fetch_value(shop.owner, read) - before
 
     assert rows_read_by_a_step() >= 2000
     shop.owner.execute((await problems(shop.dsn))["unsorted_key"].rpartition(": ")[2])
@@ -259,7 +263,7 @@ async def test_a_table_that_a_subscription_writes_is_reported_until_its_triggers
                 " WITH (create_slot = false, enabled = false, slot_name = NONE)"
             )
             second.execute((await problems(target))["replicated"].rpartition(": ")[2])
-            assert (await problems(target), one(second, MODES)) == ({}, "A")
+            assert (await problems(target), fetch_value(second, MODES)) == ({}, "A")
 
 
 async def test_a_capture_of_an_earlier_schema_gets_the_new_functions(new_database: str) -> None:
@@ -268,6 +272,6 @@ async def test_a_capture_of_an_earlier_schema_gets_the_new_functions(new_databas
         session.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE} INSERT INTO orders VALUES (1)")
         await migrate(new_database)
         session.execute(f"INSERT INTO orders VALUES (2); {SWAP}; DELETE FROM retired WHERE id = 1")
-        assert json.loads(one(session, "SELECT json_agg(destination ORDER BY id)::text FROM outbox.job")) == [
+        assert json.loads(fetch_value(session, "SELECT json_agg(destination ORDER BY id)::text FROM outbox.job")) == [
             None, None, "capture-fault",
         ]  # fmt: skip

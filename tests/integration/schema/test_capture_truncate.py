@@ -9,8 +9,8 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from tests.integration.schema.captures import SWAP, problems, warnings
 from tests.support.postgres import Postgres
-from tests.support.schema.captured import PARTITIONED, Shop, one
-from tests.support.schema.restored import program, restore
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
+from tests.support.schema.dump_restore import restore, run_pg_program
 
 CAPTURE = "SELECT outbox.capture('orders');"
 DISMISS = "SELECT outbox.capture_dismiss('orders');"
@@ -20,7 +20,7 @@ LEVELS = ("READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE")
 
 
 def recorded(shop: Shop) -> list[str]:
-    return one(shop.admin, RECORDED)
+    return fetch_value(shop.admin, RECORDED)
 
 
 @pytest.mark.parametrize(
@@ -76,9 +76,9 @@ def test_only_the_owner_can_dismiss_the_record(shop: Shop) -> None:
 
 def test_repeated_truncates_keep_only_the_latest_record(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} TRUNCATE orders")
-    between = one(shop.admin, "SELECT now()")
+    between = fetch_value(shop.admin, "SELECT now()")
     shop.writer.execute("TRUNCATE orders")
-    assert one(shop.admin, "SELECT truncated_at FROM outbox.truncation") > between
+    assert fetch_value(shop.admin, "SELECT truncated_at FROM outbox.truncation") > between
 
 
 @pytest.mark.parametrize("level", LEVELS)
@@ -114,7 +114,7 @@ def test_a_truncate_that_cannot_be_recorded_succeeds_with_a_warning(new_shop: Sh
     new_shop.admin.execute(failure)
     [warning] = warnings(new_shop.writer, "SET exit_on_error = on; TRUNCATE orders")
     assert "could not record the TRUNCATE of app.orders" in warning
-    assert one(new_shop.writer, "SELECT count(*) FROM orders") == 0
+    assert fetch_value(new_shop.writer, "SELECT count(*) FROM orders") == 0
 
 
 @pytest.mark.parametrize(
@@ -161,7 +161,10 @@ async def test_a_capture_of_an_earlier_release_asks_to_be_defined_again(new_data
 def test_removing_a_capture_drops_only_its_own_triggers(shop: Shop, setup: str, table: str, result: tuple) -> None:
     shop.owner.execute(PARTITIONED)
     shop.admin.execute(setup)
-    assert (one(shop.owner, "SELECT outbox.stop_capture(%s)", table), one(shop.admin, TRIGGERS)) == result
+    assert (
+        fetch_value(shop.owner, "SELECT outbox.stop_capture(%s)", table),
+        fetch_value(shop.admin, TRIGGERS),
+    ) == result
 
 
 async def test_adding_the_capture_again_does_not_hide_a_truncate(shop: Shop) -> None:
@@ -172,11 +175,11 @@ async def test_adding_the_capture_again_does_not_hide_a_truncate(shop: Shop) -> 
 @pytest.mark.slow
 def test_a_restore_keeps_the_record_and_the_triggers(shop: Shop, postgres: Postgres, new_database, tmp_path) -> None:
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} TRUNCATE orders")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
     # A parallel restore truncates each table before it loads the rows.
     restore(postgres, tmp_path / "dump", new_database, "--jobs=2")
     with psycopg.connect(new_database, autocommit=True, options="-c search_path=app") as admin:
         latest = "SELECT truncated_at FROM outbox.truncation"
-        assert one(admin, latest) == one(shop.admin, latest)
+        assert fetch_value(admin, latest) == fetch_value(shop.admin, latest)
         admin.execute(f"{DISMISS} TRUNCATE low")
-        assert one(admin, RECORDED) == ["orders"]
+        assert fetch_value(admin, RECORDED) == ["orders"]

@@ -5,8 +5,8 @@ import json
 
 from psycopg import errors, sql
 
-from tests.support.pages import snippet, table
-from tests.support.schema.captured import Shop, one
+from tests.support.markdown import snippet, table
+from tests.support.schema.captured import Shop, fetch_value
 
 PAGE = "docs/reference/captures.md"
 
@@ -216,4 +216,4 @@ def test_names_with_spaces_quotes_dots_and_upper_case(shop: Shop) -> None:
         source | {"op": "updated", "row": {"Line No": "1", odd: "b"}, "old": {odd: "a"}},
         source | {"op": "deleted", "row": {"Line No": "1", odd: "b"}},
     ]
-    assert one(shop.owner, "SELECT outbox.stop_capture(%s)", name)
+    assert fetch_value(shop.owner, "SELECT outbox.stop_capture(%s)", name)

@@ -7,9 +7,9 @@ import pytest
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
 from relay.errors import SchemaError
-from tests.integration.schema.steps import NAMES, following
+from tests.integration.schema.extra_migrations import NAMES, append_migration
+from tests.support.queries import value
 from tests.support.schema.rows import connected
-from tests.support.table import value
 
 
 async def test_compare_reports_a_missing_schema(new_database: str) -> None:
@@ -37,7 +37,7 @@ async def test_a_changed_migration_is_refused_by_name(copy: str) -> None:
     found = await compare_schema_version(copy)
     assert (found.status, found.usable) == ("changed", False)
     with pytest.raises(SchemaError, match=NAMES[1]):
-        await migrate(copy, following("CREATE TABLE outbox.extra ();"))
+        await migrate(copy, append_migration("CREATE TABLE outbox.extra ();"))
     async with connected(copy) as connection:
         assert await value(connection, "SELECT to_regclass('outbox.extra') IS NULL")
 

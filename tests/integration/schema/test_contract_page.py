@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from tests.integration.schema.privileges import WRITABLE
-from tests.support.pages import snippet, table
+from tests.support.markdown import snippet, table
+from tests.support.queries import Connection, rows
 from tests.support.repository import ROOT
-from tests.support.table import Connection, rows
 
 TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
 

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.pages import ROOT, inline_code, table, text
+from tests.support.markdown import ROOT, inline_code, table, text
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import program
+from tests.support.schema.dump_restore import run_pg_program
 
 #: The definition of each object, by its type and name.
 Dump = dict[str, list[str]]
@@ -73,14 +73,14 @@ def apply(postgres: Postgres, dsn: str, folder: Path, scripts: dict[str, str]) -
     for name, script in scripts.items():
         (folder / name).write_text(script.replace("outbox_", f"{_PREFIX}outbox_"))
     files = [f"--file={folder / name}" for name in scripts]
-    program(postgres, "psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", f"--dbname={dsn}", *files)
+    run_pg_program(postgres, "psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", f"--dbname={dsn}", *files)
 
 
 def dump(postgres: Postgres, dsn: str, folder: Path, prefix: str = "") -> Dump:
     """Returns the objects of a database and the relay's roles, whose names lose their `prefix`."""
 
     def output(name: str, option: str) -> str:
-        program(postgres, name, option, f"--dbname={dsn}", f"--file={folder / 'dump'}")
+        run_pg_program(postgres, name, option, f"--dbname={dsn}", f"--file={folder / 'dump'}")
         return (folder / "dump").read_text()
 
     # No migration creates outbox_endpoints, but an earlier test with endpoints may have, in the same cluster.

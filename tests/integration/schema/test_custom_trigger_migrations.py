@@ -7,10 +7,10 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.schema.captured import PARTITIONED, Shop, one
-from tests.support.schema.restored import program
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value
+from tests.support.schema.dump_restore import run_pg_program
 
 PAGE = "docs/produce/own-triggers.md"
 #: PostgreSQL converts the rows of this partition to the parent's row type before it evaluates a WHEN clause.
@@ -123,10 +123,12 @@ def test_the_adapted_restore_commands_skip_the_triggers(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:
     install(shop)
-    program(postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn)
+    run_pg_program(
+        postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn
+    )
     commands = snippet("docs/produce/triggers.md", "restore").replace("outbox_capture", "announce_")
     environment = {"PATH": f"{postgres.binaries}:/usr/bin:/bin", "ARCHIVE_DSN": new_database}
     with psycopg.connect(new_database, autocommit=True) as archive:
         archive.execute("CREATE SCHEMA app")
         subprocess.run(["/bin/sh", "-ec", commands], cwd=tmp_path, env=environment, check=True)
-        assert one(archive, "SELECT count(*) FROM app.orders") == 1
+        assert fetch_value(archive, "SELECT count(*) FROM app.orders") == 1

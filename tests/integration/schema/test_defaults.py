@@ -4,8 +4,8 @@ import pytest
 from psycopg import errors
 
 from tests.integration.schema.privileges import WRITABLE
+from tests.support.queries import column, value
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import column, value
 
 COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attnum > 0"
 CHOSEN = {

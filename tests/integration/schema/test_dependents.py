@@ -11,13 +11,13 @@ from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.errors import SchemaError
-from tests.integration.schema.migrating import both_ways, with_another_tool, with_the_command
-from tests.integration.schema.steps import following
-from tests.support.pages import ROOT
+from tests.integration.schema.extra_migrations import append_migration
+from tests.integration.schema.migrating import each_migration_method, migrate_with_command, migrate_with_script
+from tests.support.markdown import ROOT
+from tests.support.queries import column, rows, value
 from tests.support.schema.dependents import CALLS, TABLES, USER, assert_dependents_work, create_dependents
-from tests.support.schema.restored import program, restore
+from tests.support.schema.dump_restore import restore, run_pg_program
 from tests.support.schema.rows import connected
-from tests.support.table import column, rows, value
 
 ANNOUNCE = """
 CREATE FUNCTION announce(id bigint) RETURNS bigint LANGUAGE sql
@@ -50,7 +50,7 @@ async def announcing(new_database):
 # An earlier version's `relay migrate` stopped at 41 or 42 if the database had such objects.
 @pytest.mark.parametrize(
     ("schema", "upgrade"),
-    [(9, with_another_tool), (41, with_the_command), (42, with_the_command), (42, with_another_tool)],
+    [(9, migrate_with_script), (41, migrate_with_command), (42, migrate_with_command), (42, migrate_with_script)],
 )
 async def test_dependent_objects_keep_working_and_the_schema_has_no_difference(new_database, schema, upgrade):
     await migrate(new_database, load_migrations()[:schema])
@@ -85,7 +85,7 @@ async def test_every_function_that_a_page_calls_has_dependents(connection):
     assert set(re.findall(r"\boutbox\.(\w+)\(", pages)) & set(functions) == set(CALLS)
 
 
-@both_ways
+@each_migration_method
 async def test_an_object_may_be_used_by_exactly_those_who_may_call_todays_function(announcing, upgrade):
     await upgrade(announcing)
     async with connected(announcing) as connection:
@@ -113,7 +113,7 @@ async def test_an_owner_without_superuser_migrates_under_the_objects_of_another_
 
 async def test_an_object_works_after_a_restore_without_privileges(announcing, postgres, tmp_path):
     await migrate(announcing)
-    program(postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", announcing)
+    run_pg_program(postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", announcing)
     restored = postgres.create_database(f"{announcing.rpartition('/')[2]}_restored")
     restore(postgres, tmp_path / "dump", restored)
     await migrate(restored)
@@ -127,4 +127,4 @@ async def test_a_migration_names_the_object_that_depends_on_something_internal(c
     async with connected(copy) as connection:
         await connection.execute("CREATE VIEW public.mine AS SELECT outbox.is_event_topic('a')")
     with pytest.raises(SchemaError, match=r"view public\.mine depends on function .* `relay migrate` again"):
-        await migrate(copy, following("DROP FUNCTION outbox.is_event_topic;"))
+        await migrate(copy, append_migration("DROP FUNCTION outbox.is_event_topic;"))

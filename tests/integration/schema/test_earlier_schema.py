@@ -12,7 +12,7 @@ from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script
 from relay.errors import SchemaError
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import dump, restore
+from tests.support.schema.dump_restore import dump, restore
 
 ENDPOINT = """
 INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0);

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.tenants import URL, add, call, until_blocked, write_catalogue
+from tests.integration.schema.tenants import URL, add, call, until_blocked, write_catalog
+from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import connected
-from tests.support.table import Connection, column, rows, value
 
 ALL = "SELECT to_jsonb(e) FROM outbox.endpoint e ORDER BY name"
 COUNT = "SELECT count(*) FROM outbox.endpoint"
@@ -44,7 +44,7 @@ ONLY_WHEN_ADDING: dict[str, list[object]] = {
 
 @pytest.fixture(autouse=True)
 async def _catalogue(database: str, tmp_path: Path) -> None:
-    await write_catalogue(database, tmp_path)
+    await write_catalog(database, tmp_path)
 
 
 async def assert_refused(connection: Connection, function: str, field: str, arguments: dict[str, object]) -> None:

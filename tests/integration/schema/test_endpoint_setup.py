@@ -11,15 +11,15 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
 from relay.model.fleet import HEARTBEAT_TTL_S
-from tests.integration.schema.privileges import accepted, refused
-from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
-from tests.support.beats import beating
+from tests.integration.schema.privileges import allowed_statements, is_denied
+from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalog
 from tests.support.endpoints.installation import KEY, SECTION, enable
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import dump, restore
+from tests.support.queries import Connection, column, rows, value
+from tests.support.schema.dump_restore import dump, restore
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import Connection, column, rows, value
 
 INDEXES = """
 SELECT indexrelid::regclass::text, indisvalid FROM pg_index
@@ -104,7 +104,7 @@ async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
         "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, knows_rules)"
         " VALUES ('old', '0.1.0', now(), now(), '{}', true)"
     )
-    async with beating(copy):
+    async with keep_replicas_alive(copy):
         await assert_sync_is_refused(installation, owner, "replicas of an earlier release are running (old)")
     assert await column(owner, TOPICS) == []
     await owner.execute("UPDATE outbox.replica SET seen_at = now() + %s::interval", [dead])
@@ -130,14 +130,14 @@ async def test_a_role_reads_an_endpoints_state_but_no_credential(
     copy: str, owner: Connection, tmp_path: Path, role: str
 ) -> None:
     await migrate(copy, endpoints=True)
-    await write_catalogue(copy, tmp_path)
+    await write_catalog(copy, tmp_path)
     await add(owner, headers='{"A": "a-token"}', secret="a-secret-token")
     names = await column(owner, "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.endpoint'::regclass")
     await owner.execute(f"SET ROLE {role}".encode())
     readable = {
         name: await value(owner, query)
         for name in names
-        if not await refused(
+        if not await is_denied(
             owner, query := sql.SQL("SELECT {}::text FROM outbox.endpoint").format(sql.Identifier(name))
         )
     }
@@ -150,7 +150,7 @@ async def test_the_applications_role_changes_endpoints_only_through_the_function
     copy: str, owner: Connection, tmp_path: Path
 ) -> None:
     await migrate(copy, endpoints=True)
-    await write_catalogue(copy, tmp_path)
+    await write_catalog(copy, tmp_path)
     await owner.execute("SET ROLE outbox_endpoints")
     name = await add(owner)
     await call(owner, "change_endpoint", tenant="acme", name=name, state="paused")
@@ -163,7 +163,7 @@ async def test_the_applications_role_changes_endpoints_only_through_the_function
         "SELECT payload FROM outbox.job",
         "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",
     ]
-    assert await accepted(owner, others) == []
+    assert await allowed_statements(owner, others) == []
     assert await call(owner, "delete_endpoint", tenant="acme", name=name)
 
 
@@ -186,7 +186,7 @@ async def test_a_dump_with_endpoints_and_their_jobs_is_restored_whole(
     postgres: Postgres, copy: str, owner: Connection, new_database: str, tmp_path: Path, *, data_only: bool
 ) -> None:
     await migrate(copy, endpoints=True)
-    await write_catalogue(copy, tmp_path)
+    await write_catalog(copy, tmp_path)
     await subscribe(owner, "billing", "order.*")
     _, deleted = await add(owner), await add(owner)
     await owner.execute("UPDATE outbox.endpoint SET unsealed = NULL, key_id = 'k', sealed = '\\x00ff'")

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.tenants import add, call, publish, routed, write_catalogue
+from tests.integration.schema.tenants import add, call, publish, routed, write_catalog
+from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import Connection, column, rows, value
 
 STATES = "SELECT status, discard_reason FROM outbox.job ORDER BY id"
 ROUTE = "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))"
@@ -15,7 +15,7 @@ ROUTE = "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))"
 
 @pytest.fixture(autouse=True)
 async def _catalogue(database: str, tmp_path: Path) -> None:
-    await write_catalogue(database, tmp_path)
+    await write_catalog(database, tmp_path)
 
 
 async def test_a_job_reaches_only_the_endpoints_of_its_tenant(connection: Connection, producer: Connection) -> None:

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection, errors
 
-from tests.support.table import until
-from tests.support.waiting import PATIENCE_S
+from tests.support.queries import until
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('order.paid', %s, '{\"n\": 1}', destination => 'billing')"
 
@@ -34,7 +34,7 @@ async def test_ids_of_one_entity_follow_the_order_of_commits(database: str, conn
 async def test_a_transaction_of_another_entity_does_not_wait(database: str, connection: AsyncConnection) -> None:
     async with await AsyncConnection.connect(database) as first:
         await _enqueue(first, "order-42")
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             await _enqueue(connection, "order-43")
 
 

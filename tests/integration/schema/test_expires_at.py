@@ -8,8 +8,8 @@ import outbox_producer
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script
+from tests.support.queries import until, value
 from tests.support.schema.rows import connected
-from tests.support.table import until, value
 
 [BEFORE] = [each.version - 1 for each in load_migrations() if each.name.endswith("_discard_rules")]
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"

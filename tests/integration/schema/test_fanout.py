@@ -4,8 +4,8 @@ import psycopg
 import pytest
 from psycopg import sql
 
+from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column, rows, value
 
 
 async def destinations(connection: Connection) -> list[str | None]:

@@ -5,11 +5,11 @@ import json
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.refused import MIB, REFUSED
+from tests.integration.schema.invalid_rows import INVALID_ROWS, MIB
 from tests.integration.schema.states import ILLEGAL, OTHER_TABLES
-from tests.support.majors import ONLY_STANDARD_STRINGS
+from tests.support.postgres_versions import ONLY_STANDARD_STRINGS
+from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column, rows, value
 
 
 async def test_every_constraint_has_a_test_row(connection: Connection) -> None:
@@ -20,17 +20,17 @@ async def test_every_constraint_has_a_test_row(connection: Connection) -> None:
         r" UNION SELECT (regexp_matches(prosrc, '(?:THEN|:=) ''(job_\w+)', 'g'))[1] FROM pg_proc"
         " WHERE proname IN ('check_job', 'route')",
     )
-    assert sorted(named) == sorted({*REFUSED, *(case[2] for case in ILLEGAL), *(case[2] for case in OTHER_TABLES)})
+    assert sorted(named) == sorted({*INVALID_ROWS, *(case[2] for case in ILLEGAL), *(case[2] for case in OTHER_TABLES)})
 
 
-@pytest.mark.parametrize("constraint", REFUSED)
+@pytest.mark.parametrize("constraint", INVALID_ROWS)
 async def test_invalid_input_is_refused_by_a_constraint_that_says_why(producer: Connection, constraint: str) -> None:
     refusals = []
-    for columns in REFUSED[constraint]:
+    for columns in INVALID_ROWS[constraint]:
         with pytest.raises(errors.IntegrityError) as refused:
             await insert(producer, **columns)
         refusals.append(refused.value.diag.constraint_name)
-    assert refusals == [constraint] * len(REFUSED[constraint])
+    assert refusals == [constraint] * len(INVALID_ROWS[constraint])
 
 
 async def test_the_same_constraint_refuses_invalid_input_in_fan_out(

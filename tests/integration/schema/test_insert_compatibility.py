@@ -14,19 +14,19 @@ from tests.integration.schema.inserts import (
     DEFAULT,
     OWNER,
     PRODUCER,
-    RELAYS,
+    RELAY_COLUMNS,
     SETUP,
     Case,
-    breaking_rules,
     generate,
+    rule_violations,
     run,
 )
-from tests.integration.schema.refused import REFUSED
+from tests.integration.schema.invalid_rows import INVALID_ROWS
 
 _DRAW = random.Random(34)
 CASES = [generate(_DRAW) for _ in range(300)]
 # Chance seldom draws these: each rule broken alone, and together with those that rank next; and conflicts.
-CASES += [Case([row]) for row in breaking_rules()]
+CASES += [Case([row]) for row in rule_violations()]
 CASES += [Case([{"topic": "order.paid", "payload": "{}", "entity_key": "x" * 513}])]
 _TWICE = [{"id": 1000, "topic": "order.paid", "payload": "{}"}] * 2
 CASES += [Case(_TWICE, role=OWNER, ending=ending, idle="1") for ending in ("", "ON CONFLICT DO NOTHING")]
@@ -41,7 +41,7 @@ def has_a_freed_topic(case):
 
 def names_a_column_of_the_relay(case):
     """Since migration 35, a producer may name such a column, and a trigger refuses all values but the default."""
-    return case.role == PRODUCER and bool(RELAYS.keys() & case.rows[0].keys())
+    return case.role == PRODUCER and bool(RELAY_COLUMNS.keys() & case.rows[0].keys())
 
 
 def changed_on_purpose(case):
@@ -78,7 +78,7 @@ def test_every_case_has_the_same_outcome(schemas, expected):
 def test_the_cases_reach_every_rule_and_every_way_to_be_accepted(expected):
     errors = {outcome.error for outcome in expected if outcome.error}
     # The earlier schemas have no tenants.
-    assert {name for _, name, _ in errors} >= {*REFUSED, RESERVED[1]} - {"job_tenant_is_1_to_255_bytes"}
+    assert {name for _, name, _ in errors} >= {*INVALID_ROWS, RESERVED[1]} - {"job_tenant_is_1_to_255_bytes"}
     assert {state for state, _, _ in errors} >= {"23502", "23505", "23514", "42501"}
     seen = Counter()
     for case, outcome in zip(CASES, expected, strict=True):

@@ -5,19 +5,19 @@ import re
 import psycopg
 import pytest
 
-from tests.integration.schema.inserts import RELAYS, SETUP, Case, run
-from tests.integration.schema.refused import REFUSED
+from tests.integration.schema.inserts import RELAY_COLUMNS, SETUP, Case, run
+from tests.integration.schema.invalid_rows import INVALID_ROWS
 
 USUAL = {"topic": "order.paid", "payload": "{}"}
 TEXTS = {"topic": 255, "idempotency_key": 255, "destination": 63, "entity_key": 512, "tenant": 255}
 CHARACTERS = [*map(chr, range(1, 128)), "é", "\N{KELVIN SIGN}"]
 
 # Each row differs from a usual one in one thing.
-CHANGES = [{name: value} for name, values in RELAYS.items() for value in values]
+CHANGES = [{name: value} for name, values in RELAY_COLUMNS.items() for value in values]
 CHANGES += [{name: None} for name in (*TEXTS, "payload", "priority", "run_at")]
 CHANGES += [{name: "a" * length} for name, most in TEXTS.items() for length in (0, most, most + 1)]
 CHANGES += [{"run_at": "2002-02-02"}, {"run_at": "2222-02-02"}, {"topic": "relay.job.dead"}, {"body": b"a"}]
-CHANGES += [rows[0] for rows in REFUSED.values()]
+CHANGES += [rows[0] for rows in INVALID_ROWS.values()]
 CASES = [Case([USUAL | change]) for change in CHANGES]
 CASES += [Case([USUAL], settings=("SET LOCAL outbox.traceparent = '00-c-d-01'",))]
 

@@ -14,8 +14,8 @@ from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA,
 from relay.errors import SchemaError
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, column, value
 from tests.support.schema.rows import connected
-from tests.support.table import Connection, column, value
 
 EARLIER = 44
 SUPERUSER = pytest.param("postgres", marks=pytest.mark.long)

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from psycopg.types.json import Jsonb
 
+from tests.support.queries import Connection, value
 from tests.support.schema.rows import insert
-from tests.support.table import Connection, value
 
 WAIT = "SELECT outbox.longest_wait_s()"
 REPLICA = """

@@ -14,16 +14,16 @@ from relay.database.schema.migration import load_migrations
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.extra_migrations import NAMES, append_migration
 from tests.integration.schema.migrating import CONCURRENT
-from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
+from tests.support.queries import rows, value
 from tests.support.schema.rows import connected, insert
-from tests.support.table import rows, value
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 
 async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: str) -> None:
-    applied = await asyncio.gather(*(migrate(new_database, connect_timeout_s=PATIENCE_S) for _ in range(20)))
+    applied = await asyncio.gather(*(migrate(new_database, connect_timeout_s=WAIT_TIMEOUT_S) for _ in range(20)))
     assert sorted(applied, key=len) == [[]] * 19 + [NAMES]
     async with connected(new_database) as connection:
         assert await rows(connection, "SELECT name FROM outbox.migration ORDER BY version") == [(n,) for n in NAMES]
@@ -94,7 +94,7 @@ async def test_settings_of_the_role_do_not_affect_a_migration(new_database: str)
             "client_min_messages = 'error'",
         ):
             await connection.execute(f"ALTER DATABASE {name} SET {setting}".encode())
-    wanted = following("SELECT pg_sleep(0.3);")
+    wanted = append_migration("SELECT pg_sleep(0.3);")
     assert await migrate(new_database, wanted) == [migration.name for migration in wanted]
 
 
@@ -102,13 +102,13 @@ async def test_the_idle_session_with_the_migration_lock_is_kept(new_database: st
     name = new_database.rpartition("/")[2]
     async with connected(new_database) as connection:
         await connection.execute(f"ALTER DATABASE {name} SET idle_in_transaction_session_timeout = '50ms'".encode())
-    wanted = following("SELECT pg_sleep(0.3);")
+    wanted = append_migration("SELECT pg_sleep(0.3);")
     assert await migrate(new_database, wanted) == [migration.name for migration in wanted]
 
 
 async def test_an_index_is_built_concurrently_while_others_wait(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(relay.database.schema.apply, "_LOCK_TRIES", 1)
-    wanted = following(CONCURRENT, transactional=False)
+    wanted = append_migration(CONCURRENT, transactional=False)
     applied = await asyncio.gather(*(migrate(copy, wanted) for _ in range(5)))
     assert sorted(applied, key=len) == [[]] * 4 + [[wanted[-1].name]]
     async with connected(copy) as connection:
@@ -122,7 +122,7 @@ async def test_a_half_built_index_is_built_again(copy: str, monkeypatch: pytest.
     invalid += " WHERE c.relname = 'job_topic' AND NOT i.indisvalid"
     async with connected(copy) as reader, connected(copy) as observer:
         await reader.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM outbox.job")
-        building = asyncio.create_task(migrate(copy, following(CONCURRENT, transactional=False)))
+        building = asyncio.create_task(migrate(copy, append_migration(CONCURRENT, transactional=False)))
         await eventually(lambda: value(observer, invalid))
         await reader.execute("ROLLBACK")
         assert len(await building) == 1
@@ -140,7 +140,7 @@ async def test_a_migration_without_its_lock_lets_producers_through(copy: str, mo
     waits = "SELECT count(*) = 1 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
     async with connected(copy) as report, connected(copy) as producer, connected(copy) as observer:
         await report.execute("BEGIN; SELECT count(*) FROM outbox.job")
-        applying = asyncio.create_task(migrate(copy, following(ALTER)))
+        applying = asyncio.create_task(migrate(copy, append_migration(ALTER)))
         await eventually(lambda: value(observer, waits))
         # Queues behind the migration, which waits for the report's lock.
         await insert(producer)
@@ -148,7 +148,7 @@ async def test_a_migration_without_its_lock_lets_producers_through(copy: str, mo
             await applying
         await report.execute("COMMIT")
         assert await value(observer, "SELECT to_regclass('outbox.extra') IS NULL")
-    assert len(await migrate(copy, following(ALTER))) == 1
+    assert len(await migrate(copy, append_migration(ALTER))) == 1
 
 
 async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -156,7 +156,7 @@ async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatc
     waits = "SELECT count(*) = 1 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
     async with connected(copy) as report, connected(copy) as observer:
         await report.execute("BEGIN; SELECT count(*) FROM outbox.job")
-        applying = asyncio.create_task(migrate(copy, following(ALTER)))
+        applying = asyncio.create_task(migrate(copy, append_migration(ALTER)))
         await eventually(lambda: value(observer, waits))
         await report.execute("COMMIT")
         assert len(await applying) == 1
@@ -164,7 +164,7 @@ async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatc
 
 async def test_a_broken_migration_is_named_and_rolled_back(new_database: str) -> None:
     with pytest.raises(SchemaError, match=f"{len(NAMES) + 1:04}_broken: division by zero"):
-        await migrate(new_database, following("CREATE TABLE outbox.half (); SELECT 1 / 0;", name="broken"))
+        await migrate(new_database, append_migration("CREATE TABLE outbox.half (); SELECT 1 / 0;", name="broken"))
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regclass('outbox.half') IS NULL")
         assert await value(connection, "SELECT max(version) FROM outbox.migration") == len(NAMES)
@@ -174,8 +174,8 @@ async def test_a_broken_migration_is_named_and_rolled_back(new_database: str) ->
 async def test_a_lost_connection_is_not_reported_as_a_broken_migration(copy: str) -> None:
     lost = "CREATE TABLE outbox.half (); SELECT pg_terminate_backend(pg_backend_pid());"
     with pytest.raises(DatabaseUnavailableError, match="next"):
-        await migrate(copy, following(lost))
-    assert len(await migrate(copy, following("CREATE TABLE outbox.half ();"))) == 1
+        await migrate(copy, append_migration(lost))
+    assert len(await migrate(copy, append_migration("CREATE TABLE outbox.half ();"))) == 1
 
 
 async def test_the_error_of_an_unreachable_database_has_no_password(unused_port: int) -> None:

@@ -8,10 +8,10 @@ import pytest
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script, tables_to_lock
-from tests.integration.schema.migrating import both_ways
-from tests.integration.schema.steps import NAMES, following
+from tests.integration.schema.extra_migrations import NAMES, append_migration
+from tests.integration.schema.migrating import each_migration_method
+from tests.support.queries import column, rows, value
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import column, rows, value
 from tests.support.waiting import eventually
 
 TABLES = "SELECT relname FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
@@ -39,7 +39,7 @@ async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advan
             assert [each & existing for each in tables_to_lock([migration])] == locked, migration.name
 
 
-@both_ways
+@each_migration_method
 @patient_and_timed
 async def test_an_open_producer_inserts_again_while_the_migration_waits(new_database, upgrade, lock_timeout):
     # The next migration alters the sequence that every INSERT reads, and then the table.
@@ -64,7 +64,7 @@ async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unroute
         await producer.execute(LOCK_TIMEOUT, [lock_timeout])
         async with report.transaction():
             await report.execute("TABLE outbox.destination")
-            alter = following("ALTER TABLE outbox.destination ADD COLUMN note text;")
+            alter = append_migration("ALTER TABLE outbox.destination ADD COLUMN note text;")
             migrating = asyncio.create_task(migrate(copy, alter))
             for _ in range(3):
                 await eventually(lambda: value(report, WAITS_FOR, "outbox.destination"))
@@ -82,7 +82,7 @@ async def test_the_script_gives_up_after_the_lock_timeout_of_its_session(new_dat
             await tool.execute(build_script(9).encode())
 
 
-@both_ways
+@each_migration_method
 async def test_a_job_that_was_parked_for_ever_stays_parked(new_database, upgrade):
     await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:

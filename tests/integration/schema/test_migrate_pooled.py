@@ -9,11 +9,11 @@ from relay.database.schema.migration import load_migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.extra_migrations import NAMES, append_migration
 from tests.integration.schema.migrating import CONCURRENT
-from tests.integration.schema.steps import NAMES, following
-from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, leaked_session_state, pgbouncer
+from tests.support.queries import column, value
 from tests.support.schema.rows import connected
-from tests.support.table import column, value
 
 pytestmark = pytest.mark.needs("pgbouncer")
 
@@ -29,7 +29,7 @@ async def set_default(dsn: str, setting: str) -> None:
 async def test_processes_that_start_together_install_once(sandbox: Sandbox, new_database: str, copy: str) -> None:
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         applied = await asyncio.gather(*(migrate(pooled) for _ in range(5)))
-        assert await left_behind(pooled) == [[], []]
+        assert await leaked_session_state(pooled) == [[], []]
     assert sorted(applied, key=len) == [[]] * 4 + [NAMES]
     async with connected(new_database) as installed, connected(copy) as direct:
         assert await catalog(installed) == await catalog(direct)
@@ -50,7 +50,7 @@ async def test_a_migration_that_gets_no_second_session_is_refused_before_any_cha
         pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled,
         pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*two sessions.*direct address"),
     ):
-        await migrate(pooled, following("SELECT;"), connect_timeout_s=0.2)
+        await migrate(pooled, append_migration("SELECT;"), connect_timeout_s=0.2)
     assert (await compare_schema_version(copy)).status == "same"
 
 
@@ -63,8 +63,8 @@ async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: S
         await set_default(new_database, "default_transaction_read_only = on")
         seen = "CREATE TABLE outbox.seen AS SELECT current_user || ' ' || current_setting('statement_timeout') AS it"
         with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
-            await migrate(pooled, following(seen))
-            assert await left_behind(pooled) == [[], []]
+            await migrate(pooled, append_migration(seen))
+            assert await leaked_session_state(pooled) == [[], []]
         assert await column(admin, "TABLE outbox.seen") == [f"{owner} 0"]
         owners = "SELECT DISTINCT tableowner FROM pg_tables WHERE schemaname = 'outbox'"
         assert await column(admin, owners) == [owner]
@@ -73,7 +73,7 @@ async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: S
 async def test_the_indexes_for_endpoints_are_built_where_no_timeout_is_set(sandbox: Sandbox, copy: str) -> None:
     with pgbouncer(sandbox, copy, further=TWO_SESSIONS) as pooled:
         await migrate(pooled, endpoints=True)
-        assert await left_behind(pooled) == [[], []]
+        assert await leaked_session_state(pooled) == [[], []]
     assert (await compare_schema_version(copy, endpoints=True)).status == "same"
 
 
@@ -104,7 +104,7 @@ async def test_a_build_under_a_timeout_is_refused_before_any_change(sandbox: San
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         with pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*statement_timeout.*direct address"):
             await migrate(pooled, endpoints=True)
-        assert await left_behind(pooled) == [[], []]
+        assert await leaked_session_state(pooled) == [[], []]
     async with connected(new_database) as connection:
         assert await value(connection, VERSION) == 9
 
@@ -116,7 +116,7 @@ async def test_a_migration_without_a_transaction_is_refused_before_any_change(
         pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled,
         pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*_next.*direct address"),
     ):
-        await migrate(pooled, following(CONCURRENT, transactional=False))
+        await migrate(pooled, append_migration(CONCURRENT, transactional=False))
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox')") is None
 
@@ -124,7 +124,7 @@ async def test_a_migration_without_a_transaction_is_refused_before_any_change(
 async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, copy: str) -> None:
     """It makes up process ids, as the proxies in front of some hosts' direct addresses do."""
     await set_default(copy, "default_transaction_read_only = on")
-    wanted = following(CONCURRENT, transactional=False)
+    wanted = append_migration(CONCURRENT, transactional=False)
     with pgbouncer(sandbox, copy, mode="session") as proxied:
         await migrate(proxied, endpoints=True)
         assert await migrate(proxied, wanted) == [wanted[-1].name]
@@ -132,6 +132,6 @@ async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, cop
 
 
 async def test_a_long_migration_succeeds_without_a_connection_to_name_blockers(sandbox: Sandbox, copy: str) -> None:
-    wanted = following("SELECT pg_sleep(1.5);")
+    wanted = append_migration("SELECT pg_sleep(1.5);")
     with pgbouncer(sandbox, copy, further="max_client_conn = 2\n") as pooled:
         assert await migrate(pooled, wanted) == [wanted[-1].name]

@@ -11,14 +11,14 @@ from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
+from tests.integration.schema.extra_migrations import NAMES, append_migration
 from tests.integration.schema.migrating import relay
-from tests.integration.schema.steps import NAMES, following
 from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows, value
 from tests.support.schema.rows import connected
-from tests.support.table import Connection, rows, value
 
 NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
 
@@ -163,7 +163,7 @@ async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_name
     copy: str, sandbox: Sandbox, mode: str
 ) -> None:
     said: asyncio.Queue[str] = asyncio.Queue()
-    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
+    alter = append_migration("ALTER TABLE outbox.job ADD COLUMN note text;")
     with pgbouncer(sandbox, copy, mode=mode, further="server_round_robin = 1\n") as proxied:
         async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
             await report.execute("TABLE outbox.job")
@@ -178,7 +178,7 @@ async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_name
 @pytest.mark.long
 async def test_a_waiting_migration_reports_a_prepared_transaction(copy: str) -> None:
     said: asyncio.Queue[str] = asyncio.Queue()
-    alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
+    alter = append_migration("ALTER TABLE outbox.job ADD COLUMN note text;")
     async with await psycopg.AsyncConnection.connect(copy, autocommit=True) as other:
         await other.execute("BEGIN; TABLE outbox.job; PREPARE TRANSACTION 'forgotten'")
         migrating = asyncio.create_task(migrate(copy, alter, report=said.put_nowait))

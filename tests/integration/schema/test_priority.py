@@ -3,9 +3,9 @@
 import pytest
 from psycopg import errors
 
-from tests.support.schema.captured import Shop, one
+from tests.support.queries import Connection, column
+from tests.support.schema.captured import Shop, fetch_value
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column
 
 PRIORITIES = "SELECT priority FROM outbox.job ORDER BY id"
 INSERT = "INSERT INTO outbox.job (topic, payload, priority) VALUES ('order.paid', '{}', %s)"
@@ -101,6 +101,8 @@ def test_the_throttle_of_a_snapshot_counts_its_own_jobs_and_no_other_priority(sh
     shop.admin.execute("INSERT INTO outbox.job (topic, payload, priority) VALUES ('orders.noted', '{}', 2)")
     shop.owner.execute("SELECT set_config('outbox.priority', %s, false)", [str(priority)])
     shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
-    assert any(one(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 5)") for _ in range(10))
+    assert any(
+        fetch_value(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 5)") for _ in range(10)
+    )
     assert shop.admin.execute(PRIORITIES).fetchall() == [(2,), *[(priority,)] * 3]
-    assert one(shop.owner, "SELECT waiting FROM outbox.snapshot_backlog('orders', NULL, 10)") == 3
+    assert fetch_value(shop.owner, "SELECT waiting FROM outbox.snapshot_backlog('orders', NULL, 10)") == 3

@@ -16,8 +16,8 @@ from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection
 from tests.support.schema.rows import connected, insert
-from tests.support.table import Connection
 
 RLS = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"
 FOREIGN = (

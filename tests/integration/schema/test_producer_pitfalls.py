@@ -5,10 +5,10 @@ import asyncio
 import pytest
 from psycopg import errors
 
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
+from tests.support.queries import Connection, rows, until, value
 from tests.support.schema.captured import Shop
 from tests.support.schema.rows import connected
-from tests.support.table import Connection, rows, until, value
 
 CONTRACT = "docs/produce/contract.md"
 TRIGGERS = "docs/produce/triggers.md"

@@ -12,9 +12,9 @@ from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.migrating import relay
-from tests.support.pages import snippet
+from tests.support.environment import OPTIONS
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.surroundings import OPTIONS
 from tests.support.waiting import eventually
 
 PAGE = "docs/deploy/database.md"

@@ -19,9 +19,9 @@ from relay.operator.check.database import missing_privileges
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
-from tests.support.retention import retain_dead
+from tests.support.queries import Connection
+from tests.support.retention import prune_dead
 from tests.support.schema.rows import insert
-from tests.support.table import Connection
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
@@ -94,5 +94,5 @@ async def work(store: Store, late: Store) -> None:
     await repair_stranded(store.database, ("", ""), limit=10)
     await prune_jobs(store.database, 0, limit=10)
     await prune_attempts(store.database, 0, limit=10)
-    await retain_dead(store.database, 0, limit=10)
+    await prune_dead(store.database, 0, limit=10)
     await store.set_idle_flag(idle=True)

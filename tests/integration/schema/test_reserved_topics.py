@@ -6,9 +6,9 @@ import pytest
 from psycopg import errors
 
 from relay.rules.matching.topics import is_event_topic
-from tests.support.pages import text
+from tests.support.markdown import text
+from tests.support.queries import Connection, column
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column
 
 RESERVED = [*re.findall(r"^### (relay\..*)", text("docs/operate/events.md"), re.MULTILINE), "relay.endpoint.disabled"]
 FREE = ["relay", "relay.x", "relay.ping", "relay.job", "relay.jobs.dead", "relay.operational", "my.relay.job.dead"]

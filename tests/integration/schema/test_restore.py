@@ -9,12 +9,12 @@ from psycopg import sql
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.extra_migrations import NAMES
 from tests.integration.schema.migrating import relay
-from tests.integration.schema.steps import NAMES
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import dump, program, restore
+from tests.support.queries import column, rows
+from tests.support.schema.dump_restore import dump, restore, run_pg_program
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import column, rows
 
 # Rows in every state, by their idempotency key: the columns that differ from a new row.
 STATES = {
@@ -139,7 +139,7 @@ async def test_the_usual_options_keep_captures_and_endpoints(
             SELECT outbox.capture('orders', columns => '{id}', tenant => 'account');
             INSERT INTO orders VALUES (1, 'acme');
             INSERT INTO outbox.job (topic, payload, expires_at) VALUES ('soon', '1', now() + interval '1 min')""")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *dumped, source)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *dumped, source)
     for options in restored:
         restore(postgres, tmp_path / "dump", target, *options)
     assert await migrate(target) == []

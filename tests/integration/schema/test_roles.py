@@ -7,9 +7,9 @@ from relay.database.connection.pool import Database
 from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from tests.integration.schema.privileges import accepted, refused
+from tests.integration.schema.privileges import allowed_statements, is_denied
+from tests.support.queries import Connection, column, value
 from tests.support.schema.rows import insert
-from tests.support.table import Connection, column, value
 
 EVERYBODY_REFUSED = [
     "TRUNCATE outbox.job",
@@ -112,20 +112,20 @@ async def allowed(owner: Connection, connection: Connection, statement: str) -> 
     return {
         name
         for name in await column(owner, query)
-        if not await refused(connection, sql.SQL(statement).format(sql.Identifier(name)))
+        if not await is_denied(connection, sql.SQL(statement).format(sql.Identifier(name)))
     }
 
 
 async def test_a_producer_may_do_nothing_else(producer: Connection) -> None:
-    assert await accepted(producer, [*EVERYBODY_REFUSED, *PRODUCER_REFUSED]) == []
+    assert await allowed_statements(producer, [*EVERYBODY_REFUSED, *PRODUCER_REFUSED]) == []
 
 
 async def test_a_relay_can_neither_change_the_schema_nor_insert_jobs(replica: Connection) -> None:
-    assert await accepted(replica, [*EVERYBODY_REFUSED, *REPLICA_REFUSED]) == []
+    assert await allowed_statements(replica, [*EVERYBODY_REFUSED, *REPLICA_REFUSED]) == []
 
 
 async def test_a_reader_may_change_nothing(viewer: Connection) -> None:
-    assert await accepted(viewer, [*EVERYBODY_REFUSED, *VIEWER_REFUSED]) == []
+    assert await allowed_statements(viewer, [*EVERYBODY_REFUSED, *VIEWER_REFUSED]) == []
 
 
 async def test_a_producer_may_read_ids_only(connection: Connection, producer: Connection) -> None:
@@ -137,7 +137,7 @@ async def test_a_producer_may_read_ids_only(connection: Connection, producer: Co
 async def test_a_reader_reads_every_table_whole_but_endpoints(connection: Connection, viewer: Connection) -> None:
     query = "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
     tables = await column(connection, query)
-    assert [table for table in tables if await refused(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
+    assert [table for table in tables if await is_denied(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
 
 
 async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:

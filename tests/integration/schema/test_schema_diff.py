@@ -10,8 +10,8 @@ from relay.database.schema.diff import diff_catalog, diff_schema
 from relay.database.statements import SQL
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection
 from tests.support.schema.rows import connected
-from tests.support.table import Connection
 from tools.generators.catalog import CATALOG, snapshot
 
 CHANGES = [

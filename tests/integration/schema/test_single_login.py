@@ -14,9 +14,9 @@ from tests.integration.schema.migrating import psql, relay
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import program, restore
+from tests.support.queries import column, value
+from tests.support.schema.dump_restore import restore, run_pg_program
 from tests.support.schema.rows import connected
-from tests.support.table import column, value
 
 ROLES = "CREATE ROLE outbox_producer; CREATE ROLE outbox_relay; CREATE ROLE outbox_reader"
 CAPTURE = "CREATE TABLE orders (id int PRIMARY KEY, account text); SELECT outbox.capture('orders')"
@@ -146,7 +146,7 @@ async def test_a_script_for_the_other_kind_of_installation_is_refused(mine, else
 
 async def test_the_dump_of_an_ordinary_installation_moves_there(mine, elsewhere, postgres, copy, tmp_path) -> None:
     await run(copy, f"{CAPTURE}; INSERT INTO orders VALUES (1)")
-    program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
+    run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
     restore(elsewhere, tmp_path / "dump", mine, "--no-owner", "--no-privileges")
     assert relay(mine, "migrate").returncode == 0
     assert await read(mine, TO_PUBLIC) == await read(copy, TO_PUBLIC)

@@ -16,18 +16,18 @@ from sqlalchemy import MetaData, create_engine, text
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.extra_migrations import NAMES
 from tests.integration.schema.migrating import psql
-from tests.integration.schema.steps import NAMES
-from tests.support.command import completed
-from tests.support.majors import ONLY_STANDARD_STRINGS
-from tests.support.pages import snippet
+from tests.support.command import run_relay_sync
+from tests.support.markdown import snippet
+from tests.support.postgres_versions import ONLY_STANDARD_STRINGS
+from tests.support.queries import value
 from tests.support.schema.rows import connected
-from tests.support.table import value
 
 
 def script(*arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs the command without configuration and database."""
-    return completed(["migrate", "--sql", *arguments], {"PATH": ""})
+    return run_relay_sync(["migrate", "--sql", *arguments], {"PATH": ""})
 
 
 @pytest.fixture(scope="module")

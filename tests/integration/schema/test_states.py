@@ -10,8 +10,8 @@ from tests.integration.schema.states import (
     OTHER_TABLES,
     Columns,
 )
+from tests.support.queries import Connection, value
 from tests.support.schema.rows import insert
-from tests.support.table import Connection, value
 
 SMALLEST: Columns = {"destination": "shop", "topic": "order.paid", "payload": "{}"}
 

@@ -6,9 +6,9 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script
 from tests.integration.schema.migrating import relay
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
+from tests.support.queries import column, one
 from tests.support.schema.rows import connected
-from tests.support.table import column, one
 
 BEFORE_TIMERS = 56
 POLICIES = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"

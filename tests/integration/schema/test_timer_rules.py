@@ -7,9 +7,9 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from tests.integration.schema.inserts import SETUP, breaking_rules, generate
+from tests.integration.schema.inserts import SETUP, generate, rule_violations
+from tests.integration.schema.invalid_rows import INVALID_ROWS
 from tests.integration.schema.privileges import WRITABLE
-from tests.integration.schema.refused import REFUSED
 
 USUAL = {"topic": "order.paid", "payload": "{}"}
 RESERVED = "job_topic_does_not_begin_with_relay"
@@ -69,12 +69,12 @@ def same_outcome(owner, row, settings=()):
 
 
 def test_each_rule_and_each_pair_of_rules_gives_the_same_error(owner):
-    rows = [USUAL | row for some in REFUSED.values() for row in some] + breaking_rules()
+    rows = [USUAL | row for some in INVALID_ROWS.values() for row in some] + rule_violations()
     rows += [USUAL | {"destination": "ep.a", "tenant": "acme"}, USUAL | {"priority": 70_000}, USUAL | {"topic": None}]
 
     errors = [same_outcome(owner, row) for row in rows]
 
-    assert {each[1] for each in errors} == {*REFUSED, RESERVED, None}
+    assert {each[1] for each in errors} == {*INVALID_ROWS, RESERVED, None}
 
 
 def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):

@@ -11,9 +11,9 @@ from psycopg import errors, sql
 from relay.database.connection.pool import Database
 from relay.timers.firing import TimerLoop
 from tests.integration.schema.tenants import until_blocked
-from tests.support.databases import copy_of
+from tests.support.databases import temporary_database
+from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import connected, insert, subscribe
-from tests.support.table import Connection, column, rows, value
 
 FIRE = "SELECT fired, set_aside FROM outbox.fire_due_timers()"
 NAMES = "SELECT name FROM outbox.timer ORDER BY name"
@@ -63,7 +63,7 @@ async def own(copy):
 @pytest.fixture
 async def copy(postgres, template):
     """A database whose schema the test may change."""
-    async with copy_of(postgres, template, "timers") as dsn:
+    async with temporary_database(postgres, template, "timers") as dsn:
         yield dsn
 
 

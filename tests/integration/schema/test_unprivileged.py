@@ -8,7 +8,7 @@ from relay.database.connection.pooler_detection import is_shared
 from relay.database.schema.endpoints import set_up_endpoints
 from relay.database.schema.migrator import MigrationConnection
 from relay.errors import DatabaseUnavailableError, SchemaError
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 def migrator(connection: Connection) -> MigrationConnection:

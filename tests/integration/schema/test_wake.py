@@ -4,8 +4,8 @@ import pytest
 from psycopg import errors
 
 from relay.model.fleet import HEARTBEAT_TTL_S
+from tests.support.queries import Connection, rows
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, rows
 
 IDLE = "SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint)"
 EXPIRED = f"SELECT setval('outbox.idle', (date_part('epoch', clock_timestamp()) - {HEARTBEAT_TTL_S + 1})::bigint)"

@@ -16,7 +16,7 @@ from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from tests.support.table import column
+from tests.support.queries import column
 
 RUN_AT = "2200-01-01 00:00:00+00"
 # Jobs 1 to 4 belong to the entity `e`. Even ids go to the destination `a`, and odd ids to `b`. Job 4 is urgent.

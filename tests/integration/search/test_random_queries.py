@@ -16,9 +16,9 @@ from relay.database.schema.migrate import migrate
 from tests.integration.cli.jobs import DEAD_ENTITY_INDEX, ENTITY_INDEX
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
-from tests.support.majors import binaries
+from tests.support.environment import OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.surroundings import OPTIONS, new_sandbox
+from tests.support.postgres_versions import binaries
 from tests.support.web.dashboard import TOKENS, site
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("postgresql-15")]  # the embedded server has no ICU

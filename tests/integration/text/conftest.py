@@ -12,15 +12,15 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints.catalog import sync_catalog
 from relay.web.admin.guard import COOKIE
-from tests.integration.text.world import POLICY, World
-from tests.support.beats import beating
+from tests.integration.text.environment import POLICY, TextEnvironment
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.postgres import Postgres
 from tests.support.web import dashboard, portal
 from tests.support.web.seed import seed
 
 
 @pytest.fixture(scope="session")
-async def world(postgres: Postgres) -> AsyncIterator[World]:
+async def world(postgres: Postgres) -> AsyncIterator[TextEnvironment]:
     """Nothing is emptied between the tests, so later pages show what earlier requests have stored."""
     with psycopg.connect(postgres.dsn(), autocommit=True) as server:
         server.execute("CREATE DATABASE of_text TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
@@ -30,9 +30,9 @@ async def world(postgres: Postgres) -> AsyncIterator[World]:
         await psycopg.AsyncConnection.connect(dsn, autocommit=True, client_encoding="utf8") as connection,
         Database(dsn, name="test") as database,
         dashboard.site(dsn, endpoints=POLICY) as site,
-        site.program(dashboard.TOKENS["admin"]) as admin,
+        site.api_client(dashboard.TOKENS["admin"]) as admin,
         portal.site(scope := TenantScope(database, POLICY, "acme", "Ada")) as customers,
-        beating(dsn),
+        keep_replicas_alive(dsn),
     ):
         await seed(connection)
         await sync_catalog(database, POLICY, generation=0, actor="test")
@@ -44,4 +44,4 @@ async def world(postgres: Postgres) -> AsyncIterator[World]:
             closed.bind(("127.0.0.1", 0))
             url = f"http://127.0.0.1:{closed.getsockname()[1]}/"
             site.destinations.update({name: replace(each, url=url) for name, each in site.destinations.items()})
-            yield World(dsn, connection, scope, url, site, admin, cookie, form_token, customers)
+            yield TextEnvironment(dsn, connection, scope, url, site, admin, cookie, form_token, customers)

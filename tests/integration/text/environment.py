@@ -6,14 +6,14 @@ import httpx
 
 from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.policy import policy
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web import dashboard, portal
 
 POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
 
 
 @dataclass(frozen=True)
-class World:
+class TextEnvironment:
     """`admin` has a session and the bearer token. `url` leads to a port of this process that refuses connections."""
 
     dsn: str

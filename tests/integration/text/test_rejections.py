@@ -11,11 +11,11 @@ import pytest
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
-from tests.integration.text.world import World
+from tests.integration.text.environment import TextEnvironment
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.endpoints.rows import added
+from tests.support.endpoints.rows import create_endpoint
 from tests.support.installation import Installation
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in
 from tests.support.web.portal import text
 
@@ -23,7 +23,7 @@ REFUSAL = "the character ’ (U+2019) is not in the database's encoding; replace
 
 
 @pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, world: World) -> AsyncIterator[Installation]:
+async def installation(sandbox: Sandbox, tmp_path: Path, world: TextEnvironment) -> AsyncIterator[Installation]:
     installation = Installation(sandbox, tmp_path, world.dsn)
     installation.environment |= {"ENDPOINT_KEY": KEY}
     installation.configure({}, endpoints=SECTION)
@@ -31,7 +31,7 @@ async def installation(sandbox: Sandbox, tmp_path: Path, world: World) -> AsyncI
     await installation.close()
 
 
-async def test_the_portal_marks_the_field_and_keeps_the_form(world: World) -> None:
+async def test_the_portal_marks_the_field_and_keeps_the_form(world: TextEnvironment) -> None:
     customer = await world.portal.enter("marked")
     answer = await customer.post("/endpoints/new", {"url": world.url, "topics": "*", "description": "Ada’s shop"})
     assert answer.status_code == 400
@@ -40,33 +40,33 @@ async def test_the_portal_marks_the_field_and_keeps_the_form(world: World) -> No
 
 
 @pytest.mark.parametrize("field", ["description", "idempotency_key", "why", "by"])
-async def test_the_api_names_the_field_and_adds_nothing(world: World, field: str) -> None:
+async def test_the_api_names_the_field_and_adds_nothing(world: TextEnvironment, field: str) -> None:
     answer = await world.admin.post("/admin/api/v1/tenants/named/endpoints", json={"url": world.url, field: "Ada’s"})
     assert (answer.status_code, answer.json()) == (400, {"error": f"{field}: {REFUSAL}", "field": field})
     assert await rows(world.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'named'") == []
 
 
 @pytest.mark.parametrize("path", ["$.a == $x", "$" + ".a" * 20_000], ids=["variable", "deep"])
-async def test_a_path_that_cannot_be_evaluated_is_refused(world: World, path: str) -> None:
+async def test_a_path_that_cannot_be_evaluated_is_refused(world: TextEnvironment, path: str) -> None:
     answer = await world.admin.get("/admin/api/v1/jobs", params={"since": "1d", "payload": path})
     assert answer.status_code == 400
     assert answer.json()["error"].startswith("payload: ")
 
 
 @pytest.mark.parametrize(("name", "time"), [("’", "2021-02-01 00:00:00"), ("a", "2021-02-29 00:00:00")])
-async def test_a_cursor_that_was_edited_is_refused(world: World, name: str, time: str) -> None:
+async def test_a_cursor_that_was_edited_is_refused(world: TextEnvironment, name: str, time: str) -> None:
     cursor = base64.urlsafe_b64encode(json.dumps([1, name, "", 1, False, time]).encode()).decode()
     answer = await world.admin.get("/admin/api/v1/jobs", params={"status": "pending", "cursor": cursor})
     assert (answer.status_code, answer.json()) == (400, {"error": "cursor: invalid pagination cursor"})
 
 
-async def test_text_that_the_encoding_has_is_stored(world: World) -> None:
+async def test_text_that_the_encoding_has_is_stored(world: TextEnvironment) -> None:
     fields = {"url": world.url, "description": "Größe"}
     answer = await world.admin.post("/admin/api/v1/tenants/café/endpoints", json=fields)
     assert answer.json()["endpoint"]["description"] == "Größe"
 
 
-async def test_the_dashboard_names_the_name_of_the_login(world: World) -> None:
+async def test_the_dashboard_names_the_name_of_the_login(world: TextEnvironment) -> None:
     async with world.dashboard.browser() as browser:
         await log_in(browser, TOKENS["admin"], name="O’Neil")
         fields = {FORM_TOKEN: form_token(await browser.get("/admin/operations"))}
@@ -83,10 +83,10 @@ async def test_a_ping_that_cannot_be_recorded_is_not_sent(world, receiver, monke
         assert (answer.status_code, len(receiver.arrivals)) == (code, requests)
 
 
-async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: World) -> None:
+async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: TextEnvironment) -> None:
     written = r'{"path": "$.a", "in": ["\u2019", "\ud800", "\u0000"]}'
     shown = written.replace(r"\u2019", "’")
-    name = await added(replace(world.scope, tenant="escapes"), world.url, filter=written)
+    name = await create_endpoint(replace(world.scope, tenant="escapes"), world.url, filter=written)
     customer = await world.portal.enter("escapes")
     assert shown in await customer.read(f"/endpoints/{name}")
     answer = await customer.post(f"/endpoints/{name}/settings", {"url": world.url, "topics": "*", "filter": shown})
@@ -103,7 +103,7 @@ async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: Worl
     ],
 )
 async def test_a_command_names_the_field(
-    world: World, installation: Installation, arguments: tuple[str, ...], error: str
+    world: TextEnvironment, installation: Installation, arguments: tuple[str, ...], error: str
 ) -> None:
     done = await installation.command(*(world.url if each == "URL" else each for each in arguments))
     assert (done.code, done.error) == (5, f"relay: {error}\n")

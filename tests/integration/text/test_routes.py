@@ -18,8 +18,8 @@ from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
-from tests.integration.text.world import POLICY, World
-from tests.support.endpoints.rows import BLOCKING, added, job
+from tests.integration.text.environment import POLICY, TextEnvironment
+from tests.support.endpoints.rows import BLOCKING, create_endpoint, job
 from tests.support.web import portal
 from tests.support.web.dashboard import TOKENS
 from tests.support.web.routes import all_routes
@@ -133,26 +133,26 @@ async def check(client: httpx.AsyncClient, asked: Asked, kinds: Mapping[str, str
         pytest.fail("\n".join(found))
 
 
-async def owned(world: World, tenant: str) -> tuple[str, int]:
+async def owned(world: TextEnvironment, tenant: str) -> tuple[str, int]:
     """Returns a new endpoint of a new tenant, and its dead job."""
-    name = await added(replace(world.scope, tenant=tenant), world.url)
+    name = await create_endpoint(replace(world.scope, tenant=tenant), world.url)
     return name, await job(world.connection, tenant, BLOCKING, entity_key="order-1")
 
 
 @pytest.mark.parametrize(("method", "path"), ADMIN)
-async def test_no_text_fails_the_dashboard_or_the_api(world: World, method: str, path: str) -> None:
+async def test_no_text_fails_the_dashboard_or_the_api(world: TextEnvironment, method: str, path: str) -> None:
     await check_admin_route(world, method, path, quick=True)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("method", "path"), [route for route in ADMIN if THOROUGH.fullmatch(" ".join(route))])
 async def test_no_oversized_or_malformed_value_fails_the_dashboard_or_the_api(
-    world: World, method: str, path: str
+    world: TextEnvironment, method: str, path: str
 ) -> None:
     await check_admin_route(world, method, path, quick=False)
 
 
-async def check_admin_route(world: World, method: str, path: str, *, quick: bool) -> None:
+async def check_admin_route(world: TextEnvironment, method: str, path: str, *, quick: bool) -> None:
     tenant = f"{method} {path} {quick}"
     name, job_id = await owned(world, tenant)
     is_api = path.startswith("/admin/api/")
@@ -168,7 +168,7 @@ async def check_admin_route(world: World, method: str, path: str, *, quick: bool
         fields if is_api or method == "GET" else {**fields, FORM_TOKEN: world.form_token, "token": TOKENS["admin"]},
         as_json,
     )
-    async with world.dashboard.program(TOKENS["admin"]) as client:
+    async with world.dashboard.api_client(TOKENS["admin"]) as client:
         # The cookie is a header, so that a login or a logout does not change it.
         client.headers.update({"Origin": world.dashboard.origin, "Cookie": world.cookie})
         await check(client, asked, kinds, quick=quick)
@@ -178,7 +178,7 @@ async def check_admin_route(world: World, method: str, path: str, *, quick: bool
 
 
 @pytest.mark.parametrize(("method", "path"), PORTAL)
-async def test_no_text_fails_the_portal(world: World, method: str, path: str) -> None:
+async def test_no_text_fails_the_portal(world: TextEnvironment, method: str, path: str) -> None:
     tenant = f"{method} {path}"
     name, job_id = await owned(world, tenant)
     customer = await world.portal.enter(tenant)
@@ -198,7 +198,7 @@ async def test_no_text_fails_the_portal(world: World, method: str, path: str) ->
 @pytest.mark.parametrize(
     "value", [b"http://[", b"[", b"Bearer \xff\xfe", b"relay_session=\xe9.\xe9; portal_session=\xe9"]
 )
-async def test_no_header_fails_a_request(world: World, header: str, value: bytes) -> None:
+async def test_no_header_fails_a_request(world: TextEnvironment, header: str, value: bytes) -> None:
     home = (await world.portal.enter()).home
     async with world.dashboard.browser() as browser:
         for client, method, path in (

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS, ServedDashboard, log_in, site
 from tests.support.web.seed import Seeded, seed
 

@@ -7,23 +7,23 @@ from jsonschema import Draft202012Validator
 from relay.web.admin.openapi import document
 
 
-def closed(node: Any) -> Any:
+def make_strict(node: Any) -> Any:
     """Returns a part of the document in which objects allow only their properties, and codes only their examples."""
     if isinstance(node, list):
-        return [closed(each) for each in node]
+        return [make_strict(each) for each in node]
     if not isinstance(node, dict):
         return node
-    found = {key: closed(each) for key, each in node.items()}
+    found = {key: make_strict(each) for key, each in node.items()}
     if found.get("type") == "object" and "properties" in found:
         return {"additionalProperties": False, **found}
     return {**found, "enum": found["examples"]} if "examples" in found else found
 
 
 DOCUMENT = document()
-_CLOSED = closed(DOCUMENT["components"])
+_CLOSED = make_strict(DOCUMENT["components"])
 
 
-def conforms(method: str, path: str, status: int, content: Any) -> None:
+def validate_response(method: str, path: str, status: int, content: Any) -> None:
     """Raises ValidationError unless the document describes this response."""
     [template] = [each for each in DOCUMENT["paths"] if _fits(each, path)]
     operation = DOCUMENT["paths"][template][method.lower()]

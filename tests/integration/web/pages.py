@@ -9,11 +9,11 @@ _TAB = re.compile(r'<a href="([^"]+)"[^>]*>(\w+) <span class="count">([^<]+)</sp
 _ROW = re.compile(r'scope="row"><a href="/admin/jobs/(\d+)"')
 
 
-async def listed(browser: httpx.AsyncClient, link: str) -> list[int]:
+async def listed_job_ids(browser: httpx.AsyncClient, link: str) -> list[int]:
     """Returns the ids of the jobs on the page that a link leads to, and on the pages after it."""
     page = (await browser.get(html.unescape(link))).raise_for_status().text
     following = re.search(r'rel="next" href="([^"]+)"', page)
-    return [*map(int, _ROW.findall(page)), *(await listed(browser, following[1]) if following else ())]
+    return [*map(int, _ROW.findall(page)), *(await listed_job_ids(browser, following[1]) if following else ())]
 
 
 async def tabs(browser: httpx.AsyncClient, query: str) -> dict[str, str]:

@@ -8,8 +8,8 @@ import httpx
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-from tests.integration.web.documents import DOCUMENT, conforms
-from tests.support.table import Connection, one
+from tests.integration.web.openapi import DOCUMENT, validate_response
+from tests.support.queries import Connection, one
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 from tests.support.web.routes import API, is_for_endpoints
 from tests.support.web.seed import MARKUP, Seeded, record_traffic
@@ -22,9 +22,9 @@ async def program(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient
     async def validate(answer: httpx.Response) -> None:
         await answer.aread()
         path = answer.request.url.path.removeprefix("/admin/api")
-        conforms(answer.request.method, path, answer.status_code, answer.json())
+        validate_response(answer.request.method, path, answer.status_code, answer.json())
 
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         program.event_hooks["response"] = [validate]
         yield program
 

@@ -9,17 +9,17 @@ import pytest
 from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.integration.web.audit import operations
-from tests.support.table import Connection
+from tests.integration.web.audit import count_audit_entries
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, site
-from tests.support.web.routes import API, EMPTY_BODY, FORMS, LOOK, Asked, all_routes, is_for_endpoints
+from tests.support.web.routes import API, EMPTY_BODY, FORMS, PAGES, RouteCase, all_routes, is_for_endpoints
 from tests.support.web.seed import Seeded
 
 OPEN = [
-    Asked("GET", "/admin/login", "/admin/login", open=True),
-    Asked("POST", "/admin/login", "/admin/login", open=True),
-    Asked("POST", "/admin/logout", "/admin/logout", open=True),
-    Asked("GET", "/admin/static", "/admin/static/app.css", open=True),
+    RouteCase("GET", "/admin/login", "/admin/login", open=True),
+    RouteCase("POST", "/admin/login", "/admin/login", open=True),
+    RouteCase("POST", "/admin/logout", "/admin/logout", open=True),
+    RouteCase("GET", "/admin/static", "/admin/static/app.css", open=True),
 ]
 
 
@@ -37,7 +37,7 @@ def dashboard(shared: ServedDashboard, database: str) -> ServedDashboard:
     return shared
 
 
-def name(asked: Asked) -> str:
+def name(asked: RouteCase) -> str:
     """Returns the id of a test case."""
     return f"{asked.method} {asked.path}"
 
@@ -49,12 +49,12 @@ def test_these_tables_list_exactly_the_existing_routes() -> None:
 
     found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, ProxyAuth())]))
     found = [(method, path) for method, path in found if not is_for_endpoints(path)]
-    assert sorted(found) == sorted((each.method, each.path) for each in (*LOOK, *FORMS, *OPEN, *API))
+    assert sorted(found) == sorted((each.method, each.path) for each in (*PAGES, *FORMS, *OPEN, *API))
 
 
 @pytest.mark.parametrize("asked", API, ids=name)
 async def test_the_api_requires_a_token_with_the_right_role(
-    database: str, seeded: Seeded, connection: Connection, asked: Asked
+    database: str, seeded: Seeded, connection: Connection, asked: RouteCase
 ) -> None:
     assert seeded
     got = {}
@@ -62,10 +62,10 @@ async def test_the_api_requires_a_token_with_the_right_role(
     # The shared dashboard would lock this address out after a few wrong tokens.
     async with site(database) as dashboard:
         for who, token in callers.items():
-            async with dashboard.program(token) as program:
+            async with dashboard.api_client(token) as program:
                 got[who] = (await program.request(asked.method, asked.example)).status_code
             if who != "admin":
-                assert await operations(connection) == 0
+                assert await count_audit_entries(connection) == 0
     allowed = EMPTY_BODY.get(asked.path if asked.method == "POST" else "", 200)
     viewer = 403 if asked.changes else allowed
     assert got == {"nobody": 401, "wrong": 401, "viewer": viewer, "admin": allowed}
@@ -75,14 +75,14 @@ async def test_the_api_ignores_cookies_and_the_pages_ignore_tokens(
     dashboard: ServedDashboard, admin: httpx.AsyncClient
 ) -> None:
     assert (await admin.get("/admin/api/v1/status")).status_code == 401
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         assert (await program.get("/admin/")).status_code == 303
 
 
-@pytest.mark.parametrize("asked", [*LOOK, *FORMS], ids=name)
+@pytest.mark.parametrize("asked", [*PAGES, *FORMS], ids=name)
 async def test_pages_require_a_login_and_changes_the_admin_role(
     anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient, seeded: Seeded,
-    connection: Connection, asked: Asked,
+    connection: Connection, asked: RouteCase,
 ) -> None:  # fmt: skip
     assert seeded
     for stranger in (anybody, viewer):
@@ -93,7 +93,7 @@ async def test_pages_require_a_login_and_changes_the_admin_role(
             assert answer.headers["location"].startswith("/admin/login")
         else:
             assert answer.status_code == (403 if asked.changes else 303 if "?q=" in asked.example else 200)
-    assert await operations(connection) == 0
+    assert await count_audit_entries(connection) == 0
     data = {
         "form_token": form_token(await admin.get("/admin/")),
         "why": "test",
@@ -104,13 +104,13 @@ async def test_pages_require_a_login_and_changes_the_admin_role(
     assert answer.status_code in {200, 303}
     # Nobody subscribes to the topic of the unrouted job, and "Retry now" is a retry and a resume.
     expected = {"/admin/route": 0, "/admin/destinations/{name}/send": 2}.get(asked.path, 1)
-    assert await operations(connection) == (expected if asked in FORMS else 0)
+    assert await count_audit_entries(connection) == (expected if asked in FORMS else 0)
 
 
 @pytest.mark.parametrize("asked", [*FORMS, *OPEN[1:3]], ids=name)
 async def test_a_form_from_another_session_or_site_is_refused(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded,
-    connection: Connection, asked: Asked,
+    connection: Connection, asked: RouteCase,
 ) -> None:  # fmt: skip
     assert seeded
     ours, theirs = form_token(await admin.get("/admin/")), form_token(await viewer.get("/admin/"))
@@ -119,7 +119,7 @@ async def test_a_form_from_another_session_or_site_is_refused(
         data = {"form_token": token, "ids": "1", "why": "test", "token": TOKENS["admin"]}
         answer = await admin.post(asked.example, data=data, headers={"Origin": origin})
         assert (answer.status_code, token, origin) == (403, token, origin)
-    assert await operations(connection) == 0
+    assert await count_audit_entries(connection) == 0
     assert (await admin.get("/admin/")).status_code == 200
 
 
@@ -127,8 +127,8 @@ async def test_every_response_has_the_security_headers(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
-    async with dashboard.program(TOKENS["admin"]) as program:
-        for asked in (*LOOK, *OPEN, *API, Asked("GET", "/admin/nothing", "/admin/nothing")):
+    async with dashboard.api_client(TOKENS["admin"]) as program:
+        for asked in (*PAGES, *OPEN, *API, RouteCase("GET", "/admin/nothing", "/admin/nothing")):
             answer = await (program if asked in API else admin).request(asked.method, asked.example)
             forbids(answer)
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from relay.operator.bulk.dead_letters import BEHIND_CAP
-from tests.support.web.story import record_incident
+from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_beats")
 

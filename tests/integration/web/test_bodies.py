@@ -21,7 +21,7 @@ async def test_only_a_reader_of_payloads_sees_the_body_and_nobody_its_secret(dat
     )
     async with site(database, viewer_payloads=False) as dashboard:
         dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], requests=(FORM,))
-        async with dashboard.program(TOKENS[role]) as program:
+        async with dashboard.api_client(TOKENS[role]) as program:
             job, status = [await program.get(f"/admin/api/v1/{path}") for path in ("jobs/1", "status")]
         async with dashboard.browser() as browser:
             await log_in(browser, TOKENS[role])

@@ -13,8 +13,8 @@ from relay.operator.replay import replays
 from relay.web.admin import service
 from relay.web.admin.bulk_links import bulk_command
 from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
-from tests.integration.web.pages import listed
-from tests.support.table import Connection, column
+from tests.integration.web.pages import listed_job_ids
+from tests.support.queries import Connection, column
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 #: For each filter, a value that matches job 1 of TWO_JOBS but not job 2. The tests fail for a filter without an entry.
@@ -81,7 +81,7 @@ async def offered_jobs(browser: httpx.AsyncClient, path: str) -> set[int]:
     page = await browser.get(path)
     if path.startswith("/admin/route"):
         links = re.findall(r'href="(/admin/jobs\?status=unrouted[^"]*)"', content(page))
-        return {job_id for link in links for job_id in await listed(browser, link)}
+        return {job_id for link in links for job_id in await listed_job_ids(browser, link)}
     ids = {int(each) for each in hidden_fields(page).get("ids", "").split(",") if each}
     is_list = urlsplit(path).path in {"/admin/jobs", "/admin/dead", "/admin/dead/groups"}
     for link in {html.unescape(each) for each in _ACTION.findall(content(page))} if is_list else ():
@@ -217,7 +217,7 @@ async def test_a_filter_that_would_be_ignored_is_rejected(admin: httpx.AsyncClie
 
 async def test_the_api_says_when_the_audit_log_is_cut_off(dashboard: ServedDashboard, connection: Connection) -> None:
     record = "INSERT INTO outbox.operation (actor, verb) SELECT 'Ada', 'pause' FROM generate_series(1, 60)"
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         for more in (False, True):
             await connection.execute(record)
             assert (await program.get("/admin/api/v1/operations")).json()["more"] is more

@@ -5,8 +5,8 @@ import pytest
 from relay.web.admin.access import Role
 from tests.support.samples import ASLEEP
 from tests.support.schema.captured import Shop, shop, shop_dsn
-from tests.support.web.dashboard import TOKENS, log_in, site, site_of
-from tests.support.web.known import Known
+from tests.support.web.dashboard import TOKENS, log_in, multidb_site, site
+from tests.support.web.fake_sleep import FakeSleepSource
 
 __all__ = ["shop", "shop_dsn"]  # fixtures
 
@@ -23,11 +23,11 @@ SELECT outbox.snapshot_lock('"<b>"', 'search', true)
 @pytest.mark.parametrize("name", ["", "north"])
 async def test_both_show_a_capture_and_its_problems_without_waking_its_database(shop: Shop, name: str) -> None:
     shop.admin.execute(CAPTURED)
-    known, within = Known({name: ASLEEP}), name and f"/databases/{name}"
+    known, within = FakeSleepSource({name: ASLEEP}), name and f"/databases/{name}"
     async with (
-        site_of({name: shop.dsn}, sleeper=known.sleeper()) as found,
+        multidb_site({name: shop.dsn}, sleep_view=known.sleep_view()) as found,
         found.browser() as viewer,
-        found.program(TOKENS["viewer"]) as program,
+        found.api_client(TOKENS["viewer"]) as program,
     ):
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get(f"/admin{within}/captures")).text
@@ -54,7 +54,7 @@ async def test_the_reason_of_an_omitted_row_is_part_of_its_payload(shop: Shop, r
     async with (
         site(shop.dsn, viewer_payloads=False) as found,
         found.browser() as browser,
-        found.program(TOKENS[role]) as program,
+        found.api_client(TOKENS[role]) as program,
     ):
         await log_in(browser, TOKENS[role])
         for answer in (await browser.get("/admin/captures"), await program.get("/admin/api/v1/captures")):

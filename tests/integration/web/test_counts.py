@@ -9,8 +9,8 @@ from relay.operator.jobs.search.listing import COUNT_CAP
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.text.counts import pluralize
 from relay.web.admin.service import MAX_DESTINATION_CHOICES
-from tests.integration.web.pages import _ROW, _TAB, listed, tabs
-from tests.support.table import Connection, rows
+from tests.integration.web.pages import _ROW, _TAB, listed_job_ids, tabs
+from tests.support.queries import Connection, rows
 from tests.support.web.seed import Seeded
 
 # The text of such a link begins with its count, or in a headline with "billing has". A link to one job has its id
@@ -40,16 +40,16 @@ async def test_every_count_leads_to_as_many_jobs(
         links = _COUNT.findall((await admin.get(f"/admin{path}")).text)
         assert (path, sorted(int(count) for _, count in links)) == (path, sorted(counts))
         for link, count in set(links):
-            assert (link, len(await listed(admin, link))) == (link, int(count))
+            assert (link, len(await listed_job_ids(admin, link))) == (link, int(count))
 
 
 async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncClient, seeded: Seeded) -> None:  # noqa: ARG001
     page = (await admin.get("/admin/dead/groups")).text
     links = _COUNT.findall(page)
-    assert sum(int(count) for _, count in links) == len(await listed(admin, "/admin/dead")) > 0
+    assert sum(int(count) for _, count in links) == len(await listed_job_ids(admin, "/admin/dead")) > 0
     previews = re.findall(r'href="([^"]+)">Discard<', page)
     for (link, count), preview in zip(links, previews, strict=True):
-        assert len(await listed(admin, link)) == int(count)
+        assert len(await listed_job_ids(admin, link)) == int(count)
         assert f"{pluralize(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
@@ -74,8 +74,11 @@ async def test_retrying_and_scheduled_lead_to_different_jobs(
     page = (await viewer.get("/admin/destinations/billing")).text
     [retrying] = re.findall(r'Retrying</dt><dd>\s*<a href="([^"]+)">1<', page)
     [later] = re.findall(r'Scheduled for later</dt><dd>\s*<a href="([^"]+)">1<', page)
-    assert (await listed(viewer, retrying), await listed(viewer, later)) == ([seeded.backoff], [scheduled])
-    assert await listed(viewer, "/admin/jobs?status=pending&due=later") == [scheduled, seeded.backoff]
+    assert (await listed_job_ids(viewer, retrying), await listed_job_ids(viewer, later)) == (
+        [seeded.backoff],
+        [scheduled],
+    )
+    assert await listed_job_ids(viewer, "/admin/jobs?status=pending&due=later") == [scheduled, seeded.backoff]
     assert (await viewer.get("/admin/jobs?due=soon")).status_code == 400
 
 
@@ -97,7 +100,7 @@ async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
     for query, counts in expected.items():
         found = _TAB.findall((await viewer.get(f"/admin/jobs?{query}")).text)
         assert [int(count) for _, _, count in found] == counts
-        assert [len(await listed(viewer, link)) for link, _, _ in found] == counts
+        assert [len(await listed_job_ids(viewer, link)) for link, _, _ in found] == counts
 
 
 async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
@@ -134,7 +137,7 @@ async def test_an_entity_with_the_characters_of_a_query_leads_to_its_jobs(
     )
     for path in ("/", "/jobs", "/dead", "/jobs/1"):
         [link] = re.findall(r'href="([^"]+)">a&amp;b=#1\+ü</a>', (await viewer.get(f"/admin{path}")).text)
-        assert (path, await listed(viewer, link)) == (path, [1])
+        assert (path, await listed_job_ids(viewer, link)) == (path, [1])
 
 
 async def test_the_list_of_destinations_is_bounded_and_takes_any_other_name(

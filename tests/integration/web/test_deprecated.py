@@ -8,15 +8,15 @@ from jsonschema import Draft202012Validator
 
 from relay.telemetry.counters import Counters
 from relay.web.admin.local import MINUTES, LocalState, Minute
-from tests.integration.web.documents import DOCUMENT
-from tests.support.table import one
+from tests.integration.web.openapi import DOCUMENT
+from tests.support.queries import one
 from tests.support.web.dashboard import TOKENS
 from tests.support.web.seed import record_traffic
 
 
 @pytest.fixture
 async def program(dashboard):
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         program.base_url = f"{dashboard.origin}/admin/api/v1"
         yield program
 
@@ -61,7 +61,7 @@ def test_the_document_marks_the_deprecated_keys():
 @pytest.mark.usefixtures("seeded")
 async def test_minutes_and_success_ratio_count_only_the_answering_replica(program, dashboard, connection):
     await record_traffic(connection)
-    count(dashboard.tally, "billing", delivered=3, failed=1)
+    count(dashboard.counters, "billing", delivered=3, failed=1)
     destinations = (await program.get("/status")).json()["destinations"]
     ratios = {each["status"]["name"]: each["success_ratio"] for each in destinations}
     assert ratios == {"billing": 0.75, "search": None, "shipping": None}

@@ -10,9 +10,9 @@ from relay.operator.timeline import entity, loader
 from relay.web.admin import entity as entity_page
 from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.web.pages import buttons, remedies
-from tests.support.table import column, one
+from tests.support.queries import column, one
 from tests.support.web.dashboard import TOKENS, form_token
-from tests.support.web.story import TRACE_ID, record_incident
+from tests.support.web.incident import TRACE_ID, record_incident
 
 pytestmark = pytest.mark.usefixtures("_beats")
 

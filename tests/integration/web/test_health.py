@@ -31,9 +31,9 @@ from tests.support.cases import long_except
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver, status
-from tests.support.table import Connection
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 from tests.support.waiting import eventually
 
 LOOPS = (
@@ -67,7 +67,7 @@ class Embedded:
     """A replica in the test process, and its HTTP server."""
 
     replica: Replica
-    web: Web
+    web: ReplicaClient
 
     def loop(self, name: str) -> Loop:
         """The loop that the probes call so."""
@@ -101,7 +101,7 @@ async def embedded(database: str, tmp_path: Path) -> AsyncIterator[Embedded]:
         stack.callback(asyncio.get_running_loop().remove_signal_handler, signal.SIGHUP)
         routes = health.routes(health.Health(replica, stall_s=STALL_S))
         port = await stack.enter_async_context(serve(routes, host="127.0.0.1", port=0))
-        yield Embedded(replica, Web(port))
+        yield Embedded(replica, ReplicaClient(port))
 
 
 @pytest.fixture
@@ -120,52 +120,52 @@ async def test_a_starting_replica_is_alive_but_not_ready(embedded: Embedded) -> 
 
 
 async def test_a_replica_without_destinations_is_not_ready(running: Embedded) -> None:
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
     running.replica.configure(load(None, {"RELAY_DATABASE_DSN": "postgresql://nowhere/none"}), ())
-    text = await running.web.answers("/readyz", 503)
+    text = await running.web.wait_for_response("/readyz", 503)
     assert text == "no destination is configured: pass the file with --config or RELAY_CONFIG\n"
 
 
 async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, connection: Connection) -> None:
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
     await connection.execute("ALTER TABLE outbox.sample RENAME TO elsewhere")
-    text = await running.web.answers("/readyz", 503, text="part of the database schema is missing")
+    text = await running.web.wait_for_response("/readyz", 503, text="part of the database schema is missing")
     assert "(reported by sample)" in text
     await connection.execute("ALTER TABLE outbox.elsewhere RENAME TO sample")
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
 
 
 @pytest.mark.parametrize("name", long_except(LOOPS, "claim", "beat"))
 async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedded, name: str) -> None:
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
     assert tuple(each.name for each in running.replica.loops) == LOOPS
     running.stall(name)
-    assert await running.web.answers("/readyz", 503, text=f"loop {name} has made no progress for")
-    assert await running.web.answers("/livez", 503, text=f"loop {name} has been stuck for")
+    assert await running.web.wait_for_response("/readyz", 503, text=f"loop {name} has made no progress for")
+    assert await running.web.wait_for_response("/livez", 503, text=f"loop {name} has been stuck for")
     assert (await running.web.get("/startupz"))[0] == 200
 
 
 async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
     running: Embedded,
 ) -> None:
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
     for name in LOOPS:
         # These loops need no database.
         if name not in {"reload", "glance"}:
             running.stall(name)
-    await running.web.answers("/readyz", 503, text="loop sample has made no progress")
+    await running.web.wait_for_response("/readyz", 503, text="loop sample has made no progress")
     stuck = running.loop("claim")
     await eventually(lambda: stuck.step_overdue_s >= 2.5 * STALL_S, within_s=30)
     assert await running.web.get("/livez") == (200, "ok\n")
 
 
 async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -> None:
-    await running.web.answers("/readyz", 200)
+    await running.web.wait_for_response("/readyz", 200)
     renew = running.loop("renew")  # sleeps for a third of a lease, 20 s
     await eventually(lambda: renew.last_success_s <= time.monotonic() - 1.5 * STALL_S, within_s=30)
     assert renew.success_overdue_s == 0
     # On a busy machine another loop may be late for a moment. The wait ends before the next renewal.
-    assert await running.web.answers("/readyz", 200, timeout_s=15) == "ok\n"
+    assert await running.web.wait_for_response("/readyz", 200, timeout_s=15) == "ok\n"
 
 
 @pytest.fixture
@@ -178,13 +178,13 @@ async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> Async
 
 
 @pytest.fixture
-def web(installation: Installation) -> Web:
+def web(installation: Installation) -> ReplicaClient:
     """A client of the replica's HTTP server."""
-    return Web(int(installation.environment["RELAY_WEB_PORT"]))
+    return ReplicaClient(int(installation.environment["RELAY_WEB_PORT"]))
 
 
 async def test_unreachable_receivers_leave_the_replica_ready(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     receiver.answer = status(500)
     installation.configure({"shop": {"url": receiver.url()}, "gone": {"url": f"http://127.0.0.1:{free_port()}/"}})
@@ -194,7 +194,7 @@ async def test_unreachable_receivers_leave_the_replica_ready(
     )
     await installation.start()
     down = [("shop", "status"), ("gone", "connect")]
-    await web.scraped(
+    await web.wait_for_scrape(
         lambda s: all(s.value("relay_attempts_failed_total", destination=d, error_class=c) >= 10 for d, c in down)
     )
     for path in ("/startupz", "/readyz", "/livez"):
@@ -202,40 +202,40 @@ async def test_unreachable_receivers_leave_the_replica_ready(
 
 
 async def test_without_its_database_a_replica_is_alive_but_not_ready(
-    installation: Installation, web: Web, receiver: Receiver, postgres: Postgres
+    installation: Installation, web: ReplicaClient, receiver: Receiver, postgres: Postgres
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.start()
-    await web.answers("/readyz", 200)
+    await web.wait_for_response("/readyz", 200)
     await asyncio.to_thread(postgres.stop)
     try:
-        await web.answers("/readyz", 503, text="the database is unreachable (reported by ")
+        await web.wait_for_response("/readyz", 503, text="the database is unreachable (reported by ")
         assert await web.get("/livez") == (200, "ok\n")
         assert await web.get("/startupz") == (200, "ok\n")
     finally:
         await asyncio.to_thread(postgres.start)
-    await web.answers("/readyz", 200, timeout_s=60)
+    await web.wait_for_response("/readyz", 200, timeout_s=60)
 
 
 async def test_an_incompatible_schema_makes_the_replica_unready(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.start()
-    await web.answers("/readyz", 200)
+    await web.wait_for_response("/readyz", 200)
     await connection.execute(
         "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES (99, '0099_x', 'x', false)"
     )
     try:
-        await web.answers("/readyz", 503, text="0099_x")
+        await web.wait_for_response("/readyz", 503, text="0099_x")
         assert await web.get("/livez") == (200, "ok\n")
     finally:
         await connection.execute("DELETE FROM outbox.migration WHERE version = 99")
-    await web.answers("/readyz", 200)
+    await web.wait_for_response("/readyz", 200)
 
 
 async def test_a_stopping_replica_is_alive_but_not_ready(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
 
@@ -249,7 +249,7 @@ async def test_a_stopping_replica_is_alive_but_not_ready(
     replica = await installation.start()
     await receiver.wait_arrived(1)
     replica.signal(signal.SIGTERM)
-    await web.answers("/readyz", 503, text="stopping: finishing the requests in flight")
+    await web.wait_for_response("/readyz", 503, text="stopping: finishing the requests in flight")
     assert await web.get("/livez") == (200, "ok\n")
     answering.set()
     assert await replica.ended() == 0
@@ -258,12 +258,12 @@ async def test_a_stopping_replica_is_alive_but_not_ready(
 async def test_the_server_installs_no_signal_handler() -> None:
     ours = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
     async with serve([], host="127.0.0.1", port=0) as port:
-        assert (await Web(port).get("/"))[0] == 404
+        assert (await ReplicaClient(port).get("/"))[0] == 404
         assert {number: signal.getsignal(number) for number in ours} == ours
 
 
 async def test_a_signal_ends_a_replica_that_waits_for_the_database(
-    installation: Installation, web: Web, receiver: Receiver
+    installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         dsn = f"postgresql://nobody@127.0.0.1:{silent.getsockname()[1]}/nowhere"
@@ -275,7 +275,7 @@ async def test_a_signal_ends_a_replica_that_waits_for_the_database(
 
 
 async def test_the_replica_handles_signals_while_the_server_runs(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     async def never(_arrival: Arrival) -> http.Response:
         await asyncio.Event().wait()
@@ -289,13 +289,13 @@ async def test_the_replica_handles_signals_while_the_server_runs(
     assert (await web.get("/livez"))[0] == 200
     replica.signal(signal.SIGINT)
     await replica.event("stopping", signal="SIGINT", at_once=False)
-    await replica.cut_off(signal.SIGINT)
+    await replica.force_stop(signal.SIGINT)
     assert await replica.ended() == 0
     assert replica.logged("replica_stopped")
 
 
 async def test_a_port_in_use_stops_the_start_with_a_message(
-    installation: Installation, web: Web, receiver: Receiver
+    installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     with socket.create_server(("127.0.0.1", web.port)):

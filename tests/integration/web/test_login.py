@@ -51,7 +51,7 @@ async def test_the_login_replaces_the_session(anybody: httpx.AsyncClient) -> Non
 async def test_ten_wrong_tokens_block_every_token_from_that_address(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient
 ) -> None:
-    async with dashboard.program("wrong") as stranger, dashboard.program(TOKENS["admin"]) as friend:
+    async with dashboard.api_client("wrong") as stranger, dashboard.api_client(TOKENS["admin"]) as friend:
         answers = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(MAX_AUTH_FAILURES + 1)]
         assert answers == [401] * MAX_AUTH_FAILURES + [429]
         refused = await friend.get("/admin/api/v1/status")
@@ -64,7 +64,7 @@ async def test_ten_wrong_tokens_block_every_token_from_that_address(
 
 
 async def test_x_forwarded_for_does_not_change_the_address(dashboard: ServedDashboard) -> None:
-    async with dashboard.program("wrong") as stranger:
+    async with dashboard.api_client("wrong") as stranger:
         answers = [
             (await stranger.get("/admin/api/v1/status", headers={"X-Forwarded-For": f"192.0.2.{number}"})).status_code
             for number in range(MAX_AUTH_FAILURES + 1)

@@ -9,9 +9,9 @@ import pytest
 
 from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.engine.fleets import disagree
+from tests.support.engine.fleets import add_mismatched_replicas
+from tests.support.queries import Connection, one
 from tests.support.receiver import Receiver, status
-from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, site
 from tests.support.web.seed import Seeded, record_traffic
 
@@ -260,7 +260,7 @@ async def test_an_unreachable_database_is_a_503_and_not_a_crash(
     monkeypatch: pytest.MonkeyPatch,
     failure: str,
 ) -> None:
-    async with site(database) as found, found.program(TOKENS["viewer"]) as program:
+    async with site(database) as found, found.api_client(TOKENS["viewer"]) as program:
         assert (await program.get("/admin/api/v1/operations")).status_code == 200
         monkeypatch.setattr(found.connections, "_transaction_timeout_s", 1.0)
         cursor = await connection.execute(
@@ -351,7 +351,7 @@ async def test_a_test_delivery_is_explained(
 async def test_replicas_that_disagree_need_attention(admin: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     assert "different URLs" not in (await admin.get("/admin/")).text
-    await disagree(connection, "billing")
+    await add_mismatched_replicas(connection, "billing")
     assert "Replicas have had different URLs" in (await admin.get("/admin/")).text
 
 

@@ -3,14 +3,14 @@
 import httpx
 
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.table import Connection, one
+from tests.support.queries import Connection, one
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 
 PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
 
 
 async def test_the_api_replaces_a_pause(dashboard: ServedDashboard, connection: Connection) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         answers = [
             await program.post("/admin/api/v1/destinations/billing/pause", json=body)
             for body in ({"for": "2h"}, {"why": "incident"}, {"why": "incident"})

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
-from tests.support.web.story import record_incident
+from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_beats")
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
-from tests.support.web.routes import FORMS, LOOK
+from tests.support.web.routes import FORMS, PAGES
 
 BASE = "/tools/relay"
 # A proxy passes the path on, or replaces it.
@@ -32,7 +32,7 @@ async def admin(dashboard):
 async def test_every_link_and_redirect_stays_below_the_path(admin, arrives):
     data = {"form_token": form_token(await admin.get(f"{arrives}/")), "why": "test"}
     targets = set()
-    for asked in (*LOOK, *FORMS):
+    for asked in (*PAGES, *FORMS):
         form = {**data, "ids": asked.ids, "destination": asked.destination} if asked in FORMS else None
         answer = await admin.request(asked.method, asked.example.replace("/admin", arrives, 1), data=form)
         assert answer.status_code in {200, 303, 409}, asked
@@ -77,7 +77,7 @@ async def test_the_cookie_of_a_dashboard_at_a_parent_path_is_ignored(admin):
 
 @arrivals
 async def test_the_api_answers_in_json_and_its_document_names_the_path(dashboard, arrives):
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         assert (await program.get(f"{arrives}/api/openapi.json")).json()["servers"] == [{"url": f"{BASE}/api"}]
         assert (await program.get(f"{arrives}/api/v1/nothing")).json() == {"error": "Not Found"}
 

@@ -3,8 +3,8 @@
 import httpx
 import pytest
 
-from tests.integration.web.documents import conforms
-from tests.support.table import Connection
+from tests.integration.web.openapi import validate_response
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 DAY = {"destination": "billing", "since": "2026-01-02", "until": "2026-01-02"}
@@ -23,17 +23,17 @@ async def jobs_of_two_days(connection: Connection) -> None:
 
 
 async def test_the_api_includes_the_day_and_returns_the_range(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         dead = (await program.get("/admin/api/v1/dead", params=DAY)).json()
         jobs = (await program.get("/admin/api/v1/jobs", params=DAY)).json()
         plan = (await program.post("/admin/api/v1/replays", json={**DAY, "dry_run": True})).json()["plan"]
     assert (len(dead["letters"]), len(jobs["jobs"]), plan["jobs"]) == (1, 2, 1)
     assert dead["range"] == jobs["range"] == plan["range"] == RANGE
-    conforms("GET", "/v1/dead", 200, dead)
+    validate_response("GET", "/v1/dead", 200, dead)
 
 
 async def test_a_change_refuses_a_range_that_it_would_ignore(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         answer = await program.post("/admin/api/v1/dead/redrive", json=DAY)
     assert answer.status_code == 400
     assert answer.json()["error"].startswith("since, until: not a field of this route")

@@ -8,7 +8,7 @@ from relay.text.commands import shell_quote
 from relay.text.messages import InlineCode
 from relay.web.admin.remedies import Action, advice_parts, remedy_actions
 from tests.integration.web.pages import buttons, remedies
-from tests.support.table import Connection, one
+from tests.support.queries import Connection, one
 from tests.support.web.seed import Seeded
 
 

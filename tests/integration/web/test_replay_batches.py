@@ -7,7 +7,7 @@ import pytest
 
 from relay.operator.replay import replays
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.table import column
+from tests.support.queries import column
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 JOBS = """

@@ -2,8 +2,8 @@
 
 from tests.support.installation import Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, until
 from tests.support.web import server as web
 from tests.support.web.dashboard import TOKENS, log_in
 

@@ -8,7 +8,7 @@ import pytest
 from relay.operator.bulk import route
 from relay.web.admin import service
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.table import column
+from tests.support.queries import column
 from tests.support.web.dashboard import form_token
 
 # The jobs 1 and 5 belong to one entity, and a request examines two jobs.

@@ -8,7 +8,7 @@ import pytest
 from relay.model.destination import RequestTemplate
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.table import Connection, value
+from tests.support.queries import Connection, value
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 
 BY = 'Superseded by <a href="/admin/jobs/7">job 7</a>'
@@ -40,7 +40,7 @@ async def test_the_pages_name_the_rule_and_the_successor(dashboard: ServedDashbo
 
 
 async def test_the_api_lists_jobs_by_their_rule(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         [job] = (await program.get("/admin/api/v1/jobs?discard_reason=superseded")).json()["jobs"]
         assert (await program.get("/admin/api/v1/jobs?discard_reason=late")).status_code == 400
     assert (job["id"], job["discard_reason"], job["superseded_by"]) == (1, "superseded", 7)

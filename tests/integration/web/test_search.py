@@ -6,8 +6,8 @@ import httpx
 import pytest
 
 from relay.operator.jobs.search import keys, listing
-from tests.integration.web.pages import listed
-from tests.support.table import Connection
+from tests.integration.web.pages import listed_job_ids
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS
 
 # The jobs 1 to 4 of order 42 are followed by 50 others, and by one more of it.
@@ -42,11 +42,11 @@ async def test_the_first_page_of_an_entity_has_its_older_open_jobs_apart(viewer:
 
 async def test_find_leads_to_the_search_for_an_entity_that_only_the_history_has(viewer: httpx.AsyncClient) -> None:
     found = await viewer.get("/admin/jobs?q=order-105")
-    assert await listed(viewer, found.headers["location"]) == [5]
+    assert await listed_job_ids(viewer, found.headers["location"]) == [5]
 
 
 async def test_a_list_by_key_goes_on_through_the_history(viewer: httpx.AsyncClient) -> None:
-    assert await listed(viewer, "/admin/jobs?key=key-30") == [30]
+    assert await listed_job_ids(viewer, "/admin/jobs?key=key-30") == [30]
 
 
 @pytest.mark.parametrize(("path", "text"), [("/dead", "3"), ("/jobs/2", "3")])
@@ -54,14 +54,14 @@ async def test_the_link_to_the_jobs_behind_one_leads_also_to_those_that_no_claim
     viewer: httpx.AsyncClient, path: str, text: str
 ) -> None:
     [link] = re.findall(rf'href="([^"]+entity=order-42[^"]*)">{text}\b', (await viewer.get(f"/admin{path}")).text)
-    assert await listed(viewer, link) == [3, 4, 55]
+    assert await listed_job_ids(viewer, link) == [3, 4, 55]
 
 
 async def test_the_timeline_of_a_waiting_entity_has_also_the_jobs_that_no_claim_has_blocked(
     viewer: httpx.AsyncClient,
 ) -> None:
     [link] = re.findall(r'href="([^"]+/entity\?key=order-42[^"]*)"', (await viewer.get("/admin/")).text)
-    assert {2, 3, 4, 55} <= {*await listed(viewer, link)}
+    assert {2, 3, 4, 55} <= {*await listed_job_ids(viewer, link)}
 
 
 async def pages_of(viewer: httpx.AsyncClient, query: str) -> list[dict]:
@@ -144,7 +144,7 @@ async def test_find_says_that_older_jobs_can_have_the_same_key(
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (2, 30)")
     page = await viewer.get("/admin/jobs?q=k", follow_redirects=True)
     [link] = re.findall(r'href="([^"]+)">Search all jobs', page.text)
-    assert (page.url.path, await listed(viewer, link)) == ("/admin/jobs/2", [30, 2])
+    assert (page.url.path, await listed_job_ids(viewer, link)) == ("/admin/jobs/2", [30, 2])
 
 
 async def test_find_offers_both_the_job_with_an_id_and_the_job_with_that_key(

@@ -9,7 +9,7 @@ import pytest
 from relay.operator.bulk import batches
 from relay.operator.jobs.search import executor, listing
 from relay.web.admin import service
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS
 
 # The last of 20 dead letters, and the last of 20 pending jobs, have the topic `rare`.

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.support.table import value
+from tests.support.queries import value
 from tests.support.web.dashboard import TOKENS, log_in, site
 from tests.support.web.seed import TRACE_ID
 

@@ -10,7 +10,7 @@ from relay.database.connection.pool import Database
 from relay.operator.status.traffic import PERIODS, Step, TrafficHistory, load_traffic_history
 from relay.web.admin import chart
 from tests.support.engine.plan import Mode, Planner, buffers
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 

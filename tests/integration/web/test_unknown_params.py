@@ -2,11 +2,11 @@
 
 import httpx
 
-from tests.integration.web.audit import operations
-from tests.integration.web.documents import DOCUMENT
-from tests.support.table import Connection, one
+from tests.integration.web.audit import count_audit_entries
+from tests.integration.web.openapi import DOCUMENT
+from tests.support.queries import Connection, one
 from tests.support.web.dashboard import TOKENS, ServedDashboard
-from tests.support.web.routes import API, EMPTY_BODY, LOOK
+from tests.support.web.routes import API, EMPTY_BODY, PAGES
 from tests.support.web.seed import Seeded
 
 FOREIGN = "_=1&cb=2&t=3&nocache&timestamp=4&nonce=5&utm_source=chat"
@@ -20,9 +20,9 @@ async def test_a_cache_buster_is_accepted_everywhere(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
-    for asked in LOOK:
+    for asked in PAGES:
         assert (await admin.get(with_query(asked.example, "_=1&_=2"))).status_code in {200, 303}, asked
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         for asked in API:
             answer = await program.request(asked.method, with_query(asked.example, "_=1"))
             wanted = EMPTY_BODY.get(asked.path, 200) if asked.changes else 200
@@ -33,14 +33,14 @@ async def test_a_read_ignores_unknown_parameters(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
-    async with dashboard.program(TOKENS["viewer"]) as program:
-        for client, routes in ((viewer, LOOK), (program, API)):
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
+        for client, routes in ((viewer, PAGES), (program, API)):
             for asked in (each for each in routes if not each.changes):
                 assert (await client.get(with_query(asked.example, FOREIGN))).status_code in {200, 303}, asked
 
 
 async def test_the_last_of_a_repeated_parameter_counts_in_a_read(dashboard: ServedDashboard, seeded: Seeded) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         page = (await program.get("/admin/api/v1/dead?limit=1&limit=3")).json()
     assert [letter["id"] for letter in page["letters"]] == seeded.heads
 
@@ -53,7 +53,7 @@ async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: S
         if each["in"] == "query"
     ]
     assert ("/v1/dead", "destination") in documented
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path, name in documented:
             for typed in (f"{name}s", name.upper(), name[:-1]):
                 answer = await program.get(f"/admin/api{path}", params={typed: "a"})
@@ -61,13 +61,13 @@ async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: S
 
 
 async def test_a_negated_filter_is_not_corrected_to_its_opposite(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         answer = await program.get("/admin/api/v1/dead?destination_not=billing")
     assert (answer.status_code, "did you mean" in answer.text) == (400, False)
 
 
 async def test_very_many_parameters_are_refused(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         answer = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
     assert (answer.status_code, answer.json()) == (400, {"error": "more than 100 parameters"})
 
@@ -78,7 +78,7 @@ async def test_a_change_of_named_things_ignores_unknown_parameters(
     job = seeded.loose[0]
     preview = await admin.get(f"/admin/dead/discard?id={job}&destination=billing&{FOREIGN}")
     assert "1 job would be discarded" in preview.text
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         discarded = await program.post(f"/admin/api/v1/dead/discard?{FOREIGN}", json={"ids": [job]})
         paused = await program.post(f"/admin/api/v1/destinations/billing/pause?why=test&{FOREIGN}")
     assert (discarded.json()["changed"], paused.json()["changed"]) == (1, True)
@@ -88,7 +88,7 @@ async def test_a_change_of_named_things_ignores_unknown_parameters(
 async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
     dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         for path, body, says in (
             ("dead/discard?dry_run=true", {"ids": seeded.heads}, "dry_run; dry_run belongs in the JSON body"),
             (f"jobs/{seeded.waits}/cancel?dryRun=1", {}, "dryRun; dry_run belongs in the JSON body"),
@@ -100,7 +100,7 @@ async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
         ):
             answer = await program.post(f"/admin/api/v1/{path}", json=body)
             assert (answer.status_code, answer.json()) == (400, {"error": f"unknown parameter: {says}"})
-    assert await operations(connection) == 0
+    assert await count_audit_entries(connection) == 0
 
 
 async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: httpx.AsyncClient) -> None:
@@ -118,7 +118,7 @@ async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: http
 
 
 async def test_a_filter_may_have_its_name_in_the_response(dashboard: ServedDashboard, seeded: Seeded) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
 
         async def get(path, **query):
             return (await program.get(f"/admin/api/v1/{path}", params=query)).raise_for_status().json()
@@ -132,13 +132,13 @@ async def test_a_filter_may_have_its_name_in_the_response(dashboard: ServedDashb
 
 
 async def test_an_idempotency_key_is_never_taken_for_an_id(dashboard: ServedDashboard, seeded: Seeded) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         page = await program.get("/admin/api/v1/jobs", params={"idempotency_key": seeded.heads[0]})
     assert page.json()["jobs"] == []
 
 
 async def test_a_list_refuses_what_looks_like_a_filter(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path in (
             *("jobs?id=1", "jobs?ids=1", "jobs?job_id=1", "jobs?createdAt=1", "jobs?endpoint=a", "jobs?attempts=1"),
             *("jobs?idempotencyKey=a", "jobs?tenant_id=a", "jobs?status__in=dead", "jobs?filter[topic]=a"),
@@ -154,7 +154,7 @@ async def test_a_list_refuses_what_looks_like_a_filter(dashboard: ServedDashboar
 
 
 async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(TOKENS["viewer"]) as program:
+    async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path in ("dead?status=dead", "jobs?id=", "jobs?api_key=a&request_id=1&uid=2", "replays?limit=5"):
             assert (await program.get(f"/admin/api/v1/{path}")).status_code == 200, path
 
@@ -162,7 +162,7 @@ async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: Se
 async def test_a_change_refuses_a_field_that_was_meant_to_limit_it(
     dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         for path, body in (
             ("replays", {"ids": seeded.heads, "destination": "search"}),
             ("route", {"entity": "a"}),
@@ -173,4 +173,4 @@ async def test_a_change_refuses_a_field_that_was_meant_to_limit_it(
         ):
             answer = await program.post(f"/admin/api/v1/{path}", json=body)
             assert (answer.status_code, answer.json()["error"].partition(":")[0]) == (400, next(iter(body))), path
-    assert await operations(connection) == 0
+    assert await count_audit_entries(connection) == 0

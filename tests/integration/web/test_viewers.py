@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from relay.web.admin.access import ProxyAuth
-from tests.support.table import Connection, one
+from tests.support.queries import Connection, one
 from tests.support.web.dashboard import TOKENS, log_in, site
 from tests.support.web.seed import Seeded
 
@@ -16,7 +16,7 @@ async def test_a_viewer_without_payloads_sees_none(database: str, seeded: Seeded
     path, search = f"jobs/{seeded.loose[0]}", "jobs?since=9h&payload=$.a"
     async with site(database, viewer_payloads=False) as found:
         for role, shows in (("viewer", False), ("admin", True)):
-            async with found.program(TOKENS[role]) as program, found.browser() as browser:  # type: ignore[index]
+            async with found.api_client(TOKENS[role]) as program, found.browser() as browser:  # type: ignore[index]
                 await log_in(browser, TOKENS[role])  # type: ignore[index]
                 view = (await program.get(f"/admin/api/v1/{path}")).json()["shown"]
                 assert (view["content"] is not None) == shows
@@ -40,8 +40,8 @@ async def change(program: httpx.AsyncClient, *headers: tuple[str, str]) -> int:
 async def test_a_trusted_proxy_names_the_user(database: str, seeded: Seeded, connection: Connection) -> None:
     assert seeded
     user = ("X-Forwarded-User", "ada <script>x</script>")
-    async with site(database, sign_on=LOCAL) as found:
-        async with found.program(TOKENS["admin"]) as program:
+    async with site(database, proxy_auth=LOCAL) as found:
+        async with found.api_client(TOKENS["admin"]) as program:
             assert await change(program, user) == 200
             assert await one(connection, ACTOR) == ("ada <script>x</script> (admin token, named by the proxy)",)
             # The client's own header in addition to that of the proxy.
@@ -59,7 +59,7 @@ async def test_nobody_else_can_name_the_user(
 ) -> None:
     assert seeded
     forged = [("X-Forwarded-User", "ada"), ("X-Forwarded-For", "10.0.0.1"), ("Forwarded", "for=10.0.0.1")]
-    async with site(database, sign_on=sign_on) as found, found.program(TOKENS["admin"]) as program:
+    async with site(database, proxy_auth=sign_on) as found, found.api_client(TOKENS["admin"]) as program:
         assert await change(program, *forged) == 200
     assert await one(connection, ACTOR) == ("eve (admin token)",)
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from playwright.async_api import Page
 
-from tests.support import npm, outside
+from tests.support import external_tools, npm
 
 #: The windows of a sweep through the dashboard's pages. The short form has the one in which a page overflows first.
 in_each_window = pytest.mark.parametrize(
@@ -17,13 +17,13 @@ in_each_window = pytest.mark.parametrize(
 )
 
 
-def axe() -> str:
+def load_axe() -> str:
     """Returns the axe-core script. Fails if npm cannot install it, since a skipped check proves nothing."""
-    assert outside.find("npm"), "npm is not installed; it is needed to install axe-core"
+    assert external_tools.find("npm"), "npm is not installed; it is needed to install axe-core"
     return (npm.modules("axe", ["axe-core@4"]) / "axe-core" / "axe.min.js").read_text()
 
 
-async def violations(page: Page, rules: str) -> list[Any]:
+async def find_violations(page: Page, rules: str) -> list[Any]:
     """Returns the violations of WCAG 2.2 A and AA and of best practices on a page: the rules, and the elements."""
     await page.evaluate(rules)
     found = await page.evaluate("axe.run(document, {resultTypes: ['violations']})")

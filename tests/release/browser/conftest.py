@@ -7,9 +7,9 @@ from functools import partial
 import pytest
 from playwright.async_api import Browser, async_playwright
 
-from tests.release.browser.axe import axe
-from tests.support.table import Connection
-from tests.support.web.chromium import Open, dashboard_window, launched
+from tests.release.browser.axe import load_axe
+from tests.support.queries import Connection
+from tests.support.web.chromium import OpenWindow, dashboard_window, launch_chromium
 from tests.support.web.dashboard import ServedDashboard, site
 from tests.support.web.seed import Seeded, record_traffic, seed
 
@@ -17,14 +17,14 @@ from tests.support.web.seed import Seeded, record_traffic, seed
 @pytest.fixture(scope="session")
 async def chromium() -> AsyncIterator[Browser]:
     """One browser for all tests; each test opens its own windows."""
-    async with async_playwright() as playwright, launched(playwright.chromium) as browser:
+    async with async_playwright() as playwright, launch_chromium(playwright.chromium) as browser:
         yield browser
 
 
 @pytest.fixture(scope="session")
 async def rules() -> str:
     """The axe-core script."""
-    return await asyncio.to_thread(axe)
+    return await asyncio.to_thread(load_axe)
 
 
 @pytest.fixture
@@ -43,6 +43,6 @@ async def dashboard(database: str, seeded: Seeded, connection: Connection) -> As
 
 
 @pytest.fixture
-def window(chromium: Browser, dashboard: ServedDashboard) -> Open:
+def window(chromium: Browser, dashboard: ServedDashboard) -> OpenWindow:
     """Opens a window of the dashboard; see `dashboard_window`."""
     return partial(dashboard_window, chromium, dashboard.origin)

@@ -3,10 +3,10 @@
 from playwright.async_api import Page
 
 # The number of pixels by which the page or its table is wider than its frame.
-OVERHANG = """Math.max(...[document.documentElement, ...document.querySelectorAll(".table")]
+OVERFLOW_PX = """Math.max(...[document.documentElement, ...document.querySelectorAll(".table")]
                           .map((each) => each.scrollWidth - each.clientWidth))"""
 
 
-async def find(page: Page, text: str) -> None:
+async def search_jobs(page: Page, text: str) -> None:
     await page.get_by_role("search", name="Jobs").get_by_role("textbox").fill(text)
     await page.keyboard.press("Enter")

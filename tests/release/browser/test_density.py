@@ -5,7 +5,7 @@ from playwright.async_api import expect
 
 from tests.support.endpoints.fixtures import acme, database
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, added, failed, job
+from tests.support.endpoints.rows import DEAD, create_endpoint, job, record_failure
 from tests.support.web.chromium import dashboard_window
 from tests.support.web.dashboard import site
 
@@ -14,9 +14,11 @@ __all__ = ["acme", "database"]
 
 @pytest.mark.parametrize(("width", "height", "jobs"), [(1366, 768, 10), (390, 844, 5)])
 async def test_the_first_screen_shows_enough_jobs(chromium, database, acme, connection, width, height, jobs):
-    await added(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
+    await create_endpoint(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
     for number in range(jobs):
-        await failed(connection, await job(connection, "acme", DEAD, entity_key=f"acme/subscription-{number:012}"))
+        await record_failure(
+            connection, await job(connection, "acme", DEAD, entity_key=f"acme/subscription-{number:012}")
+        )
     await connection.execute("UPDATE outbox.attempt SET response = repeat('ledger account is locked ', 20)::bytea")
     async with site(database, endpoints=POLICY) as served, dashboard_window(chromium, served.origin) as page:
         await page.set_viewport_size({"width": width, "height": height})

@@ -5,14 +5,14 @@ from collections.abc import AsyncIterator
 import pytest
 from playwright.async_api import Browser, expect
 
-from tests.release.browser.axe import in_each_window, violations
+from tests.release.browser.axe import find_violations, in_each_window
 from tests.support.endpoints.fixtures import acme, database
-from tests.support.endpoints.outage import outage
+from tests.support.endpoints.outage import seed_outage
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BLOCKING, added, job
+from tests.support.endpoints.rows import BLOCKING, create_endpoint, job
 from tests.support.ports import free_port
-from tests.support.table import Connection
-from tests.support.web.chromium import Open, log_in
+from tests.support.queries import Connection
+from tests.support.web.chromium import OpenWindow, log_in
 from tests.support.web.dashboard import TOKENS, ServedDashboard, site
 from tests.support.web.portal import site as portal_site
 
@@ -29,13 +29,13 @@ async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
 @pytest.fixture
 async def name(acme, connection: Connection) -> str:
     """An endpoint with a dead letter, and a job behind it."""
-    name = await added(acme, description="Our warehouse", on_dead="block")
+    name = await create_endpoint(acme, description="Our warehouse", on_dead="block")
     await job(connection, "acme", BLOCKING, entity_key="order-1")
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
     return name
 
 
-async def test_the_name_of_an_endpoint_is_typed_as_a_destination(window: Open, name: str) -> None:
+async def test_the_name_of_an_endpoint_is_typed_as_a_destination(window: OpenWindow, name: str) -> None:
     async with window() as page:
         await page.goto("/admin/jobs")
         await page.get_by_label("Destination").fill(name)
@@ -44,7 +44,7 @@ async def test_the_name_of_an_endpoint_is_typed_as_a_destination(window: Open, n
         await expect(page.get_by_role("status")).to_have_text("2 shown.")
 
 
-async def test_the_waiting_count_of_a_blocked_endpoint_leads_to_its_jobs(window: Open, name: str) -> None:
+async def test_the_waiting_count_of_a_blocked_endpoint_leads_to_its_jobs(window: OpenWindow, name: str) -> None:
     async with window() as page:
         await page.goto(f"/admin/endpoints/{name}")
         await page.locator(".stats div", has_text="Backlog").get_by_role("link").click()
@@ -54,7 +54,7 @@ async def test_the_waiting_count_of_a_blocked_endpoint_leads_to_its_jobs(window:
 async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_customer(
     chromium: Browser, database: str, acme, connection: Connection
 ) -> None:
-    names, port = await outage(acme, connection), free_port()
+    names, port = await seed_outage(acme, connection), free_port()
     url = f"http://127.0.0.1:{port}"
     async with (
         portal_site(acme, port=port, url=url),
@@ -76,12 +76,12 @@ async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_custom
 
 @in_each_window
 async def test_every_page_is_accessible_and_fits_its_window(
-    window: Open, rules: str, name: str, *, phone: bool, dark: bool
+    window: OpenWindow, rules: str, name: str, *, phone: bool, dark: bool
 ) -> None:
     async with window(phone=phone, dark=dark) as page:
         for path in ("/", "/endpoints", *(f"/endpoints/{name}{each}" for each in ("", "/disable", "/portal"))):
             await page.goto(f"/admin{path}")
-            assert (path, await violations(page, rules)) == (path, [])
+            assert (path, await find_violations(page, rules)) == (path, [])
             overhang = await page.evaluate(
                 "document.documentElement.scrollWidth - document.documentElement.clientWidth"
             )

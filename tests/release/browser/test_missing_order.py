@@ -7,13 +7,13 @@ import pytest
 from playwright.async_api import expect
 
 from relay.endpoints.scope import TenantScope
-from tests.release.browser.axe import violations
-from tests.release.browser.search import OVERHANG, find
+from tests.release.browser.axe import find_violations
+from tests.release.browser.search import OVERFLOW_PX, search_jobs
 from tests.support.endpoints.fixtures import acme, database, globex
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job
-from tests.support.table import Connection, rows
-from tests.support.web.chromium import Open
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, create_endpoint, job, record_failure
+from tests.support.queries import Connection, rows
+from tests.support.web.chromium import OpenWindow
 from tests.support.web.dashboard import ServedDashboard, site
 
 __all__ = ["acme", "database", "globex"]
@@ -60,13 +60,13 @@ async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
 @pytest.fixture
 async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -> int:
     """The dead job of acme's order 42. Globex has one for its own order 42, and two of its jobs wait."""
-    await added(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
-    await added(globex, "https://integrations.globex.example/hook")
+    await create_endpoint(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
+    await create_endpoint(globex, "https://integrations.globex.example/hook")
     await connection.execute("SELECT setval('outbox.job_id_seq', 123456780)")
     await job(connection, "acme", DONE, entity_key="acme/order-41")
     dead = [await job(connection, tenant, DEAD, entity_key=f"{tenant}/order-42") for tenant in ("acme", "globex")]
     for job_id in dead:
-        await failed(connection, job_id)
+        await record_failure(connection, job_id)
     await connection.execute("UPDATE outbox.attempt SET detail = %s", (ERROR,))
     for state in ({"run_at": "now() + interval '2 h'"}, {"status": "'blocked'"}):
         state["topic"] = "'subscription.payment_failed'"
@@ -75,10 +75,10 @@ async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -
 
 
 async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
-    window: Open, lost: int, connection: Connection
+    window: OpenWindow, lost: int, connection: Connection
 ) -> None:
     async with window() as page:
-        await find(page, "acme")
+        await search_jobs(page, "acme")
         await expect(page.get_by_role("status")).to_have_text("2 shown.")
         await page.get_by_role("link", name="Dead 1").click()
         row = page.get_by_role("row").filter(has_text="acme/order-42")
@@ -90,7 +90,7 @@ async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
         await page.get_by_label("out of order").check()
         await page.get_by_role("button", name="Redrive 1 job").click()
         await expect(page.get_by_role("status")).to_contain_text("1 job was redriven")
-        await find(page, "acme/order-42")
+        await search_jobs(page, "acme/order-42")
         await expect(page.get_by_role("heading", level=1)).to_have_text("Entity acme/order-42")
         await expect(page.locator(".timeline .end .badge")).to_have_text("Pending")
     assert await rows(connection, "SELECT tenant FROM outbox.job WHERE status = 'dead'") == [("globex",)]
@@ -100,36 +100,40 @@ async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
 @pytest.mark.parametrize("phone", [False, True], ids=["1,200 pixels", "phone"])
 async def test_the_lists_fit_their_window_and_break_no_word(
-    window: Open, rules: str, connection: Connection, *, phone: bool, configured: bool
+    window: OpenWindow, rules: str, connection: Connection, *, phone: bool, configured: bool
 ) -> None:
     if configured:
-        await failed(connection, await job(connection, "acme", DEAD, entity_key="acme/order-42", destination="billing"))
+        await record_failure(
+            connection, await job(connection, "acme", DEAD, entity_key="acme/order-42", destination="billing")
+        )
         await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('search', 'a.b', '{}')")
     async with window(phone=phone, expected="409") as page:
         if not phone:
             await page.set_viewport_size({"width": 1200, "height": 800})
         for path in ("jobs", "jobs?status=dead", "dead?tenant=acme", "jobs?q=nobody"):
             await page.goto(f"/admin/{path}")
-            assert (path, await page.evaluate(OVERHANG), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
+            assert (path, await page.evaluate(OVERFLOW_PX), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
             if configured and not phone:
-                assert (path, await violations(page, rules)) == (path, [])
+                assert (path, await find_violations(page, rules)) == (path, [])
 
 
 async def test_a_uuid_and_a_long_entity_key_take_few_lines(
-    window: Open, acme: TenantScope, connection: Connection
+    window: OpenWindow, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = "0b9f6c1e-7a52-4c0e-9d57-3f1b2a6c8e44"
     entity_key = f"{tenant}/subscription-{tenant}"
-    await added(replace(acme, tenant=tenant), "https://hooks.acme.example/", description="Warehouse in Rotterdam")
+    await create_endpoint(
+        replace(acme, tenant=tenant), "https://hooks.acme.example/", description="Warehouse in Rotterdam"
+    )
     topic = {"topic": "'subscription.payment_method.updated'"}
     for state in (BACKING_OFF, DEAD):
-        await failed(connection, await job(connection, tenant, state | topic, entity_key=entity_key))
+        await record_failure(connection, await job(connection, tenant, state | topic, entity_key=entity_key))
     await connection.execute("UPDATE outbox.attempt SET detail = 'TLS handshake failed: WRONG_VERSION_NUMBER'")
     async with window() as page:
         await page.set_viewport_size({"width": 1200, "height": 800})
         for path in ("jobs", "jobs?status=dead", f"dead?tenant={tenant}"):
             await page.goto(f"/admin/{path}")
-            assert (path, await page.evaluate(OVERHANG), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
+            assert (path, await page.evaluate(OVERFLOW_PX), await page.evaluate(BROKEN_WORDS)) == (path, 0, [])
             for label, whole, lines in (("Tenant", tenant, 1), ("Entity", entity_key, 2)):
                 link = page.locator(f"[data-label={label}] a").first
                 assert await link.evaluate(LINES) <= lines

@@ -6,9 +6,9 @@ import pytest
 from playwright.async_api import Page, expect
 from psycopg.conninfo import make_conninfo
 
-from tests.release.browser.axe import in_each_window, violations
-from tests.support.web.chromium import Open
-from tests.support.web.dashboard import TOKENS, ServedDashboard, site_of
+from tests.release.browser.axe import find_violations, in_each_window
+from tests.support.web.chromium import OpenWindow
+from tests.support.web.dashboard import TOKENS, ServedDashboard, multidb_site
 from tests.support.web.seed import Seeded
 
 
@@ -17,19 +17,21 @@ async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[ServedDashbo
     """A database with many problems, one with the longest name that does not exist, and a faulty row of the list."""
     assert seeded
     listed = {"dsn": database, "query": "SELECT 'Not a name' AS name, 'gone' AS dbname"}
-    async with site_of({"north": database, "w" * 63: make_conninfo(database, dbname="gone")}, listed=listed) as found:
+    async with multidb_site(
+        {"north": database, "w" * 63: make_conninfo(database, dbname="gone")}, listed=listed
+    ) as found:
         yield found
 
 
 @in_each_window
 @pytest.mark.timeout(300)
 async def test_an_admin_pauses_a_destination_everywhere_on_pages_that_are_accessible_and_fit(
-    window: Open, rules: str, *, phone: bool, dark: bool
+    window: OpenWindow, rules: str, *, phone: bool, dark: bool
 ) -> None:
     async def check(page: Page, heading: str) -> None:
         await page.get_by_role("heading", name=heading, exact=True).wait_for()
         overhang = await page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
-        assert (heading, await violations(page, rules), overhang) == (heading, [], 0)
+        assert (heading, await find_violations(page, rules), overhang) == (heading, [], 0)
 
     async with window(role=None, phone=phone, dark=dark) as page:
         page.set_default_timeout(120_000)

@@ -8,9 +8,9 @@ import re
 import pytest
 from playwright.async_api import Page, expect
 
-from tests.release.browser.axe import in_each_window, violations
-from tests.support.table import Connection, one
-from tests.support.web.chromium import Open
+from tests.release.browser.axe import find_violations, in_each_window
+from tests.support.queries import Connection, one
+from tests.support.web.chromium import OpenWindow
 from tests.support.web.seed import MARKUP, TRACE_ID, Seeded
 
 PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/destinations/shipping",
@@ -42,7 +42,7 @@ async def status(connection: Connection, job_id: int) -> object:
     return found
 
 
-async def test_the_overview_starts_with_what_needs_attention(window: Open) -> None:
+async def test_the_overview_starts_with_what_needs_attention(window: OpenWindow) -> None:
     async with window() as page:
         attention = page.get_by_role("region", name=re.compile("need attention"))
         await expect(attention).to_contain_text("5 dead letters blocking 3 entities")
@@ -54,7 +54,7 @@ async def test_the_overview_starts_with_what_needs_attention(window: Open) -> No
         await expect(page.get_by_role("img", name="Requests per minute")).to_be_visible()
 
 
-async def test_findings_and_destinations_fit_into_a_laptops_window(window: Open) -> None:
+async def test_findings_and_destinations_fit_into_a_laptops_window(window: OpenWindow) -> None:
     async with window() as page:
         table = page.get_by_role("table", name="Destinations")
         await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+Failing\s+Circuit open"))
@@ -62,7 +62,7 @@ async def test_findings_and_destinations_fit_into_a_laptops_window(window: Open)
             await expect(row).to_be_in_viewport(ratio=0.99)
 
 
-async def test_no_name_of_a_capture_breaks_within_a_word(window: Open, connection: Connection) -> None:
+async def test_no_name_of_a_capture_breaks_within_a_word(window: OpenWindow, connection: Connection) -> None:
     await connection.execute(
         "CREATE TABLE subscription_invoices (id int PRIMARY KEY, customer_reference text, total_amount_in_cents int);"
         "SELECT outbox.capture('subscription_invoices', columns => '{id,customer_reference,total_amount_in_cents}',"
@@ -77,7 +77,7 @@ async def test_no_name_of_a_capture_breaks_within_a_word(window: Open, connectio
         await connection.execute("DROP TABLE subscription_invoices")
 
 
-async def test_dead_letters_are_found_and_opened(window: Open, seeded: Seeded) -> None:
+async def test_dead_letters_are_found_and_opened(window: OpenWindow, seeded: Seeded) -> None:
     async with window() as page:
         await page.get_by_role("link", name="Dead letters", exact=True).click()
         await page.get_by_label("Topic").fill("order.*")
@@ -92,7 +92,7 @@ async def test_dead_letters_are_found_and_opened(window: Open, seeded: Seeded) -
         await expect(page.get_by_label("Latest response")).to_contain_text("upstream is down")
 
 
-async def test_a_redrive_shows_a_preview_first(window: Open, seeded: Seeded, connection: Connection) -> None:
+async def test_a_redrive_shows_a_preview_first(window: OpenWindow, seeded: Seeded, connection: Connection) -> None:
     head = seeded.heads[0]
     async with window() as page:
         await page.goto("/admin/dead?destination=billing")
@@ -110,7 +110,9 @@ async def test_a_redrive_shows_a_preview_first(window: Open, seeded: Seeded, con
     assert kept == ("Ada (admin token)", "redrive", "their database is back")
 
 
-async def test_a_discard_of_all_unblocks_their_entities(window: Open, seeded: Seeded, connection: Connection) -> None:
+async def test_a_discard_of_all_unblocks_their_entities(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
     async with window() as page:
         await page.goto("/admin/dead?destination=billing&topic=order.*")
         await page.get_by_role("link", name="Discard all").click()
@@ -124,7 +126,7 @@ async def test_a_discard_of_all_unblocks_their_entities(window: Open, seeded: Se
 
 
 async def test_an_overtaken_job_is_redriven_only_if_confirmed(
-    window: Open, seeded: Seeded, connection: Connection
+    window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
         await page.goto(f"/admin/dead/redrive?id={seeded.overtaken}")
@@ -138,7 +140,7 @@ async def test_an_overtaken_job_is_redriven_only_if_confirmed(
     )
 
 
-async def test_a_destination_is_paused_with_a_reason_and_resumed(window: Open, connection: Connection) -> None:
+async def test_a_destination_is_paused_with_a_reason_and_resumed(window: OpenWindow, connection: Connection) -> None:
     async with window() as page:
         await page.goto("/admin/destinations/billing")
         await page.get_by_role("link", name="Pause").click()
@@ -153,7 +155,7 @@ async def test_a_destination_is_paused_with_a_reason_and_resumed(window: Open, c
 
 
 async def test_a_waiting_job_is_found_by_its_key_and_cancelled(
-    window: Open, seeded: Seeded, connection: Connection
+    window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
         await page.get_by_role("textbox", name="Job").fill("waits-1")
@@ -165,7 +167,7 @@ async def test_a_waiting_job_is_found_by_its_key_and_cancelled(
 
 
 async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
-    window: Open, seeded: Seeded, connection: Connection
+    window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
         await page.get_by_role("link", name="Jobs", exact=True).click()
@@ -183,7 +185,9 @@ async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
     assert await one(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", seeded.backoff) == (True,)
 
 
-async def test_jobs_of_a_person_are_found_and_erased(window: Open, seeded: Seeded, connection: Connection) -> None:
+async def test_jobs_of_a_person_are_found_and_erased(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
     head = seeded.heads[0]
     async with window() as page:
         await page.goto("/admin/jobs?entity=order-1&status=dead")
@@ -198,7 +202,7 @@ async def test_jobs_of_a_person_are_found_and_erased(window: Open, seeded: Seede
 
 
 async def test_unrouted_jobs_are_routed_to_new_subscribers(
-    window: Open, seeded: Seeded, connection: Connection
+    window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     await connection.execute("UPDATE outbox.destination SET topics = '{*}' WHERE name = 'billing'")
     async with window() as page:
@@ -209,7 +213,7 @@ async def test_unrouted_jobs_are_routed_to_new_subscribers(
     assert await status(connection, seeded.unrouted) == "pending"
 
 
-async def test_sending_now_is_requested_on_the_destinations_page(window: Open, connection: Connection) -> None:
+async def test_sending_now_is_requested_on_the_destinations_page(window: OpenWindow, connection: Connection) -> None:
     async with window() as page:
         await page.goto("/admin/destinations/billing")
         await expect(page.locator(".lead")).to_contain_text("Circuit open")
@@ -220,7 +224,7 @@ async def test_sending_now_is_requested_on_the_destinations_page(window: Open, c
     assert done == (["retry", "resume"], "Ada (admin token)")
 
 
-async def test_a_viewer_sees_no_forms_or_links_that_change_anything(window: Open) -> None:
+async def test_a_viewer_sees_no_forms_or_links_that_change_anything(window: OpenWindow) -> None:
     async with window(role="viewer") as page:
         for path in ["/", "/dead", "/destinations/billing", "/destinations/shipping", "/jobs/1", "/jobs/117"]:
             await page.goto(f"/admin{path}")
@@ -230,7 +234,7 @@ async def test_a_viewer_sees_no_forms_or_links_that_change_anything(window: Open
                 assert [await control.count() for control in controls] == [0, 0, 0]
 
 
-async def test_markup_in_a_payload_is_shown_as_text(window: Open, seeded: Seeded) -> None:
+async def test_markup_in_a_payload_is_shown_as_text(window: OpenWindow, seeded: Seeded) -> None:
     async with window() as page:
         await page.goto(f"/admin/jobs/{seeded.loose[0]}")
         await expect(page.get_by_label("Payload")).to_have_text(MARKUP)
@@ -238,7 +242,7 @@ async def test_markup_in_a_payload_is_shown_as_text(window: Open, seeded: Seeded
         assert await page.title() == f"Job {seeded.loose[0]} · Relay"
 
 
-async def test_the_payload_is_copied_to_the_clipboard(window: Open, seeded: Seeded) -> None:
+async def test_the_payload_is_copied_to_the_clipboard(window: OpenWindow, seeded: Seeded) -> None:
     async with window() as page:
         await page.context.grant_permissions(["clipboard-read", "clipboard-write"])
         await page.goto(f"/admin/jobs/{seeded.loose[0]}")
@@ -247,7 +251,9 @@ async def test_the_payload_is_copied_to_the_clipboard(window: Open, seeded: Seed
         assert await page.evaluate("navigator.clipboard.readText()") == MARKUP
 
 
-async def test_a_redrive_works_with_the_keyboard_alone(window: Open, seeded: Seeded, connection: Connection) -> None:
+async def test_a_redrive_works_with_the_keyboard_alone(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
     head = seeded.heads[0]
     async with window() as page:
         await page.goto("/admin/dead?entity=order-1")
@@ -279,7 +285,7 @@ async def _tab_to(page: Page, name: str) -> None:
     raise AssertionError(f"Tab does not reach {name}")
 
 
-async def test_the_overview_refreshes_itself_if_enabled(window: Open, connection: Connection) -> None:
+async def test_the_overview_refreshes_itself_if_enabled(window: OpenWindow, connection: Connection) -> None:
     async with window() as page:
         await page.clock.install()
         await page.reload()
@@ -293,7 +299,7 @@ async def test_the_overview_refreshes_itself_if_enabled(window: Open, connection
         await expect(page.locator("#live")).not_to_contain_text("maintenance")
 
 
-async def test_attempts_appear_as_they_end(window: Open, seeded: Seeded, connection: Connection) -> None:
+async def test_attempts_appear_as_they_end(window: OpenWindow, seeded: Seeded, connection: Connection) -> None:
     async with window() as page:
         await page.clock.install()
         await page.goto("/admin/destinations/shipping")
@@ -312,13 +318,13 @@ async def test_attempts_appear_as_they_end(window: Open, seeded: Seeded, connect
 @pytest.mark.timeout(300)
 @in_each_window
 async def test_every_page_is_accessible_and_fits_its_window(
-    window: Open, rules: str, *, phone: bool, dark: bool
+    window: OpenWindow, rules: str, *, phone: bool, dark: bool
 ) -> None:
     async with window(phone=phone, dark=dark) as page:
         for path in PATHS:
             await page.goto(f"/admin{path}")
             await page.evaluate("document.querySelectorAll('details').forEach(each => each.open = true)")
-            assert (path, await violations(page, rules)) == (path, [])
+            assert (path, await find_violations(page, rules)) == (path, [])
             overhang = await page.evaluate(
                 "document.documentElement.scrollWidth - document.documentElement.clientWidth"
             )
@@ -345,7 +351,7 @@ DIGITS = """
 @pytest.mark.parametrize(
     "width", [390, 1153, *(pytest.param(each, marks=pytest.mark.long) for each in (600, 768, 1024, 1152, 1280, 1920))]
 )
-async def test_no_number_wraps(window: Open, connection: Connection, width: int) -> None:
+async def test_no_number_wraps(window: OpenWindow, connection: Connection, width: int) -> None:
     await connection.execute("SELECT setval(pg_get_serial_sequence('outbox.job', 'id'), %s)", (LARGE,))
     for destination in ("billing", "search"):
         await connection.execute(
@@ -389,19 +395,19 @@ async def test_no_number_wraps(window: Open, connection: Connection, width: int)
             assert (path, overhang) == (path, 0)
 
 
-async def test_the_login_page_is_accessible(window: Open, rules: str) -> None:
+async def test_the_login_page_is_accessible(window: OpenWindow, rules: str) -> None:
     async with window(role=None, phone=True) as page:
         await page.goto("/admin/login")
-        assert await violations(page, rules) == []
+        assert await find_violations(page, rules) == []
 
 
-async def test_the_dark_scheme_has_a_dark_background(window: Open) -> None:
+async def test_the_dark_scheme_has_a_dark_background(window: OpenWindow) -> None:
     for dark, ground in ((False, "rgb(246, 247, 249)"), (True, "rgb(20, 23, 26)")):
         async with window(dark=dark) as page:
             await expect(page.locator("body")).to_have_css("background-color", ground)
 
 
-async def test_the_browser_refuses_injected_scripts(window: Open) -> None:
+async def test_the_browser_refuses_injected_scripts(window: OpenWindow) -> None:
     async with window(expected="Executing inline event handler violates") as page:
         refused = await page.evaluate(
             """() => new Promise(resolve => {

@@ -7,10 +7,10 @@ import pytest
 from playwright.async_api import Page, Route, expect
 
 from relay.operator.jobs.search import keys, listing
-from tests.release.browser.axe import violations
-from tests.release.browser.search import OVERHANG, find
-from tests.support.table import Connection
-from tests.support.web.chromium import Open
+from tests.release.browser.axe import find_violations
+from tests.release.browser.search import OVERFLOW_PX, search_jobs
+from tests.support.queries import Connection
+from tests.support.web.chromium import OpenWindow
 
 # The first page examines 10 jobs, and each further request 200. So order 42 is found by the second and the fifth.
 HISTORY = """
@@ -51,9 +51,9 @@ async def expect_jobs(page: Page, *ids: int) -> None:
     await expect(page.locator("#jobs th a")).to_have_text([str(each) for each in ids])
 
 
-async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: Open) -> None:
+async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: OpenWindow) -> None:
     async with window() as page:
-        await find(page, "order-42")
+        await search_jobs(page, "order-42")
         await expect_end(page, "2 shown; search complete.")
         await expect_jobs(page, 700, 3)
         await expect(page.get_by_role("progressbar")).to_have_count(0)
@@ -63,9 +63,9 @@ async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: Open) -> 
         await expect(page.get_by_role("heading", level=1)).to_have_text("Erase 1 job?")
 
 
-async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: Open) -> None:
+async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: OpenWindow) -> None:
     async with window() as page:
-        await find(page, "key-500")
+        await search_jobs(page, "key-500")
         await expect_end(page, "0 shown; search complete.")
         await expect(page.get_by_text("No job matches.")).to_be_visible()
         await page.get_by_role("link", name="an idempotency key").click()
@@ -74,7 +74,7 @@ async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: Open) -> 
 
 
 @pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"])
-async def test_a_search_shows_how_far_it_has_come(window: Open, rules: str, *, phone: bool) -> None:
+async def test_a_search_shows_how_far_it_has_come(window: OpenWindow, rules: str, *, phone: bool) -> None:
     async with window(phone=phone) as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -86,10 +86,10 @@ async def test_a_search_shows_how_far_it_has_come(window: Open, rules: str, *, p
             await held.continue_()
         await step()
         await expect(page.get_by_text("s left")).to_be_visible()
-        assert (await page.evaluate(OVERHANG), await violations(page, rules)) == (0, [])
+        assert (await page.evaluate(OVERFLOW_PX), await find_violations(page, rules)) == (0, [])
 
 
-async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it(window: Open) -> None:
+async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it(window: OpenWindow) -> None:
     async with window() as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -106,7 +106,7 @@ async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it
         await expect_jobs(page, 3)
 
 
-async def test_a_search_that_fails_says_so(window: Open) -> None:
+async def test_a_search_that_fails_says_so(window: OpenWindow) -> None:
     async with window(expected="503") as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -115,7 +115,7 @@ async def test_a_search_that_fails_says_so(window: Open) -> None:
         await expect(page.get_by_role("link", name="Next page")).to_be_visible()
 
 
-async def test_a_search_ends_with_a_full_list_and_the_next_page_misses_no_job(window: Open) -> None:
+async def test_a_search_ends_with_a_full_list_and_the_next_page_misses_no_job(window: OpenWindow) -> None:
     async with window() as page:
         await page.goto("/admin/jobs?entity=warehouse")
         await expect_end(page, "82 shown; more on the next page.")

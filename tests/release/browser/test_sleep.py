@@ -6,38 +6,38 @@ import pytest
 from playwright.async_api import expect
 
 from tests.support.samples import ASLEEP, AWAKE
-from tests.support.web.chromium import Open
-from tests.support.web.dashboard import ServedDashboard, site_of
-from tests.support.web.known import Known
+from tests.support.web.chromium import OpenWindow
+from tests.support.web.dashboard import ServedDashboard, multidb_site
+from tests.support.web.fake_sleep import FakeSleepSource
 from tests.support.web.seed import Seeded
 
 
 @pytest.fixture
-def known() -> Known:
+def known() -> FakeSleepSource:
     """A single database, which is awake at first."""
-    return Known({"": AWAKE})
+    return FakeSleepSource({"": AWAKE})
 
 
 @pytest.fixture
-async def dashboard(database: str, seeded: Seeded, known: Known) -> AsyncIterator[ServedDashboard]:
+async def dashboard(database: str, seeded: Seeded, known: FakeSleepSource) -> AsyncIterator[ServedDashboard]:
     """The dashboard of that database."""
     assert seeded
-    async with site_of({"": database}, sleeper=known.sleeper()) as found:
+    async with multidb_site({"": database}, sleep_view=known.sleep_view()) as found:
         yield found
 
 
 @pytest.mark.parametrize(("path", "content"), [("/admin/", "#live"), ("/admin/attempts", "#attempts")])
 async def test_a_page_keeps_its_content_and_has_a_notice_until_the_database_wakes(
-    window: Open, known: Known, path: str, content: str
+    window: OpenWindow, known: FakeSleepSource, path: str, content: str
 ) -> None:
     async with window() as page:
         await page.clock.install()
         await page.goto(path)
         await page.get_by_label("Refresh every").check()
-        known.rests[""] = ASLEEP
+        known.states[""] = ASLEEP
         await page.clock.run_for(11_000 if content == "#live" else 2_000)
         await expect(page.locator("#asleep")).to_contain_text("next visit in 3 min")
         await expect(page.locator(content)).to_contain_text("billing")
-        known.rests[""] = AWAKE
+        known.states[""] = AWAKE
         await page.clock.run_for(10_000 if content == "#live" else 2_000)
         await expect(page.locator("#asleep")).to_have_count(0)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.release.browser.axe import violations
+from tests.release.browser.axe import find_violations
 from tests.support.web.chromium import dashboard_window
 from tests.support.web.dashboard import site
-from tests.support.web.story import record_incident
+from tests.support.web.incident import record_incident
 
 
 @pytest.mark.parametrize("phone", [False, True], ids=["light desktop", "dark phone"])
@@ -17,4 +17,4 @@ async def test_the_story_of_an_incident_is_accessible_and_fits_its_window(chromi
             await page.goto(f"/admin{path}")
             await page.evaluate("document.querySelectorAll('details').forEach(each => each.open = true)")
             overhang = await page.evaluate("document.documentElement.scrollWidth - document.body.clientWidth")
-            assert (path, await violations(page, rules), overhang) == (path, [], 0)
+            assert (path, await find_violations(page, rules), overhang) == (path, [], 0)

@@ -4,23 +4,25 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from relay.config import Settings, load
-from tests.release.chart.pod import one, specs
+from tests.release.chart.pod import get_manifest, pod_specs
 from tests.support.chart.helm import Manifest
 
 MOUNT = "/run/relay"
 
 
-def settings_of(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> Settings:
-    """Loads the configuration of the pod of `owner`; see `environment_of`."""
-    return load(environ=environment_of(rendered, owner, root, content))
+def load_pod_settings(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> Settings:
+    """Loads the configuration of the pod of `owner`; see `build_pod_environment`."""
+    return load(environ=build_pod_environment(rendered, owner, root, content))
 
 
-def environment_of(rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]) -> dict[str, str]:
+def build_pod_environment(
+    rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]
+) -> dict[str, str]:
     """Returns the variables of the pod of `owner`, as in "Job relay-setup", and writes its files below `root`.
 
     `content` is what the Secrets hold, by their names. Any other holds a text of no meaning.
     """
-    spec = specs(rendered)[owner]
+    spec = pod_specs(rendered)[owner]
     root.mkdir(exist_ok=True)
     for volume in spec["volumes"]:
         for source in volume.get("projected", {}).get("sources", []):
@@ -34,13 +36,13 @@ def environment_of(rendered: list[Manifest], owner: str, root: Path, content: Ma
         each["name"]: each.get("value") or content.get(each["valueFrom"]["secretKeyRef"]["name"], "text")
         for each in spec["containers"][0]["env"]
     }
-    text = one(rendered, "ConfigMap", name)["data"][Path(variables["RELAY_CONFIG"]).name]
+    text = get_manifest(rendered, "ConfigMap", name)["data"][Path(variables["RELAY_CONFIG"]).name]
     (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
     return variables | {"RELAY_CONFIG": str(root / "relay.yaml")}
 
 
 # What the Secrets hold; every other key is a text of no meaning.
-CONTENT = {
+SECRET_VALUES = {
     "relay-database": "postgresql://relay:secret@db.example/app",
     "relay-billing": "whsec_" + "QUJD" * 8,
     "relay-chat": "https://chat.example/hooks/secret",

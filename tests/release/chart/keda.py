@@ -10,15 +10,15 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from tests.support.cache import CACHE, filled
+from tests.support.cache import CACHE, ensure_cached
 from tests.support.chart.helm import Manifest
 
 PACKAGES = ("cloudcoil==0.6.0", "cloudcoil-models-keda==2.16.1.0")
 
 
-def faults(manifest: Manifest) -> list[str]:
+def schema_errors(manifest: Manifest) -> list[str]:
     """Returns what KEDA refuses in an object, with paths. Unknown fields are refused."""
-    folder = str(filled(CACHE / "keda", _install, version=" ".join(PACKAGES)))
+    folder = str(ensure_cached(CACHE / "keda", _install, version=" ".join(PACKAGES)))
     if folder not in sys.path:
         sys.path.append(folder)
     try:

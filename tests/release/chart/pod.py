@@ -7,13 +7,13 @@ from tests.support.chart.helm import RELEASE, Manifest
 Spec = dict[str, Any]
 
 
-def one(rendered: list[Manifest], kind: str, name: str = RELEASE) -> Manifest:
+def get_manifest(rendered: list[Manifest], kind: str, name: str = RELEASE) -> Manifest:
     """The object of this kind and name; fails where there is none."""
     [found] = [each for each in rendered if (each["kind"], each["metadata"]["name"]) == (kind, name)]
     return found
 
 
-def specs(rendered: list[Manifest]) -> dict[str, Spec]:
+def pod_specs(rendered: list[Manifest]) -> dict[str, Spec]:
     """The pod of each object that has one, by the object's kind and name."""
     found = {}
     for each in rendered:

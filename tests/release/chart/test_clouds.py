@@ -5,11 +5,11 @@ import ipaddress
 import pytest
 import yaml
 
-from tests.release.chart.configuration import settings_of
-from tests.release.chart.pod import one, specs
-from tests.support.chart.helm import Helm4, RefusedError
+from tests.release.chart.configuration import load_pod_settings
+from tests.release.chart.pod import get_manifest, pod_specs
+from tests.support.chart.helm import Helm4, RenderError
 from tests.support.chart.matrix import MATRIX
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 
 VALUES = MATRIX["workload identity"]
 NARROW = {"enabled": True, "receiverTo": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]}
@@ -28,8 +28,8 @@ def hook(manifest):
 
 def pods(rendered):
     """Each object that has a pod, with the pod's labels and spec."""
-    for name, spec in specs(rendered).items():
-        owner = one(rendered, *name.split())
+    for name, spec in pod_specs(rendered).items():
+        owner = get_manifest(rendered, *name.split())
         yield owner, owner["spec"].get("template", owner)["metadata"]["labels"], spec
 
 
@@ -54,7 +54,7 @@ def test_every_pod_has_the_labels_and_an_annotated_account_that_exists_before_it
     rendered = engine.render(VALUES)
     assert {owner["kind"] for owner, _, _ in pods(rendered)} == {"Deployment", "Job", "Pod"}
     for owner, labels, spec in pods(rendered):
-        account = one(rendered, "ServiceAccount", spec["serviceAccountName"])
+        account = get_manifest(rendered, "ServiceAccount", spec["serviceAccountName"])
         assert VALUES["podLabels"].items() <= labels.items()
         assert VALUES["serviceAccount"]["annotations"].items() <= account["metadata"]["annotations"].items()
         assert exists_before(account, owner)
@@ -62,7 +62,7 @@ def test_every_pod_has_the_labels_and_an_annotated_account_that_exists_before_it
 
 @pytest.mark.parametrize("source", [*SOURCES, None])
 def test_the_policy_allows_only_the_token_source_that_it_names(source):
-    policy = one(
+    policy = get_manifest(
         Helm4().render(VALUES | {"networkPolicy": NARROW | {"tokenSources": [source] if source else []}}),
         "NetworkPolicy",
     )
@@ -72,8 +72,8 @@ def test_the_policy_allows_only_the_token_source_that_it_names(source):
 
 def test_the_hooks_of_an_upgrade_do_not_depend_on_the_previous_policy(engine):
     rendered = engine.render(VALUES)
-    early = one(rendered, "NetworkPolicy", "relay-setup")
-    assert early["spec"]["egress"] == one(rendered, "NetworkPolicy")["spec"]["egress"]
+    early = get_manifest(rendered, "NetworkPolicy", "relay-setup")
+    assert early["spec"]["egress"] == get_manifest(rendered, "NetworkPolicy")["spec"]["egress"]
     jobs = [(owner, labels) for owner, labels, _ in pods(rendered) if hook(owner)[0].startswith("pre-")]
     assert len(jobs) == 2
     for job, labels in jobs:
@@ -82,21 +82,23 @@ def test_the_hooks_of_an_upgrade_do_not_depend_on_the_previous_policy(engine):
 
 
 def test_an_unknown_token_source_is_refused(engine):
-    with pytest.raises(RefusedError, match="tokenSources"):
+    with pytest.raises(RenderError, match="tokenSources"):
         engine.render(VALUES | {"networkPolicy": {"enabled": True, "tokenSources": ["gke"]}})
 
 
 def test_only_the_portal_has_the_portals_account():
     values = MATRIX["portal"]
     rendered = Helm4().render(values | {"portal": values["portal"] | {"serviceAccountName": "public"}})
-    own = [name for name, spec in specs(rendered).items() if spec["serviceAccountName"] == "public"]
+    own = [name for name, spec in pod_specs(rendered).items() if spec["serviceAccountName"] == "public"]
     assert own == ["Deployment relay-portal"]
 
 
 @pytest.mark.parametrize("cloud", ["aws", "google", "azure"])
 def test_the_values_on_a_clouds_page_give_the_relay_that_identity(cloud, tmp_path):
     rendered = Helm4().render(yaml.safe_load(snippet("docs/deploy/clouds.md", f"values {cloud}")))
-    for number, owner in enumerate(specs(rendered)):
-        settings = settings_of(rendered, owner, tmp_path / str(number), {"relay-owner": "user=owner password=one"})
+    for number, owner in enumerate(pod_specs(rendered)):
+        settings = load_pod_settings(
+            rendered, owner, tmp_path / str(number), {"relay-owner": "user=owner password=one"}
+        )
         assert settings.database.identity == cloud
         assert settings.destinations["billing"].auth.model_fields_set == {cloud}

@@ -9,17 +9,17 @@ from relay.config import load
 from relay.errors import ConfigError
 from relay.model.body import NO_BODY
 from relay.model.destination import RequestTemplate
-from tests.release.chart.configuration import CONTENT, MOUNT, settings_of
-from tests.release.chart.pod import specs
-from tests.support.chart.helm import Engine, Helm4, RefusedError
+from tests.release.chart.configuration import MOUNT, SECRET_VALUES, load_pod_settings
+from tests.release.chart.pod import pod_specs
+from tests.support.chart.helm import Engine, Helm4, RenderError
 from tests.support.chart.matrix import BILLING, DATABASE, MATRIX
 
 
 @pytest.mark.parametrize("row", MATRIX)
 def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX[row])
-    for number, owner in enumerate(specs(rendered)):
-        settings = settings_of(rendered, owner, tmp_path / str(number), CONTENT)
+    for number, owner in enumerate(pod_specs(rendered)):
+        settings = load_pod_settings(rendered, owner, tmp_path / str(number), SECRET_VALUES)
         destinations = {} if owner == "Deployment relay-portal" else MATRIX[row].get("destinations", {})
         assert {each.name for each in settings.resolved_destinations()} == set(destinations)
 
@@ -27,8 +27,8 @@ def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("row", MATRIX)
 def test_probes_ports_and_patience_are_those_of_the_settings(row: str, tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX[row])
-    owner = next(name for name in specs(rendered) if name.startswith("Deployment"))
-    settings, pod = settings_of(rendered, owner, tmp_path, CONTENT), specs(rendered)[owner]
+    owner = next(name for name in pod_specs(rendered) if name.startswith("Deployment"))
+    settings, pod = load_pod_settings(rendered, owner, tmp_path, SECRET_VALUES), pod_specs(rendered)[owner]
     container = pod["containers"][0]
     assert container["ports"] == [{"name": "web", "containerPort": settings.web.port}]
     assert {container[probe]["httpGet"]["port"] for probe in container if probe.endswith("Probe")} == {"web"}
@@ -40,8 +40,8 @@ def test_the_rules_of_a_destination_arrive(tmp_path: Path) -> None:
     tests = [{"path": "$.total", "gte": 1_000_000}, {"not": {"path": "$.kind", "in": ["test", False, None]}}]
     rules = {"max_age_s": "1h", "latest_only": ["price.*"], "filter": {"all": tests}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | rules}})
-    owner = next(name for name in specs(rendered) if name.startswith("Deployment"))
-    [billing] = settings_of(rendered, owner, tmp_path, CONTENT).resolved_destinations()
+    owner = next(name for name in pod_specs(rendered) if name.startswith("Deployment"))
+    [billing] = load_pod_settings(rendered, owner, tmp_path, SECRET_VALUES).resolved_destinations()
     assert (billing.max_age_s, billing.latest_only) == (3_600, ("price.*",))
     assert json.loads(billing.filter.text) == rules["filter"]
 
@@ -49,7 +49,7 @@ def test_the_rules_of_a_destination_arrive(tmp_path: Path) -> None:
 def test_the_requests_of_a_destination_arrive(tmp_path: Path) -> None:
     requests = {"a.deleted": {"method": "DELETE", "path": "/{entity_id}", "also_delivered": [404]}, "*": {}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | {"requests": requests}}})
-    [billing] = settings_of(rendered, "Deployment relay", tmp_path, CONTENT).resolved_destinations()
+    [billing] = load_pod_settings(rendered, "Deployment relay", tmp_path, SECRET_VALUES).resolved_destinations()
     assert billing.requests == (RequestTemplate("a.deleted", "DELETE", "/{entity_id}", (404,)), RequestTemplate("*"))
 
 
@@ -57,7 +57,7 @@ def test_a_body_arrives_with_its_fields_numbers_and_secrets(tmp_path: Path) -> N
     body = {"a": ['{$.a|"b"} {{c}}', 1_000_000, 0.5, True, {}, []], "on": "1.0", "key": BILLING["secrets"][0]}
     requests = {"a": {"body": body, "content_type": "a/b"}, "b": {"send_body": False}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | {"requests": requests}}})
-    [billing] = settings_of(rendered, "Deployment relay", tmp_path, CONTENT).resolved_destinations()
+    [billing] = load_pod_settings(rendered, "Deployment relay", tmp_path, SECRET_VALUES).resolved_destinations()
     first, second = billing.requests
     assert first.body.text == json.dumps(body | {"key": "[withheld]"}, sort_keys=True)
     assert (first.content_type, second.body) == ("a/b", NO_BODY)
@@ -65,9 +65,9 @@ def test_a_body_arrives_with_its_fields_numbers_and_secrets(tmp_path: Path) -> N
 
 def test_every_value_of_the_configuration_arrives(tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX["rich destinations"])
-    settings = settings_of(rendered, "Deployment relay", tmp_path, CONTENT)
+    settings = load_pod_settings(rendered, "Deployment relay", tmp_path, SECRET_VALUES)
     billing, search = settings.destinations["billing"], settings.destinations["search"]
-    assert settings.database.dsn.text() == CONTENT["relay-database"]
+    assert settings.database.dsn.text() == SECRET_VALUES["relay-database"]
     assert settings.database.listen_dsn is not None
     assert settings.replica.payload_budget_bytes == 1 << 30
     assert settings.registry.generation == 7
@@ -96,6 +96,6 @@ def test_the_chart_refuses_the_deadlines_that_the_relay_refuses(
     try:
         engine.render({"config": stated})
         rendered = True
-    except RefusedError:
+    except RenderError:
         rendered = False
     assert rendered == taken

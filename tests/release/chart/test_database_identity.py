@@ -6,10 +6,10 @@ import pytest
 import yaml
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.release.chart.configuration import settings_of
-from tests.release.chart.pod import specs
-from tests.support.chart.helm import Engine, Helm4, RefusedError
-from tests.support.pages import snippet
+from tests.release.chart.configuration import load_pod_settings
+from tests.release.chart.pod import pod_specs
+from tests.support.chart.helm import Engine, Helm4, RenderError
+from tests.support.markdown import snippet
 
 VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values token")) | {
     "destinations": {"billing": {"url": "https://billing.example/", "signed": False}},
@@ -20,7 +20,7 @@ VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values token")
 def login(values: dict, pod: str, folder: Path) -> tuple[str, str | None, str | None]:
     """The user, the password and the provider."""
     content = {"owner": "host=db user=owner password=one", "password": "two"}
-    dsn = settings_of(Helm4().render(values), pod, folder, content).database.current_dsn()
+    dsn = load_pod_settings(Helm4().render(values), pod, folder, content).database.current_dsn()
     given = conninfo_to_dict(dsn)
     return given["user"], given.get("password"), dsn.identity.provider if hasattr(dsn, "identity") else None
 
@@ -28,7 +28,7 @@ def login(values: dict, pod: str, folder: Path) -> tuple[str, str | None, str | 
 def test_each_pod_has_the_documented_account_and_user(engine: Engine, tmp_path: Path) -> None:
     found = {
         name: (pod["serviceAccountName"], *login(VALUES, name, tmp_path))
-        for name, pod in specs(engine.render(VALUES)).items()
+        for name, pod in pod_specs(engine.render(VALUES)).items()
     }
     assert found == {
         "Deployment relay": ("relay", "relay", None, "aws"),
@@ -74,5 +74,5 @@ def test_only_the_owner_may_have_an_identity(tmp_path: Path) -> None:
     ],
 )
 def test_logins_that_do_not_fit_are_refused(engine: Engine, changed: dict, words: str) -> None:
-    with pytest.raises(RefusedError, match=words):
+    with pytest.raises(RenderError, match=words):
         engine.render(VALUES | changed)

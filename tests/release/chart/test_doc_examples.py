@@ -9,9 +9,9 @@ import pytest
 import yaml
 
 from relay.telemetry import instruments
-from tests.release.chart.pod import containers, one, specs
+from tests.release.chart.pod import containers, get_manifest, pod_specs
 from tests.support.chart.helm import CHART, Engine, Helm4
-from tests.support.pages import snippet, text
+from tests.support.markdown import snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"
 VALUES = "docs/deploy/chart-examples.md"
@@ -29,7 +29,7 @@ def test_every_example_of_values_is_taken(engine: Engine, page: str, example: st
 
 @pytest.mark.parametrize(("page", "example"), EXAMPLES)
 def test_every_example_meets_the_restricted_profile(page: str, example: str) -> None:
-    for pod in specs(Helm4().render(yaml.safe_load(snippet(page, example)))).values():
+    for pod in pod_specs(Helm4().render(yaml.safe_load(snippet(page, example)))).values():
         for container in containers(pod):
             context = pod["securityContext"] | container.get("securityContext", {})
             assert context.get("allowPrivilegeEscalation") is False
@@ -45,7 +45,10 @@ def test_the_values_of_a_gitops_example_are_taken(engine: Engine, example: str, 
 
 def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values monitoring")))
-    alerts, dashboards = one(rendered, "PrometheusRule"), one(rendered, "ConfigMap", "relay-dashboards")
+    alerts, dashboards = (
+        get_manifest(rendered, "PrometheusRule"),
+        get_manifest(rendered, "ConfigMap", "relay-dashboards"),
+    )
     assert alerts["spec"] == yaml.safe_load((CHART / "rules/relay.yaml").read_text())
     files = {file.name: file.read_text() for file in (CHART / "dashboards").glob("*.json")}
     assert files
@@ -59,12 +62,12 @@ def test_the_metric_to_scale_by_is_one_of_the_relays() -> None:
 
 def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values keda")))
-    spec, deployment = one(rendered, "ScaledObject")["spec"], one(rendered, "Deployment")
+    spec, deployment = get_manifest(rendered, "ScaledObject")["spec"], get_manifest(rendered, "Deployment")
     assert spec["scaleTargetRef"]["name"] == deployment["metadata"]["name"]
     assert "replicas" not in deployment["spec"]
     [waits, cpu] = spec["triggers"]
     assert (waits["metadata"]["query"], cpu["metadata"]["value"]) == ("SELECT outbox.longest_wait_s()", "700m")
-    [secret] = one(rendered, "TriggerAuthentication")["spec"]["secretTargetRef"]
+    [secret] = get_manifest(rendered, "TriggerAuthentication")["spec"]["secretTargetRef"]
     assert (secret["name"], secret["key"]) == ("relay-database", "dsn")
 
 
@@ -72,14 +75,14 @@ def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
     values = yaml.safe_load(snippet(VALUES, "values admin"))
     values["config"]["web"]["admin_path"] = "/relay"
     rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
-    assert one(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"
-    assert one(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"
+    assert get_manifest(rendered, "Ingress")["spec"]["rules"][0]["http"]["paths"][0]["path"] == "/relay"
+    assert get_manifest(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"
 
 
 def test_kedas_polling_interval_applies_although_pods_always_run(engine: Engine) -> None:
     values = yaml.safe_load(snippet(VALUES, "values keda"))
     values["autoscaling"]["keda"]["pollingInterval"] = 60
-    spec = one(engine.render(values), "ScaledObject")["spec"]
+    spec = get_manifest(engine.render(values), "ScaledObject")["spec"]
     assert spec["pollingInterval"] == 60
     # KEDA refuses the cache for a trigger of the type cpu.
     assert [each.get("useCachedMetrics") for each in spec["triggers"]] == [True, None]
@@ -87,8 +90,8 @@ def test_kedas_polling_interval_applies_although_pods_always_run(engine: Engine)
 
 def test_gkes_health_check_asks_the_routes_service_what_the_readiness_probe_asks(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values gke")))
-    policy = one(rendered, "HealthCheckPolicy")["spec"]
-    [backend] = one(rendered, "HTTPRoute")["spec"]["rules"][0]["backendRefs"]
-    [replica] = one(rendered, "Deployment")["spec"]["template"]["spec"]["containers"]
+    policy = get_manifest(rendered, "HealthCheckPolicy")["spec"]
+    [backend] = get_manifest(rendered, "HTTPRoute")["spec"]["rules"][0]["backendRefs"]
+    [replica] = get_manifest(rendered, "Deployment")["spec"]["template"]["spec"]["containers"]
     assert policy["targetRef"] == {"group": "", "kind": "Service", "name": backend["name"]}
     assert policy["default"]["config"]["httpHealthCheck"]["requestPath"] == replica["readinessProbe"]["httpGet"]["path"]

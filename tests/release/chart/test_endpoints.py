@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import CONTENT, settings_of
-from tests.release.chart.pod import one
-from tests.support.chart.helm import Engine, Helm4, RefusedError
+from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
+from tests.release.chart.pod import get_manifest
+from tests.support.chart.helm import Engine, Helm4, RenderError
 from tests.support.chart.matrix import DATABASE, ENDPOINTS, Values
 from tests.support.endpoints.installation import KEY
 
@@ -18,7 +18,7 @@ def values(section: Values, **others: object) -> Values:
 
 @pytest.mark.parametrize("owner", ["Job relay-setup", "Job relay-sync", "Deployment relay"])
 def test_the_hooks_and_the_replicas_get_the_section_with_its_key(engine: Engine, owner: str, tmp_path: Path) -> None:
-    settings = settings_of(engine.render(values({})), owner, tmp_path, CONTENT | {"relay-endpoints": KEY})
+    settings = load_pod_settings(engine.render(values({})), owner, tmp_path, SECRET_VALUES | {"relay-endpoints": KEY})
     policy = settings.resolved_endpoints()
     assert policy.keys == (bytes(range(32)),)
     assert [each.example for each in policy.topics] == [
@@ -29,7 +29,7 @@ def test_the_hooks_and_the_replicas_get_the_section_with_its_key(engine: Engine,
 @pytest.mark.parametrize("restarts", [True, False])
 def test_a_change_of_the_section_replaces_the_pods(*, restarts: bool) -> None:
     before, after = (
-        one(Helm4().render(values(section, restartOnConfigChange=restarts)), "Deployment")["spec"]["template"]
+        get_manifest(Helm4().render(values(section, restartOnConfigChange=restarts)), "Deployment")["spec"]["template"]
         for section in ({}, {"max_per_tenant": 5})
     )
     assert before != after
@@ -45,7 +45,7 @@ def test_a_change_of_the_section_replaces_the_pods(*, restarts: bool) -> None:
     ],
 )
 def test_a_section_that_the_relay_would_refuse_is_refused(section: Values, why: str) -> None:
-    with pytest.raises(RefusedError, match=why):
+    with pytest.raises(RenderError, match=why):
         Helm4().render(values(section))
 
 
@@ -62,7 +62,7 @@ def test_the_network_policy_allows_the_addresses_of_endpoints_beside_those_of_re
 ) -> None:
     policy = {"enabled": True, "receiverTo": [{"podSelector": {}}]}
     rendered = Helm4().render(values({"egress": egress}, networkPolicy=policy))
-    *_, receivers, endpoints = one(rendered, "NetworkPolicy")["spec"]["egress"]
+    *_, receivers, endpoints = get_manifest(rendered, "NetworkPolicy")["spec"]["egress"]
     assert (receivers["to"], endpoints["ports"]) == (policy["receiverTo"], [{"port": 443}])
     assert [each["ipBlock"]["cidr"] for each in endpoints["to"]] == networks
     assert ("10.0.0.0/8" not in endpoints["to"][0]["ipBlock"].get("except", [])) == private
@@ -70,7 +70,7 @@ def test_the_network_policy_allows_the_addresses_of_endpoints_beside_those_of_re
 
 def test_without_a_list_of_ports_endpoints_may_use_any() -> None:
     rendered = Helm4().render(values({}, networkPolicy={"enabled": True, "endpointPorts": []}))
-    assert one(rendered, "NetworkPolicy")["spec"]["egress"][-1]["ports"] == [{"protocol": "TCP"}]
+    assert get_manifest(rendered, "NetworkPolicy")["spec"]["egress"][-1]["ports"] == [{"protocol": "TCP"}]
 
 
 PROXY = {
@@ -82,7 +82,7 @@ PROXY = {
 def test_with_a_proxy_the_network_policy_allows_it_instead_of_the_endpoints(engine: Engine) -> None:
     squid = [{"podSelector": {"matchLabels": {"app": "squid"}}}]
     rendered = engine.render(values(PROXY, networkPolicy={"enabled": True, "proxyTo": squid}))
-    _dns, _database, _receivers, last = one(rendered, "NetworkPolicy")["spec"]["egress"]
+    _dns, _database, _receivers, last = get_manifest(rendered, "NetworkPolicy")["spec"]["egress"]
     assert last == {"ports": [{"port": 3128}], "to": squid}
 
 
@@ -90,5 +90,5 @@ def test_with_a_proxy_the_network_policy_allows_it_instead_of_the_endpoints(engi
 def test_the_replicas_and_the_portal_get_the_proxy(owner: str, tmp_path: Path) -> None:
     url, given = "http://relay:secret@squid:3128", values(PROXY, portal={"enabled": True})
     given["config"]["portal"] = {"url": "https://app.example/webhooks"}
-    content = CONTENT | {"relay-endpoints": KEY, "relay-proxy": url}
-    assert settings_of(Helm4().render(given), owner, tmp_path, content).resolved_endpoints().proxy.url == url
+    content = SECRET_VALUES | {"relay-endpoints": KEY, "relay-proxy": url}
+    assert load_pod_settings(Helm4().render(given), owner, tmp_path, content).resolved_endpoints().proxy.url == url

@@ -4,11 +4,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.release.chart.pod import Spec, containers, one, specs
+from tests.release.chart.pod import Spec, containers, get_manifest, pod_specs
 from tests.support.chart.helm import Helm4
 from tests.support.chart.matrix import MATRIX
 
-PODS = {f"{row}: {name}": pod for row, values in MATRIX.items() for name, pod in specs(Helm4().render(values)).items()}
+PODS = {
+    f"{row}: {name}": pod for row, values in MATRIX.items() for name, pod in pod_specs(Helm4().render(values)).items()
+}
 CONTAINERS = {f"{name}: {each['name']}": each for name, pod in PODS.items() for each in containers(pod)}
 every_pod = pytest.mark.parametrize("pod", PODS.values(), ids=PODS)
 every_container = pytest.mark.parametrize("container", CONTAINERS.values(), ids=CONTAINERS)
@@ -88,8 +90,8 @@ def test_selectors_match_the_replicas_and_nothing_else(row: str) -> None:
 
 def test_the_network_policy_selects_every_pod() -> None:
     rendered = Helm4().render(MATRIX["open network"])
-    selector = one(rendered, "NetworkPolicy")["spec"]["podSelector"]["matchLabels"]
-    replica = one(rendered, "Deployment")["spec"]["template"]["metadata"]["labels"]
-    setup = one(rendered, "Job", "relay-setup")["spec"]["template"]["metadata"]["labels"]
+    selector = get_manifest(rendered, "NetworkPolicy")["spec"]["podSelector"]["matchLabels"]
+    replica = get_manifest(rendered, "Deployment")["spec"]["template"]["metadata"]["labels"]
+    setup = get_manifest(rendered, "Job", "relay-setup")["spec"]["template"]["metadata"]["labels"]
     assert selector.items() <= replica.items()
     assert selector.items() <= setup.items()

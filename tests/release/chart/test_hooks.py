@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.release.chart.pod import one
+from tests.release.chart.pod import get_manifest
 from tests.support.chart.helm import Helm4
 from tests.support.chart.matrix import MATRIX
 
@@ -55,7 +55,7 @@ def test_the_deletion_policy_is_the_only_hook_annotation_that_values_replace():
 
 
 def test_the_job_that_registers_ends_before_helms_default_timeout():
-    job = one(Helm4().render(EVERY_HOOK | {"setup": {"activeDeadlineSeconds": 3600}}), "Job", "relay-sync")
+    job = get_manifest(Helm4().render(EVERY_HOOK | {"setup": {"activeDeadlineSeconds": 3600}}), "Job", "relay-sync")
     assert job["spec"]["activeDeadlineSeconds"] < HELM_TIMEOUT_S
 
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.chart.helm import CHART, Engine, RefusedError
+from tests.support.chart.helm import CHART, Engine, RenderError
 from tests.support.chart.matrix import BACKLOG, BILLING, DATABASE
 
 Values = dict[str, Any]
@@ -108,7 +108,7 @@ CONTRADICTORY: dict[str, Values] = {
 
 @pytest.mark.parametrize("path", WRONG)
 def test_a_wrong_value_is_refused_by_its_path(engine: Engine, path: str) -> None:
-    with pytest.raises(RefusedError) as refused:
+    with pytest.raises(RenderError) as refused:
         engine.render(DATABASE | WRONG[path])
     text = str(refused.value)
     whole, (above, _, key) = path.replace(".", "/"), path.rpartition(".")
@@ -117,7 +117,7 @@ def test_a_wrong_value_is_refused_by_its_path(engine: Engine, path: str) -> None
 
 @pytest.mark.parametrize("sentence", CONTRADICTORY)
 def test_a_contradiction_fails_the_render_with_a_sentence(engine: Engine, sentence: str) -> None:
-    with pytest.raises(RefusedError) as refused:
+    with pytest.raises(RenderError) as refused:
         engine.render(DATABASE | CONTRADICTORY[sentence])
     assert sentence in str(refused.value)
 

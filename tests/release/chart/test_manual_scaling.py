@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from tests.release.chart.pod import one
-from tests.support.chart.helm import CHART, RefusedError
+from tests.release.chart.pod import get_manifest
+from tests.support.chart.helm import CHART, RenderError
 from tests.support.chart.matrix import DATABASE
 
 REPLICAS = {"f:spec": {"f:replicas": {}}}
@@ -22,7 +22,7 @@ def upgrade(engine, tmp_path):
     """Returns `spec.replicas` after an upgrade of an installed Deployment, which stands in for Helm's `lookup`."""
 
     def replicas(managers, current, count, *, annotated=True):
-        live = one(engine.render(DATABASE), "Deployment")
+        live = get_manifest(engine.render(DATABASE), "Deployment")
         metadata = {"managedFields": [*managers, STATUS]}
         if annotated:
             metadata["annotations"] = live["metadata"]["annotations"]
@@ -32,7 +32,7 @@ def upgrade(engine, tmp_path):
         assert lookup in template.read_text()
         template.write_text(template.read_text().replace(lookup, f"fromJson {found}"))
         rendered = engine.render(DATABASE | {"replicaCount": count}, tmp_path / "relay")
-        return one(rendered, "Deployment")["spec"]["replicas"]
+        return get_manifest(rendered, "Deployment")["spec"]["replicas"]
 
     return replicas
 
@@ -52,5 +52,5 @@ def test_the_replica_count_applies_where_it_cannot_conflict(upgrade, managers):
 
 
 def test_a_new_replica_count_that_would_conflict_is_refused_with_the_command(upgrade):
-    with pytest.raises(RefusedError, match="`kubectl --namespace outbox scale deploy/relay --replicas=5`"):
+    with pytest.raises(RenderError, match="`kubectl --namespace outbox scale deploy/relay --replicas=5`"):
         upgrade([HELM_4, SCALE], 3, 5)

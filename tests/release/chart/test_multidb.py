@@ -10,9 +10,9 @@ import psycopg
 import pytest
 
 from relay.config.multidb import section as databases
-from tests.release.chart.configuration import CONTENT, settings_of
-from tests.release.chart.pod import specs
-from tests.release.chart.values import RELEASED
+from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
+from tests.release.chart.pod import pod_specs
+from tests.release.chart.values import RELEASED_VALUES
 from tests.support.chart.helm import CHART, Engine, Helm4
 from tests.support.chart.matrix import MATRIX
 
@@ -21,15 +21,15 @@ AS_OWNER = {"Job relay-setup", "Pod relay-deliver"}
 
 
 def test_only_the_migration_and_the_test_job_mount_the_owners_secrets(engine: Engine) -> None:
-    pods = specs(engine.render(VALUES))
+    pods = pod_specs(engine.render(VALUES))
     assert {name for name, pod in pods.items() if "owner-" in json.dumps(pod)} == AS_OWNER
 
 
 def test_each_pod_connects_to_each_database_as_its_own_user(tmp_path: Path) -> None:
     rendered = Helm4().render(VALUES)
-    assert len(specs(rendered)) == 7
-    for number, pod in enumerate(specs(rendered)):
-        settings = settings_of(rendered, pod, tmp_path / str(number), CONTENT)
+    assert len(pod_specs(rendered)) == 7
+    for number, pod in enumerate(pod_specs(rendered)):
+        settings = load_pod_settings(rendered, pod, tmp_path / str(number), SECRET_VALUES)
         named, listed = databases.named_sections(settings.database, settings.databases), settings.databases.listed
         north, base = (
             ("owner-north", "host=owner-tenants") if pod in AS_OWNER else ("db-north", "host=tenants user=relay")
@@ -44,15 +44,15 @@ def test_each_pod_connects_to_each_database_as_its_own_user(tmp_path: Path) -> N
 
 @pytest.mark.parametrize("flags", [["--skip-unreachable"], []])
 def test_the_jobs_skip_an_unreachable_database_only_if_told_to(engine: Engine, flags: list[str]) -> None:
-    pods = specs(engine.render(VALUES | {"setup": {"skipUnreachable": bool(flags)}}))
+    pods = pod_specs(engine.render(VALUES | {"setup": {"skipUnreachable": bool(flags)}}))
     arguments = [pods[f"Job relay-{name}"]["containers"][0]["args"] for name in ("setup", "sync")]
     assert arguments == [["migrate", *flags], ["sync", *flags, "--retire", "old"]]
 
 
 def test_an_upgrade_that_reuses_the_released_defaults_can_name_databases(engine: Engine, tmp_path: Path) -> None:
     chart = shutil.copytree(CHART, tmp_path / "relay")
-    shutil.copy(RELEASED, chart / "values.yaml")
-    assert specs(engine.render(VALUES, chart)) == specs(engine.render(VALUES))
+    shutil.copy(RELEASED_VALUES, chart / "values.yaml")
+    assert pod_specs(engine.render(VALUES, chart)) == pod_specs(engine.render(VALUES))
 
 
 @pytest.mark.parametrize(("chosen", "expected"), [([], "north"), (["south"], "south")])

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import CONTENT, environment_of
-from tests.release.chart.pod import specs
+from tests.release.chart.configuration import SECRET_VALUES, build_pod_environment
+from tests.release.chart.pod import pod_specs
 from tests.release.chart.values import TOKEN, WITH_PORTAL
 from tests.support.chart.helm import Helm4
 from tests.support.chart.matrix import DATABASE
-from tests.support.releases import installed
+from tests.support.releases import install_release
 
 # The first use of a release installs it.
 pytestmark = pytest.mark.timeout(600)
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(600)
 
 def python_of(commit: str, environment: dict[str, str], *arguments: str) -> str:
     """Returns what the Python of a release prints."""
-    release = installed(commit)
+    release = install_release(commit)
     argv = [release / ".venv/bin/python", *arguments]
     done = subprocess.run(argv, cwd=release, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
@@ -30,8 +30,8 @@ def python_of(commit: str, environment: dict[str, str], *arguments: str) -> str:
 )
 def test_a_release_accepts_the_variables_settings_and_options_of_every_pod(tmp_path: Path, commit: str, values) -> None:
     rendered = Helm4().render(values | {"image": {"tag": commit}})
-    for owner, spec in specs(rendered).items():
-        environment = environment_of(rendered, owner, tmp_path, CONTENT | {"relay-wake": TOKEN})
+    for owner, spec in pod_specs(rendered).items():
+        environment = build_pod_environment(rendered, owner, tmp_path, SECRET_VALUES | {"relay-wake": TOKEN})
         python_of(commit, environment, "-c", "from relay.config import load; load()")
         [container] = spec["containers"]
         if "command" not in container:
@@ -40,6 +40,6 @@ def test_a_release_accepts_the_variables_settings_and_options_of_every_pod(tmp_p
 
 def test_a_release_with_its_version_as_the_tag_keeps_its_wake_address(tmp_path: Path) -> None:
     rendered = Helm4().render(WITH_PORTAL | {"image": {"tag": "1.4"}})
-    environment = environment_of(rendered, "Deployment relay", tmp_path, CONTENT | {"relay-wake": TOKEN})
+    environment = build_pod_environment(rendered, "Deployment relay", tmp_path, SECRET_VALUES | {"relay-wake": TOKEN})
     address = python_of("a4dd9a32", environment, "-c", "from relay.config import load; print(load().web.wake_url)")
     assert address.startswith("http://relay.")

@@ -11,11 +11,11 @@ import psycopg
 import pytest
 
 from tests.release.chart.served import prepare
-from tests.support.beats import beating
 from tests.support.chart.helm import CHART, ROOT
 from tests.support.git import git
-from tests.support.releases import installed
-from tools.surfaces.declared import OF_CHARTS
+from tests.support.heartbeats import keep_replicas_alive
+from tests.support.releases import install_release
+from tools.public_api.declared import USED_BY_CHARTS
 
 # The first use of a release installs it.
 pytestmark = pytest.mark.timeout(600)
@@ -28,7 +28,7 @@ async def script(request, several, tmp_path: Path):
     """Runs a script of the chart for two databases. No replica runs, so each refuses a job in a way that names it."""
     chart, image = request.param
     # Install first: that can take longer than the 15 s for which the hook trusts the heartbeat written below.
-    folder = ROOT if image == "today" else installed(RELEASES[image])
+    folder = ROOT if image == "today" else install_release(RELEASES[image])
     dsns = several("north", "south")
     for name, dsn in dsns.items():
         prepare(dsn, registered=["billing"], served=["billing"] if name == "north" else [])
@@ -51,7 +51,7 @@ async def script(request, several, tmp_path: Path):
         )
         return done.stdout + done.stderr
 
-    async with beating(*dsns.values()):
+    async with keep_replicas_alive(*dsns.values()):
         yield run
 
 
@@ -66,6 +66,6 @@ async def test_the_test_job_is_inserted_in_the_chosen_database(script) -> None:
 def test_every_name_that_the_scripts_import_is_a_surface() -> None:
     nodes = (node for file in (CHART / "files").glob("*.py") for node in ast.walk(ast.parse(file.read_text("utf-8"))))
     imports = [node for node in nodes if isinstance(node, ast.ImportFrom) and str(node.module).startswith("relay")]
-    recorded = {(module, name) for module, names in OF_CHARTS.items() for name in names}
+    recorded = {(module, name) for module, names in USED_BY_CHARTS.items() for name in names}
     assert imports
     assert {(node.module, each.name) for node in imports for each in node.names} <= recorded

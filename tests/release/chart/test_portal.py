@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import CONTENT, settings_of
-from tests.release.chart.pod import one, specs
-from tests.support.chart.helm import Engine, Helm4, RefusedError
+from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
+from tests.release.chart.pod import get_manifest, pod_specs
+from tests.support.chart.helm import Engine, Helm4, RenderError
 from tests.support.chart.matrix import DATABASE, MATRIX
 
 VALUES = MATRIX["portal"]
@@ -15,11 +15,11 @@ NAME = "relay-portal"
 
 def test_the_ingress_and_the_route_lead_to_the_portals_port_alone(engine: Engine) -> None:
     rendered = engine.render(VALUES)
-    [rule] = one(rendered, "Ingress", NAME)["spec"]["rules"]
+    [rule] = get_manifest(rendered, "Ingress", NAME)["spec"]["rules"]
     [path] = rule["http"]["paths"]
-    route = one(rendered, "HTTPRoute", NAME)["spec"]
-    service = one(rendered, "Service", NAME)["spec"]
-    [container] = specs(rendered)[f"Deployment {NAME}"]["containers"]
+    route = get_manifest(rendered, "HTTPRoute", NAME)["spec"]
+    service = get_manifest(rendered, "Service", NAME)["spec"]
+    [container] = pod_specs(rendered)[f"Deployment {NAME}"]["containers"]
 
     assert (rule["host"], path["path"], route["hostnames"]) == ("app.example", "/webhooks", ["app.example"])
     assert path["backend"] == {"service": {"name": NAME, "port": {"name": "portal"}}}
@@ -33,7 +33,7 @@ def test_the_ingress_and_the_route_lead_to_the_portals_port_alone(engine: Engine
 @pytest.mark.parametrize("name", ["relay", NAME])
 def test_no_selector_mixes_the_portal_with_the_replicas(kind: str, name: str) -> None:
     rendered = Helm4().render(VALUES)
-    selector = one(rendered, kind, name)["spec"]["selector"]
+    selector = get_manifest(rendered, kind, name)["spec"]["selector"]
     matched = [
         each["metadata"]["name"]
         for each in rendered
@@ -44,23 +44,23 @@ def test_no_selector_mixes_the_portal_with_the_replicas(kind: str, name: str) ->
 
 
 def test_the_portals_pods_mount_only_the_secrets_that_they_need() -> None:
-    volumes = specs(Helm4().render(VALUES))[f"Deployment {NAME}"]["volumes"]
+    volumes = pod_specs(Helm4().render(VALUES))[f"Deployment {NAME}"]["volumes"]
     sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
     assert {source["secret"]["name"] for source in sources if "secret" in source} == {"relay-database", "relay-keys"}
 
 
 def test_the_replicas_make_links_but_do_not_serve_the_portal(tmp_path: Path) -> None:
-    settings = settings_of(Helm4().render(VALUES), "Deployment relay", tmp_path, CONTENT)
+    settings = load_pod_settings(Helm4().render(VALUES), "Deployment relay", tmp_path, SECRET_VALUES)
     assert (settings.portal.url, settings.portal.port) == ("https://app.example/webhooks", 0)
 
 
 def test_the_network_policy_opens_the_portals_port_in_its_pods_alone() -> None:
     rendered = Helm4().render(VALUES)
-    policy = one(rendered, "NetworkPolicy", NAME)["spec"]
-    assert policy["podSelector"] == one(rendered, "Deployment", NAME)["spec"]["selector"]
+    policy = get_manifest(rendered, "NetworkPolicy", NAME)["spec"]
+    assert policy["podSelector"] == get_manifest(rendered, "Deployment", NAME)["spec"]["selector"]
     assert policy["ingress"] == [{"ports": [{"port": 8081}], "from": VALUES["portal"]["networkPolicy"]["from"]}]
 
 
 def test_a_portal_without_an_address_is_refused(engine: Engine) -> None:
-    with pytest.raises(RefusedError, match=r"config\.portal\.url"):
+    with pytest.raises(RenderError, match=r"config\.portal\.url"):
         engine.render(DATABASE | {"portal": {"enabled": True}})

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.release.chart.pod import one
-from tests.release.chart.values import RELEASED
+from tests.release.chart.pod import get_manifest
+from tests.release.chart.values import RELEASED_VALUES
 from tests.support.chart.helm import CHART, Engine
 from tests.support.chart.matrix import BACKLOG, DATABASE, MATRIX
 
@@ -22,11 +22,11 @@ def utilization(percent):
 
 
 def metrics(rendered):
-    return one(rendered, "HorizontalPodAutoscaler", "relay")["spec"]["metrics"]
+    return get_manifest(rendered, "HorizontalPodAutoscaler", "relay")["spec"]["metrics"]
 
 
 def test_the_released_values_file_renders_like_the_defaults(engine: Engine):
-    assert engine.render(yaml.safe_load(RELEASED.read_text()) | DATABASE) == engine.render(DATABASE)
+    assert engine.render(yaml.safe_load(RELEASED_VALUES.read_text()) | DATABASE) == engine.render(DATABASE)
 
 
 @pytest.mark.parametrize(
@@ -43,25 +43,25 @@ def test_a_percentage_of_cpu_replaces_the_default_target(engine: Engine, autosca
 
 def test_keda_scales_by_the_percentage_too(engine: Engine):
     rendered = engine.render(DATABASE | {"autoscaling": {"enabled": True, PERCENT: 55, "keda": {"enabled": True}}})
-    [_, cpu] = one(rendered, "ScaledObject", "relay")["spec"]["triggers"]
+    [_, cpu] = get_manifest(rendered, "ScaledObject", "relay")["spec"]["triggers"]
     assert cpu == {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "55"}}
 
 
 def test_an_upgrade_that_reuses_the_released_defaults_can_turn_the_portal_on(engine: Engine, tmp_path: Path):
     chart = shutil.copytree(CHART, tmp_path / "relay")
-    shutil.copy(RELEASED, chart / "values.yaml")
+    shutil.copy(RELEASED_VALUES, chart / "values.yaml")
     old, new = engine.render(MATRIX["portal"], chart), engine.render(MATRIX["portal"])
     for kind in ("Service", "Ingress", "HTTPRoute", "NetworkPolicy"):
-        assert one(old, kind, "relay-portal") == one(new, kind, "relay-portal")
-    old, new = (one(each, "Deployment", "relay-portal")["spec"] for each in (old, new))
+        assert get_manifest(old, kind, "relay-portal") == get_manifest(new, kind, "relay-portal")
+    old, new = (get_manifest(each, "Deployment", "relay-portal")["spec"] for each in (old, new))
     assert (old["replicas"], old["template"]) == (new["replicas"], new["template"])
 
 
 def test_an_upgrade_that_reuses_the_released_defaults_renders(engine: Engine, tmp_path: Path):
     """`helm upgrade --reuse-values` puts the installed release's values in the place of the chart's."""
     chart = shutil.copytree(CHART, tmp_path / "relay")
-    shutil.copy(RELEASED, chart / "values.yaml")
+    shutil.copy(RELEASED_VALUES, chart / "values.yaml")
     values = DATABASE | {"autoscaling": {"enabled": True}, "sync": {"retire": ["old"]}}
     rendered = engine.render(values, chart)
     assert metrics(rendered) == [utilization(70)]
-    assert "revisionHistoryLimit" not in one(rendered, "Deployment", "relay")["spec"]
+    assert "revisionHistoryLimit" not in get_manifest(rendered, "Deployment", "relay")["spec"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.release.chart.valid import VERSIONS, faults
+from tests.release.chart.validation import VERSIONS, schema_errors
 from tests.support.chart.helm import Engine
 from tests.support.chart.matrix import MATRIX
 
@@ -26,6 +26,7 @@ def test_no_two_objects_have_the_same_kind_and_name(engine: Engine, row: str) ->
 @pytest.mark.parametrize("version", [OLDEST, *(pytest.param(each, marks=pytest.mark.long) for each in BETWEEN), NEWEST])
 def test_every_object_passes_the_strict_schema_of(version: str, engines: dict[str, Engine], row: str) -> None:
     found = {
-        f"{each['kind']} {each['metadata']['name']}": faults(each, version) for each in engines["4"].render(MATRIX[row])
+        f"{each['kind']} {each['metadata']['name']}": schema_errors(each, version)
+        for each in engines["4"].render(MATRIX[row])
     }
     assert {name: each for name, each in found.items() if each} == {}

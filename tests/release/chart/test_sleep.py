@@ -9,26 +9,30 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.release.chart.configuration import CONTENT, settings_of
-from tests.release.chart.pod import one, specs
-from tests.release.chart.values import TOKEN, VALUES, WITH_PORTAL
+from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
+from tests.release.chart.pod import get_manifest, pod_specs
+from tests.release.chart.values import SLEEP_VALUES, TOKEN, WITH_PORTAL
 from tests.support.chart.helm import CHART, Engine, Helm4
-from tests.support.configuration import merged
+from tests.support.configuration import merge_groups
 from tests.support.receiver import Receiver, status
 
-OWN_ADDRESS = {"config": merged(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
+OWN_ADDRESS = {"config": merge_groups(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
 
 
 def test_the_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None:
-    settings = settings_of(Helm4().render(VALUES), "Deployment relay", tmp_path, CONTENT | {"relay-wake": TOKEN})
+    settings = load_pod_settings(
+        Helm4().render(SLEEP_VALUES), "Deployment relay", tmp_path, SECRET_VALUES | {"relay-wake": TOKEN}
+    )
     assert (settings.database.sleep_after_s, settings.web.wake_token.text()) == (60, TOKEN)
 
 
 @pytest.mark.parametrize("owner", ["Deployment relay", "Deployment relay-portal", "Pod relay-check"])
 def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Path, owner: str) -> None:
     rendered = engine.render(WITH_PORTAL)
-    address = settings_of(rendered, owner, tmp_path, CONTENT | {"relay-wake": TOKEN}).resolved_wake_address()
-    namespace = one(rendered, "Service", "relay")["metadata"]["namespace"]
+    address = load_pod_settings(
+        rendered, owner, tmp_path, SECRET_VALUES | {"relay-wake": TOKEN}
+    ).resolved_wake_address()
+    namespace = get_manifest(rendered, "Service", "relay")["metadata"]["namespace"]
     assert (address.url, address.token) == (f"http://relay.{namespace}.svc:8080", TOKEN)
 
 
@@ -42,31 +46,31 @@ def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Pa
     ids=["an address in the values", "no Service", "a hook"],
 )
 def test_the_chart_sets_no_address_that_is_unwanted(tmp_path: Path, changed: dict, owner: str, url: str | None) -> None:
-    assert settings_of(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, CONTENT).web.wake_url == url
+    assert load_pod_settings(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, SECRET_VALUES).web.wake_url == url
 
 
 def test_the_portal_gets_the_wake_token_and_no_other() -> None:
-    volumes = specs(Helm4().render(WITH_PORTAL))["Deployment relay-portal"]["volumes"]
+    volumes = pod_specs(Helm4().render(WITH_PORTAL))["Deployment relay-portal"]["volumes"]
     sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
     secrets = {source["secret"]["name"] for source in sources if "secret" in source}
     assert secrets == {"relay-database", "relay-keys", "relay-wake"}
 
 
 def test_the_policy_lets_the_pods_of_the_release_reach_the_replicas(engine: Engine) -> None:
-    rendered = engine.render(VALUES | {"service": {"port": 80}})
-    policy, ports = one(rendered, "NetworkPolicy")["spec"], [{"port": 8080}]
-    replicas = {"matchLabels": one(rendered, "Service")["spec"]["selector"]}
+    rendered = engine.render(SLEEP_VALUES | {"service": {"port": 80}})
+    policy, ports = get_manifest(rendered, "NetworkPolicy")["spec"], [{"port": 8080}]
+    replicas = {"matchLabels": get_manifest(rendered, "Service")["spec"]["selector"]}
     assert {"ports": ports, "to": [{"podSelector": replicas}]} in policy["egress"]
     assert {"ports": ports, "from": [{"podSelector": policy["podSelector"]}]} in policy["ingress"]
 
 
 def test_the_application_may_connect_to_the_port_behind_the_service(engine: Engine) -> None:
-    rendered = engine.render(VALUES)
-    [exposed] = one(rendered, "Service")["spec"]["ports"]
-    [port] = specs(rendered)["Deployment relay"]["containers"][0]["ports"]
-    rule, _ = one(rendered, "NetworkPolicy")["spec"]["ingress"]
+    rendered = engine.render(SLEEP_VALUES)
+    [exposed] = get_manifest(rendered, "Service")["spec"]["ports"]
+    [port] = pod_specs(rendered)["Deployment relay"]["containers"][0]["ports"]
+    rule, _ = get_manifest(rendered, "NetworkPolicy")["spec"]["ingress"]
     assert (exposed["port"], exposed["targetPort"]) == (8080, port["name"])
-    assert rule == {"ports": [{"port": port["containerPort"]}], "from": VALUES["networkPolicy"]["from"]}
+    assert rule == {"ports": [{"port": port["containerPort"]}], "from": SLEEP_VALUES["networkPolicy"]["from"]}
 
 
 @pytest.mark.parametrize(
@@ -74,12 +78,12 @@ def test_the_application_may_connect_to_the_port_behind_the_service(engine: Engi
     [
         ({}, ["--wake=relay:8080"]),
         ({"service": {"enabled": False}}, []),
-        ({"config": {"database": VALUES["config"]["database"]}}, []),
+        ({"config": {"database": SLEEP_VALUES["config"]["database"]}}, []),
     ],
     ids=["with both", "no Service", "no token"],
 )
 def test_the_test_job_wakes_only_with_a_service_and_a_token(engine: Engine, changed: dict, flags: list[str]) -> None:
-    pod = specs(engine.render(VALUES | {"test": {"destination": "billing"}} | changed))["Pod relay-deliver"]
+    pod = pod_specs(engine.render(SLEEP_VALUES | {"test": {"destination": "billing"}} | changed))["Pod relay-deliver"]
     assert pod["containers"][0]["args"][2:] == ["billing", *flags]
 
 

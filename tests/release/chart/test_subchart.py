@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.chart.helm import CHART, Engine, RefusedError
+from tests.support.chart.helm import CHART, Engine, RenderError
 from tests.support.chart.matrix import MATRIX
 
 VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["version"]
@@ -51,5 +51,5 @@ def test_under_an_alias_it_is_the_same(engine: Engine, tmp_path: Path) -> None:
 
 def test_a_condition_that_is_no_boolean_is_refused(engine: Engine, tmp_path: Path) -> None:
     values = {"relay": MATRIX["one destination"] | {"enabled": "yes"}}
-    with pytest.raises(RefusedError, match="enabled"):
+    with pytest.raises(RenderError, match="enabled"):
         engine.render(values, shop(tmp_path, condition="relay.enabled"))

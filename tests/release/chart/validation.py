@@ -15,7 +15,7 @@ from tests.support.chart.helm import Manifest
 VERSIONS = [f"1.{minor}" for minor in range(27, 38)]
 
 
-def faults(manifest: Manifest, version: str) -> list[str]:
+def schema_errors(manifest: Manifest, version: str) -> list[str]:
     """What this version of Kubernetes has against the object, with paths."""
     return list(_faults(json.dumps(manifest, sort_keys=True), version))
 
@@ -25,7 +25,7 @@ def _faults(text: str, version: str) -> list[str]:
     """Most objects are the same in many renders, and are validated once."""
     manifest = json.loads(text)
     if manifest["apiVersion"].startswith("keda.sh/"):
-        return keda.faults(manifest)
+        return keda.schema_errors(manifest)
     errors = _validator(manifest["apiVersion"], manifest["kind"], version).iter_errors(manifest)
     return [f"{error.json_path}: {error.message}" for error in errors]
 

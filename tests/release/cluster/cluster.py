@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.support import outside
+from tests.support import external_tools
 
 #: How a context's name begins, and the command that loads a file with an image into that cluster.
 LOADERS = {"kind-": "kind load image-archive --name", "k3d-": "k3d image import --cluster"}
@@ -41,7 +41,7 @@ class Cluster:
         return str(_ask(self.kubectl, self.kubeconfig, "get", "--raw", "/version")["gitVersion"]).removeprefix("v")
 
 
-def named(kubeconfig: Path, loader: str | None) -> Cluster:
+def from_kubeconfig(kubeconfig: Path, loader: str | None) -> Cluster:
     """The cluster of the current context of `kubeconfig`, with the kubectl and the Helm that are on PATH."""
     if not kubeconfig.is_file():
         raise UnavailableError(f"--kubeconfig must name one file, and {kubeconfig} is none")
@@ -86,7 +86,7 @@ def _address_towards(node: str) -> str:
 
 
 def _on_path(program: str) -> Path:
-    found = outside.find(program)
+    found = external_tools.find(program)
     if found is None:
         raise UnavailableError(f"{program} is not on PATH; with --kubeconfig, the programs on PATH are used")
     return Path(found).absolute()

@@ -7,7 +7,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
 from tests.release.cluster.page import PAGE
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 

@@ -17,7 +17,7 @@ from typing import IO
 from relay.local.sandbox import Sandbox, is_root, log_tail
 from tests.release.cluster import images, programs
 from tests.release.cluster.cluster import UNAVAILABLE, Cluster, UnavailableError
-from tests.support.conda import from_conda_forge
+from tests.support.conda import install_from_conda
 from tests.support.waiting import eventually_sync
 
 NODE = Path(__file__).resolve().with_name("node")
@@ -43,7 +43,7 @@ def require_machine() -> None:
 
 
 @contextmanager
-def started() -> Iterator[Cluster]:
+def start_cluster() -> Iterator[Cluster]:
     """A cluster that can run pods.
 
     This thread is in the cluster's network meanwhile. A child or a thread that it starts stays there for good.
@@ -58,8 +58,8 @@ def started() -> Iterator[Cluster]:
 
 
 def _start(sandbox: Sandbox) -> Cluster:
-    kubernetes = from_conda_forge(*programs.KUBERNETES)
-    helms = {major: from_conda_forge(helm) for major, helm in programs.HELMS.items()}
+    kubernetes = install_from_conda(*programs.KUBERNETES)
+    helms = {major: install_from_conda(helm) for major, helm in programs.HELMS.items()}
     folder = sandbox.path / "node"
     folder.mkdir(mode=0o700)
     argv = [*_isolation(sandbox, folder), str(NODE / "kubernetes.sh")]
@@ -74,7 +74,7 @@ def _start(sandbox: Sandbox) -> Cluster:
     for condition in ("wait --for=condition=Ready node/node --timeout=5s", "get serviceaccount/default"):
         asking = [*kubectl, *condition.split()]
         _wait(node, folder, lambda argv=asking: subprocess.run(argv, capture_output=True, check=False).returncode == 0)
-    cluster.load(images.pause(folder))
+    cluster.load(images.build_pause_image(folder))
     return cluster
 
 

@@ -13,9 +13,9 @@ import yaml
 
 from tests.release.cluster import page
 from tests.release.cluster.database import Database
-from tests.release.cluster.terminal import PATIENCE_S, Terminal, until
+from tests.release.cluster.terminal import CLUSTER_TIMEOUT_S, Terminal, until
 from tests.release.cluster.traffic import Traffic
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 from tests.support.receiver import Receiver
 
 REPLICAS = "app.kubernetes.io/component=replica,app.kubernetes.io/instance={}"
@@ -83,7 +83,7 @@ class HelmRelease:
 
     async def rolled_out(self, release: str = "relay") -> None:
         """Waits until the Deployment's pods are ready, and all earlier ones are gone."""
-        await self.kubectl(f"rollout status deploy/{release} --timeout={PATIENCE_S}s")
+        await self.kubectl(f"rollout status deploy/{release} --timeout={CLUSTER_TIMEOUT_S}s")
         wanted = (await self.terminal.get(f"deploy/{release}"))["spec"]["replicas"]
 
         async def only_ready_pods() -> bool:

@@ -14,15 +14,15 @@ from relay import __version__
 from relay.local.sandbox import Sandbox, is_root
 from tests.release.cluster import page
 from tests.release.cluster.cluster import UnavailableError
-from tests.release.image.archive import REPOSITORY, file_of
-from tests.support import outside
-from tests.support.pages import ROOT
+from tests.release.image.archive import REPOSITORY, archive_path
+from tests.support import external_tools
+from tests.support.markdown import ROOT
 
 #: As in node/containerd.toml.
 PAUSE = "localhost/pause:1"
 
 
-def with_docker(folder: Path, tree: Path, tag: str) -> Path:
+def build_with_docker(folder: Path, tree: Path, tag: str) -> Path:
     """Builds `tree` with the page's command, on the real base image. Whoever runs kind or k3d has Docker."""
     name, file = f"{REPOSITORY}:{tag}", folder / f"{tag}.tar"
     build = page.command("docker build").replace(f"{REPOSITORY}:{__version__}", name)
@@ -34,9 +34,9 @@ def with_docker(folder: Path, tree: Path, tag: str) -> Path:
     return file
 
 
-def with_buildah(tree: Path, tag: str) -> Path:
+def build_with_buildah(tree: Path, tag: str) -> Path:
     """Builds `tree` as `tests/release/image` does, unless that image is in .cache."""
-    file = file_of(tree, tag)
+    file = archive_path(tree, tag)
     if file.exists():
         return file
     if not is_root():
@@ -53,9 +53,9 @@ def with_buildah(tree: Path, tag: str) -> Path:
     return file
 
 
-def pause(folder: Path) -> Path:
+def build_pause_image(folder: Path) -> Path:
     """Writes the image of the process that holds a pod's namespaces. Debian's catatonit needs no library."""
-    layer = _tar({"catatonit": Path(outside.program("catatonit")).read_bytes()})
+    layer = _tar({"catatonit": Path(external_tools.require("catatonit")).read_bytes()})
     configuration = {
         "os": "linux",
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],

@@ -4,7 +4,7 @@ from typing import Any
 
 import yaml
 
-from tests.support.pages import blocks, inline_code, snippet, text
+from tests.support.markdown import blocks, inline_code, snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"
 EXAMPLES = "docs/deploy/chart-examples.md"

@@ -1,39 +1,39 @@
 """The order of the steps. Each step leaves a release that serves `billing`."""
 
 from tests.release.cluster.helm_release import HelmRelease
-from tests.release.cluster.steps import databases, examples, failures, life_cycle, pods, portal
+from tests.release.cluster.steps import databases, examples, failures, lifecycle, pods, portal
 
 
-async def short(release: HelmRelease) -> None:
+async def run_short(release: HelmRelease) -> None:
     """The Helms run at the same time, so several databases cost no time if one of them takes that case."""
     if release.major == "3":
-        await life_cycle.install(release)
+        await lifecycle.install(release)
         await _test_upgrade_and_roll_back(release)
         return
     release.values, [north, south] = await databases.prepare(release)
     release.traffic = north
-    await life_cycle.install(release)
+    await lifecycle.install(release)
     async with south.flowing():
         await _test_upgrade_and_roll_back(release)
     assert south.answered("audit")
-    databases.assert_kept_apart([north, south])
+    databases.assert_isolated([north, south])
 
 
 async def _test_upgrade_and_roll_back(release: HelmRelease) -> None:
     async with release.traffic.flowing():
-        for step in (pods.find_bytecode, life_cycle.helm_test, life_cycle.add_destination, life_cycle.roll_back):
+        for step in (pods.find_bytecode, lifecycle.helm_test, lifecycle.add_destination, lifecycle.roll_back):
             await release.take(step)
 
 
-async def whole(release: HelmRelease, commit: str) -> None:
+async def run_full(release: HelmRelease, commit: str) -> None:
     """Begins with the chart and the image of a released commit."""
-    await life_cycle.install_released(release, commit)
+    await lifecycle.install_released(release, commit)
     async with release.traffic.flowing():
         for step in (
-            life_cycle.upgrade_from_release,
+            lifecycle.upgrade_from_release,
             pods.find_bytecode,
-            life_cycle.helm_test,
-            life_cycle.change_destination,
+            lifecycle.helm_test,
+            lifecycle.change_destination,
             pods.rotate_secret,
             pods.restart,
             pods.scale,
@@ -42,8 +42,8 @@ async def whole(release: HelmRelease, commit: str) -> None:
             await release.take(step)
         await release.take(pods.delete_by_force, may_repeat=True)
         for step in (
-            life_cycle.add_destination,
-            life_cycle.roll_back,
+            lifecycle.add_destination,
+            lifecycle.roll_back,
             failures.upgrade_without_a_secret,
             failures.upgrade_whose_pods_do_not_start,
             examples.dashboard_metrics_and_trace,

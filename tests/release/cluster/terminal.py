@@ -17,9 +17,9 @@ from tests.release.cluster.cluster import Cluster
 from tests.support.waiting import eventually
 
 #: For any one command or condition. It is reached only if something is broken, however busy the machine is.
-PATIENCE_S = 600
+CLUSTER_TIMEOUT_S = 600
 #: `eventually` with a cluster's patience.
-until = functools.partial(eventually, within_s=PATIENCE_S, every_s=0.5)
+until = functools.partial(eventually, within_s=CLUSTER_TIMEOUT_S, every_s=0.5)
 
 
 class Terminal:
@@ -56,9 +56,9 @@ class Terminal:
         """Returns the exit code, and both streams of output as one."""
         async with self.started(command) as process:
             try:
-                output, _ = await asyncio.wait_for(process.communicate(), PATIENCE_S)
+                output, _ = await asyncio.wait_for(process.communicate(), CLUSTER_TIMEOUT_S)
             except TimeoutError:
-                raise AssertionError(f"$ {command}\ndid not end within {PATIENCE_S} s") from None
+                raise AssertionError(f"$ {command}\ndid not end within {CLUSTER_TIMEOUT_S} s") from None
             return await process.wait(), output.decode()
 
     async def get(self, what: str) -> Any:

@@ -18,17 +18,17 @@ import pytest
 from relay import __version__
 from relay.local.postgres import unset_libpq_variables
 from relay.local.sandbox import Sandbox
-from tests.release.cluster import scenarios, throw_away
-from tests.release.cluster.cluster import Cluster, UnavailableError, named
+from tests.release.cluster import ephemeral, scenarios
+from tests.release.cluster.cluster import Cluster, UnavailableError, from_kubeconfig
 from tests.release.cluster.database import Database
 from tests.release.cluster.helm_release import HelmRelease
-from tests.release.cluster.images import with_buildah, with_docker
+from tests.release.cluster.images import build_with_buildah, build_with_docker
 from tests.release.cluster.terminal import Terminal
-from tests.release.cluster.traffic import answer_slowly
-from tests.support import outside
-from tests.support.pages import ROOT
+from tests.release.cluster.traffic import respond_slowly
+from tests.support import external_tools
+from tests.support.markdown import ROOT
 from tests.support.receiver import Receiver
-from tests.support.releases import OLDER, installed
+from tests.support.releases import OLDER, install_release
 from tests.support.scenario import Length
 
 Scenario = Callable[[HelmRelease], Awaitable[None]]
@@ -41,11 +41,11 @@ FIGURES = ("jobs", "lost", "inversions", "duplicates")
 def given_cluster(pytestconfig: pytest.Config) -> Cluster | None:
     """The cluster that the options name, or None if a throw-away one is to be built, and can be."""
     if kubeconfig := pytestconfig.getoption("kubeconfig"):
-        return named(kubeconfig, pytestconfig.getoption("load"))
+        return from_kubeconfig(kubeconfig, pytestconfig.getoption("load"))
     try:
-        throw_away.require_machine()
+        ephemeral.require_machine()
     except UnavailableError as error:
-        outside.unavailable(str(error))
+        external_tools.skip_or_fail(str(error))
     return None
 
 
@@ -55,16 +55,16 @@ def test_each_step_of_the_guide_works_and_loses_no_job(
     given_cluster: Cluster | None, pytestconfig: pytest.Config, length: Length, report: Callable[[object], None]
 ) -> None:
     unset_libpq_variables()
-    trees, scenario = {__version__: ROOT}, scenarios.short
+    trees, scenario = {__version__: ROOT}, scenarios.run_short
     if not length.is_short:
         commit = list(OLDER)[-1]
-        trees[commit], scenario = installed(commit), partial(scenarios.whole, commit=commit)
+        trees[commit], scenario = install_release(commit), partial(scenarios.run_full, commit=commit)
     with contextlib.ExitStack() as stack:
         sandbox = stack.enter_context(Sandbox())
         has_docker = given_cluster and not pytestconfig.getoption("load")
-        build = partial(with_docker, sandbox.path) if has_docker else with_buildah
+        build = partial(build_with_docker, sandbox.path) if has_docker else build_with_buildah
         images = [build(tree, tag) for tag, tree in trees.items()]
-        cluster = given_cluster or stack.enter_context(throw_away.started())
+        cluster = given_cluster or stack.enter_context(ephemeral.start_cluster())
         report(f"Kubernetes {cluster.version()}")
         for image in images:
             cluster.load(image)
@@ -94,7 +94,7 @@ async def _follow(
     folder = parent / f"helm-{major}"
     folder.mkdir(mode=0o700)
     terminal = Terminal(cluster, major, folder, f"outbox-test-{secrets.token_hex(4)}")
-    async with Receiver(answer_slowly, host=cluster.address) as receiver:
+    async with Receiver(respond_slowly, host=cluster.address) as receiver:
         release = HelmRelease(major, terminal, database, receiver)
         failure = ""
         try:

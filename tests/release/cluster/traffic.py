@@ -20,7 +20,7 @@ ANSWER_S = 0.2
 INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('order.paid', %s, %s, '{}')"
 
 
-async def answer_slowly(_arrival: Arrival) -> web.StreamResponse:
+async def respond_slowly(_arrival: Arrival) -> web.StreamResponse:
     """Answers as a receiver that has work to do."""
     await asyncio.sleep(ANSWER_S)
     return web.Response(status=204)
@@ -83,7 +83,7 @@ class Traffic:
 
     def _requests(self, destination: str | None = None) -> list[oracle.Request]:
         """A job is known by the number in its key, since the producer does not learn the ids of its copies."""
-        seen = oracle.seen(self.arrivals(destination))
+        seen = oracle.from_arrivals(self.arrivals(destination))
         return [replace(each, job=int(each.source.key.rpartition("-")[2])) for each in seen]
 
     def answered(self, destination: str) -> set[str]:

@@ -19,10 +19,10 @@ import psycopg
 import trustme
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.support.majors import binaries
+from tests.support.environment import OPTIONS
+from tests.support.fake_clouds import FakeAws
 from tests.support.postgres import Postgres
-from tests.support.stand_ins import AwsStandIn
-from tests.support.surroundings import OPTIONS
+from tests.support.postgres_versions import binaries
 
 #: A name that the relay must take for another machine's. The resolver reads it as 127.0.0.1.
 REMOTE = "127.1"
@@ -67,7 +67,7 @@ class _Bind(socketserver.StreamRequestHandler):
         return self.rfile.read(self._header()[1])
 
 
-def signed_for(token: str, aws: AwsStandIn) -> tuple[str, str, str] | None:
+def verify_rds_token(token: str, aws: FakeAws) -> tuple[str, str, str] | None:
     """The host with its port, the user and the region of a valid token of RDS, computed without botocore."""
     url = urlsplit(f"https://{token}")
     fields = dict(parse_qsl(url.query))

@@ -10,9 +10,9 @@ import pytest
 
 from tests.release.identity import seaweed, services
 from tests.support import meilisearch
-from tests.support.conda import from_conda_forge
-from tests.support.offline import foreign_variables, has_only_loopback, start_again_offline
-from tests.support.stand_ins import AwsStandIn, AzureStandIn, GoogleStandIn, StandIn
+from tests.support.conda import install_from_conda
+from tests.support.fake_clouds import FakeAws, FakeAzure, FakeGoogle, FakeTokenServer
+from tests.support.offline import cloud_and_proxy_variables, has_only_loopback, reexec_offline
 
 # `.ci/with identity` sets NO_CONDA on a machine without micromamba.
 collect_ignore = ["test_recipes.py", "test_signature_v4.py"] if os.environ.get("NO_CONDA") else []
@@ -27,8 +27,8 @@ def pytest_cmdline_main() -> None:
         return
     if not collect_ignore:
         for packages in ((seaweed.PACKAGE,), services.MOTO, (meilisearch.PACKAGE,)):
-            from_conda_forge(*packages)
-    start_again_offline()
+            install_from_conda(*packages)
+    reexec_offline()
 
 
 def pytest_configure() -> None:
@@ -38,21 +38,21 @@ def pytest_configure() -> None:
 
 
 @pytest.fixture(scope="session")
-def _servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[type, StandIn]]:
-    servers = {kind: kind(tmp_path_factory.mktemp(kind.__name__)) for kind in (AwsStandIn, GoogleStandIn, AzureStandIn)}
+def _servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[type, FakeTokenServer]]:
+    servers = {kind: kind(tmp_path_factory.mktemp(kind.__name__)) for kind in (FakeAws, FakeGoogle, FakeAzure)}
     yield servers
     for server in servers.values():
         server.close()
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _no_cloud(_servers: dict[type, StandIn], tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _no_cloud(_servers: dict[type, FakeTokenServer], tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Hides the developer's own credentials and proxies, and moves every metadata address to loopback."""
     empty = tmp_path_factory.mktemp("no-credentials")
     files = ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "BOTO_CONFIG", "CLOUDSDK_CONFIG", "AZURE_CONFIG_DIR")
     variables = {
         **{name: str(empty / name) for name in files},
-        **_servers[GoogleStandIn].environment,
+        **_servers[FakeGoogle].environment,
         "AWS_EC2_METADATA_DISABLED": "true",
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{_NOBODY}",
         "AWS_ENDPOINT_URL": f"http://{_NOBODY}",
@@ -61,14 +61,14 @@ def _no_cloud(_servers: dict[type, StandIn], tmp_path_factory: pytest.TempPathFa
         "AZURE_TOKEN_CREDENTIALS": "prod",  # without the developer's tools, such as `az`
     }
     with pytest.MonkeyPatch.context() as patch:
-        for name in foreign_variables():
+        for name in cloud_and_proxy_variables():
             patch.delenv(name)
         for name, value in variables.items():
             patch.setenv(name, value)
         yield
 
 
-def _use(server: StandIn, environment: dict[str, str], patch: pytest.MonkeyPatch) -> StandIn:
+def _use(server: FakeTokenServer, environment: dict[str, str], patch: pytest.MonkeyPatch) -> FakeTokenServer:
     server.reset()
     for name, value in environment.items():
         patch.setenv(name, value)
@@ -76,20 +76,20 @@ def _use(server: StandIn, environment: dict[str, str], patch: pytest.MonkeyPatch
 
 
 @pytest.fixture
-def aws(_servers: dict[type, StandIn], monkeypatch: pytest.MonkeyPatch) -> AwsStandIn:
-    return _use(_servers[AwsStandIn], _servers[AwsStandIn].environment, monkeypatch)
+def aws(_servers: dict[type, FakeTokenServer], monkeypatch: pytest.MonkeyPatch) -> FakeAws:
+    return _use(_servers[FakeAws], _servers[FakeAws].environment, monkeypatch)
 
 
 @pytest.fixture
-def aws_container(_servers: dict[type, StandIn], monkeypatch: pytest.MonkeyPatch) -> AwsStandIn:
-    return _use(_servers[AwsStandIn], _servers[AwsStandIn].container_environment, monkeypatch)
+def aws_container(_servers: dict[type, FakeTokenServer], monkeypatch: pytest.MonkeyPatch) -> FakeAws:
+    return _use(_servers[FakeAws], _servers[FakeAws].container_environment, monkeypatch)
 
 
 @pytest.fixture
-def google(_servers: dict[type, StandIn], monkeypatch: pytest.MonkeyPatch) -> GoogleStandIn:
-    return _use(_servers[GoogleStandIn], _servers[GoogleStandIn].environment, monkeypatch)
+def google(_servers: dict[type, FakeTokenServer], monkeypatch: pytest.MonkeyPatch) -> FakeGoogle:
+    return _use(_servers[FakeGoogle], _servers[FakeGoogle].environment, monkeypatch)
 
 
 @pytest.fixture
-def azure(_servers: dict[type, StandIn], monkeypatch: pytest.MonkeyPatch) -> AzureStandIn:
-    return _use(_servers[AzureStandIn], _servers[AzureStandIn].environment, monkeypatch)
+def azure(_servers: dict[type, FakeTokenServer], monkeypatch: pytest.MonkeyPatch) -> FakeAzure:
+    return _use(_servers[FakeAzure], _servers[FakeAzure].environment, monkeypatch)

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.release.identity.listening import listening
-from tests.support.conda import from_conda_forge
+from tests.release.identity.server_process import run_server
+from tests.support.conda import install_from_conda
 
 PACKAGE = "seaweedfs==4.18"
 #: The namespace has no other users of these ports.
@@ -24,6 +24,6 @@ def seaweed(sandbox: Sandbox, folder: Path) -> Iterator[str]:
     ]
     (folder / "s3.json").write_text(json.dumps({"identities": identities}))
     options = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={folder}", "-master.volumeSizeLimitMB=8"]
-    command = [str(from_conda_forge(PACKAGE) / "weed"), "server", *options, "-s3", f"-s3.config={folder / 's3.json'}"]
-    with listening(sandbox, command, PORT, folder / "log") as url:
+    command = [str(install_from_conda(PACKAGE) / "weed"), "server", *options, "-s3", f"-s3.config={folder / 's3.json'}"]
+    with run_server(sandbox, command, PORT, folder / "log") as url:
         yield url

@@ -1,6 +1,6 @@
 """moto's SQS, for the recipe in docs/produce/bodies.md."""
 
-from tests.support.conda import from_conda_forge
+from tests.support.conda import install_from_conda
 
 MOTO = ("moto==5.1.22", "python=3.13")
 #: The namespace has no other users of this port.
@@ -9,4 +9,4 @@ MOTO_PORT = 5055
 
 def moto() -> list[str]:
     """Returns the command that runs moto."""
-    return [str(from_conda_forge(*MOTO) / "python"), "-I", "-m", "moto.server", "-H", "127.0.0.1", f"-p{MOTO_PORT}"]
+    return [str(install_from_conda(*MOTO) / "python"), "-I", "-m", "moto.server", "-H", "127.0.0.1", f"-p{MOTO_PORT}"]

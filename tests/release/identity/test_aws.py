@@ -11,8 +11,8 @@ from botocore.session import Session
 
 from relay.identity.aws import MAX_LIFETIME_S, Aws
 from relay.identity.errors import IdentityError
+from tests.support.fake_clouds import POD_TOKEN, REGION, ROLE
 from tests.support.proxies.connect import ConnectProxy
-from tests.support.stand_ins import POD_TOKEN, REGION, ROLE
 
 URL = "https://example.lambda-url.eu-west-1.on.aws/hooks"
 OTHER_ROLE = "arn:aws:iam::210987654321:role/receiver"

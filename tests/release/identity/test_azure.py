@@ -6,7 +6,7 @@ from relay.database.connection.identity import fetch_tokens
 from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
 from relay.model.database_identity import DatabaseIdentity, IdentityDsn
-from tests.support.stand_ins import CLIENT, POD_TOKEN
+from tests.support.fake_clouds import CLIENT, POD_TOKEN
 
 SCOPE = "api://billing/.default"
 

@@ -15,14 +15,14 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.model.database_identity import DatabaseIdentity
 from relay.rules.access import token_renewal
-from tests.release.identity.cloud_database import REMOTE, CloudDatabase, cloud_database, signed_for
+from tests.release.identity.cloud_database import REMOTE, CloudDatabase, cloud_database, verify_rds_token
 from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.fake_clouds import POD_TOKEN, REGION, FakeAws, FakeGoogle, FakeTokenServer
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.repository import ROOT
-from tests.support.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 ROLES = """
 CREATE ROLE relay LOGIN IN ROLE outbox_relay;
@@ -60,11 +60,13 @@ async def relay(server: CloudDatabase, sandbox: Sandbox, tmp_path: Path, receive
     """Configures an identity, whose valid tokens the server accepts. In the end, no output may have a token."""
     installation = Installation(sandbox, tmp_path, server.dsn(), fresh=True)
 
-    def configure(identity: str | None, cloud: StandIn, *, groups: dict | None = None, **keys: object) -> Installation:
+    def configure(
+        identity: str | None, cloud: FakeTokenServer, *, groups: dict | None = None, **keys: object
+    ) -> Installation:
         def accepts(user: str, token: str) -> bool:
-            if not isinstance(cloud, AwsStandIn):
+            if not isinstance(cloud, FakeAws):
                 return token in cloud.issued
-            endpoint, signed_user, _ = signed_for(token, cloud) or ("", "", "")
+            endpoint, signed_user, _ = verify_rds_token(token, cloud) or ("", "", "")
             return endpoint.endswith(f":{server.port}") and signed_user == user
 
         server.verifier.accepts = accepts
@@ -76,7 +78,7 @@ async def relay(server: CloudDatabase, sandbox: Sandbox, tmp_path: Path, receive
     yield configure
     await installation.close()
     secrets = {POD_TOKEN, "secret-token", "X-Amz-Signature", *(token for _, token in server.verifier.seen)}
-    assert [secret for secret in secrets if any(secret in said for said in installation.said)] == []
+    assert [secret for secret in secrets if any(secret in said for said in installation.outputs)] == []
 
 
 async def findings(installation: Installation) -> list[tuple[str, str, str]]:
@@ -132,7 +134,7 @@ async def test_check_names_the_remedy_for_a_missing_credential_or_permission(
 
 
 async def test_only_an_identity_needs_its_extra(
-    aws: AwsStandIn, relay: Relay, server: CloudDatabase, tmp_path: Path
+    aws: FakeAws, relay: Relay, server: CloudDatabase, tmp_path: Path
 ) -> None:
     (hidden := tmp_path / "hidden").mkdir()
     imported = tmp_path / "imported"
@@ -146,7 +148,7 @@ async def test_only_an_identity_needs_its_extra(
 
 
 async def test_check_warns_of_a_certificate_that_is_not_verified(
-    google: GoogleStandIn, relay: Relay, server: CloudDatabase
+    google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     verified = server.dsn(sslmode="verify-ca", sslrootcert=server.ca_file)
     found = await findings(relay("google", google, dsn=verified, listen_dsn=server.dsn()))
@@ -166,7 +168,7 @@ def plain() -> Iterator[CloudDatabase]:
 
 
 async def test_a_remote_server_without_tls_gets_no_token(
-    google: GoogleStandIn, relay: Relay, plain: CloudDatabase
+    google: FakeGoogle, relay: Relay, plain: CloudDatabase
 ) -> None:
     assert "only over TLS" in await fault(relay("google", google, dsn=plain.dsn(sslmode="prefer")))
     assert "set sslmode=verify-full" in await fault(relay("google", google, dsn=plain.dsn(sslmode="disable")))
@@ -176,18 +178,18 @@ async def test_a_remote_server_without_tls_gets_no_token(
     assert plain.verifier.seen == [("relay", google.issued[-1])]
 
 
-async def test_each_host_of_rds_gets_a_token_of_its_own(aws: AwsStandIn, relay: Relay, server: CloudDatabase) -> None:
+async def test_each_host_of_rds_gets_a_token_of_its_own(aws: FakeAws, relay: Relay, server: CloudDatabase) -> None:
     dsn = server.dsn(host=f"old.{RDS},{RDS}", hostaddr="127.0.0.1,127.0.0.1", port=f"{free_port()},{server.port}")
     found = await findings(relay("aws", aws, dsn=dsn, listen_dsn=server.dsn(host="localhost")))
     assert ("listen", "ok", "notifications arrive") in found
-    assert {signed_for(token, aws) for _, token in server.verifier.seen} == {
+    assert {verify_rds_token(token, aws) for _, token in server.verifier.seen} == {
         (f"{RDS}:{server.port}", "relay", "us-east-2"),
         (f"localhost:{server.port}", "relay", REGION),
     }
 
 
 async def test_a_migration_logs_in_as_another_user_with_another_role(
-    aws: AwsStandIn, relay: Relay, server: CloudDatabase
+    aws: FakeAws, relay: Relay, server: CloudDatabase
 ) -> None:
     role = "arn:aws:iam::123456789012:role/owner"
     server.run("CREATE DATABASE fresh OWNER owner")
@@ -201,7 +203,7 @@ async def test_a_migration_logs_in_as_another_user_with_another_role(
 
 
 async def test_an_expired_token_has_been_replaced_before_a_connection_needs_one(
-    google: GoogleStandIn, relay: Relay, server: CloudDatabase, receiver: Receiver
+    google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.fixed, google.lifetime_s = "secret-token-old", 4
     server.run("ALTER ROLE expiring PASSWORD 'secret-token-old' VALID UNTIL 'infinity'")
@@ -223,7 +225,7 @@ async def test_an_expired_token_has_been_replaced_before_a_connection_needs_one(
 
 
 async def test_old_connections_outlast_an_outage_of_the_provider_and_new_ones_wait_for_its_end(
-    google: GoogleStandIn, relay: Relay, server: CloudDatabase, receiver: Receiver
+    google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.lifetime_s = 2
     replica = await relay("google", google, connection_max_age_s=4, connect_timeout_s=3).start()
@@ -245,7 +247,7 @@ async def test_old_connections_outlast_an_outage_of_the_provider_and_new_ones_wa
 
 
 async def test_a_provider_that_hangs_holds_up_neither_deliveries_nor_the_stop(
-    google: GoogleStandIn, relay: Relay, server: CloudDatabase, receiver: Receiver
+    google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.lifetime_s = 2
     replica = await relay("google", google).start()
@@ -256,7 +258,7 @@ async def test_a_provider_that_hangs_holds_up_neither_deliveries_nor_the_stop(
         assert await replica.stop() == 0
 
 
-async def test_a_replica_that_waits_for_its_first_token_can_be_stopped(google: GoogleStandIn, relay: Relay) -> None:
+async def test_a_replica_that_waits_for_its_first_token_can_be_stopped(google: FakeGoogle, relay: Relay) -> None:
     with google.slow():
         replica = await relay("google", google).spawn()
         await asyncio.to_thread(google.wait_for, 1)
@@ -264,7 +266,7 @@ async def test_a_replica_that_waits_for_its_first_token_can_be_stopped(google: G
     assert replica.logged("replica_started") == []
 
 
-async def test_a_token_that_a_server_quotes_is_not_shown(google: GoogleStandIn, relay: Relay) -> None:
+async def test_a_token_that_a_server_quotes_is_not_shown(google: FakeGoogle, relay: Relay) -> None:
     async def quote(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(int.from_bytes(await reader.readexactly(4)) - 4)
         writer.write(b"R" + (8).to_bytes(4) + (3).to_bytes(4))  # asks for the password in clear
@@ -279,7 +281,7 @@ async def test_a_token_that_a_server_quotes_is_not_shown(google: GoogleStandIn, 
 
 
 async def test_a_provider_that_hangs_does_not_count_as_an_unreachable_database(
-    google: GoogleStandIn, relay: Relay, server: CloudDatabase
+    google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     groups = {"databases": {"named": {name: {"dsn": server.dsn(dbname=name)} for name in TENANTS}}}
     with google.slow():
@@ -296,7 +298,7 @@ def listing(server: CloudDatabase, rows: dict[str, str], **keys: object) -> dict
 
 
 async def test_the_list_and_the_visits_of_all_its_databases_share_one_call(
-    azure: StandIn, relay: Relay, server: CloudDatabase, receiver: Receiver
+    azure: FakeTokenServer, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     groups = listing(server, dict.fromkeys(TENANTS, REMOTE), hosts=[REMOTE])
     replica = await relay("azure", azure, groups=groups, sleep_after_s=0.2, visit_s=1).start()
@@ -310,9 +312,7 @@ async def test_the_list_and_the_visits_of_all_its_databases_share_one_call(
     assert len(azure.calls) == 1
 
 
-async def test_a_row_gets_a_token_only_for_an_allowed_host(
-    aws: AwsStandIn, relay: Relay, server: CloudDatabase
-) -> None:
+async def test_a_row_gets_a_token_only_for_an_allowed_host(aws: FakeAws, relay: Relay, server: CloudDatabase) -> None:
     groups = listing(server, {TENANTS[0]: "localhost", TENANTS[1]: "127.0.0.1"}, hosts=["localhost"])
     done = await relay("aws", aws, groups=groups).command("migrate", "--check")
     assert "127.0.0.1, which databases.listed.hosts does not allow" in done.output + done.error
@@ -320,7 +320,7 @@ async def test_a_row_gets_a_token_only_for_an_allowed_host(
     assert len(aws.calls) == 1
 
 
-async def test_the_portal_logs_in(google: GoogleStandIn, relay: Relay, server: CloudDatabase) -> None:
+async def test_the_portal_logs_in(google: FakeGoogle, relay: Relay, server: CloudDatabase) -> None:
     port = free_port()
     groups = {"endpoints": SECTION, "portal": {"url": f"http://127.0.0.1:{port}/hooks", "port": port}}
     installation = relay("google", google, groups=groups)
@@ -333,7 +333,7 @@ async def test_the_portal_logs_in(google: GoogleStandIn, relay: Relay, server: C
     assert await portal.stop() == 0
 
 
-async def test_the_charts_scripts_log_in(google: GoogleStandIn, relay: Relay, server: CloudDatabase) -> None:
+async def test_the_charts_scripts_log_in(google: FakeGoogle, relay: Relay, server: CloudDatabase) -> None:
     installation = relay("google", google)
     replica = await installation.start()
     installation.environment["RELAY_DATABASE_DSN"] = server.dsn(user="owner")
@@ -351,13 +351,13 @@ async def test_the_charts_scripts_log_in(google: GoogleStandIn, relay: Relay, se
 
 
 async def test_a_call_that_never_ends_is_left_behind_for_a_new_one(
-    aws: AwsStandIn, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    aws: FakeAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first call keeps the lock of its botocore object, so the next one needs another object."""
     hangs = tmp_path / "hangs"
     script = f"mkdir {hangs} && while test -e {hangs}; do sleep 0.05; done"
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
-    tokens = _TokenCaches().get(DatabaseIdentity("aws", PATIENCE_S, None, None), REGION)
+    tokens = _TokenCaches().get(DatabaseIdentity("aws", WAIT_TIMEOUT_S, None, None), REGION)
     key = RDS, 5432, "relay"
     monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 3.0)
     try:

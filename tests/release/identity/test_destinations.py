@@ -12,16 +12,16 @@ from aiohttp import web
 
 from relay.local.postgres import find_binaries
 from relay.model.destination import AwsIdentity, AzureIdentity, GoogleIdentity
+from tests.support.config_loading import loaded
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add
+from tests.support.fake_clouds import POD_TOKEN, REGION
 from tests.support.installation import Installation
-from tests.support.leaks import ADMIN_TOKEN, forms, read_pages
-from tests.support.loading import loaded
-from tests.support.pages import snippet
+from tests.support.leaks import ADMIN_TOKEN, read_pages, secret_encodings
+from tests.support.markdown import snippet
 from tests.support.ports import free_port
+from tests.support.queries import rows, until
 from tests.support.receiver import status
-from tests.support.stand_ins import POD_TOKEN, REGION
-from tests.support.table import rows, until
 from tests.support.telemetry.collector import Collector
 from tests.support.web.dashboard import log_in
 
@@ -175,7 +175,9 @@ async def test_a_source_that_hangs_delays_neither_others_nor_the_stop(installati
 async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds, receiver, connection):
     async def repeat(arrival):
         own = [arrival.headers["Authorization"], token_of(arrival), token_of(arrival).rpartition(".")[2]]
-        return web.Response(status=401, text="\n".join(form for text in own for form in list(forms(text))[::4]))
+        return web.Response(
+            status=401, text="\n".join(form for text in own for form in list(secret_encodings(text))[::4])
+        )
 
     receiver.answer, port = repeat, free_port()
     async with Collector() as collector:
@@ -204,7 +206,7 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
     dump = [str(find_binaries() / "pg_dump"), "--schema=outbox", installation.dsn]
     found |= {
         "responses": "\n".join(responses),
-        "commands": "\n".join(installation.said),
+        "commands": "\n".join(installation.outputs),
         "log": json.dumps(replica.events),
         "traces": "\n".join(str(asdict(span)) for span in collector.spans),
         "dump": (await asyncio.to_thread(subprocess.run, dump, capture_output=True, check=True)).stdout.decode(),
@@ -213,7 +215,7 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
     secrets = {POD_TOKEN, clouds["aws"].secret_key, *(token for each in clouds.values() for token in each.issued)}
     secrets |= {each.headers["Authorization"].split(".")[-1].split("Signature=")[-1] for each in receiver.arrivals}
     assert [(secret, place) for secret in secrets for place, text in found.items()
-            if any(form in text for form in forms(secret))] == []  # fmt: skip
+            if any(form in text for form in secret_encodings(secret))] == []  # fmt: skip
 
 
 async def test_an_endpoint_at_the_same_url_gets_no_identity(installation, receiver, connection):

@@ -9,7 +9,7 @@ from google.auth import jwt
 
 from relay.identity.errors import IdentityError
 from relay.identity.google import DATABASE_SCOPE, Google
-from tests.support.stand_ins import ACCOUNT
+from tests.support.fake_clouds import ACCOUNT
 
 AUDIENCE = "https://billing-abc.a.run.app"
 

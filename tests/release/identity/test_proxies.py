@@ -17,15 +17,15 @@ from relay.http.endpoints.proxied_sender import ProxiedSender
 from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
-from tests.support import names as resolving
-from tests.support import outside
+from tests.support import external_tools
+from tests.support import fake_dns as resolving
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
 from tests.support.installation import Installation
-from tests.support.pages import snippet
-from tests.support.ports import free_port, listens
-from tests.support.receiver import HEADERS, Receiver, keep_answering, receiving
-from tests.support.table import rows
+from tests.support.markdown import snippet
+from tests.support.ports import free_port, wait_for_port
+from tests.support.queries import rows
+from tests.support.receiver import HEADERS, Receiver, keep_responding, raw_receiver
 
 names = resolving.names
 pytestmark = pytest.mark.usefixtures("names")
@@ -88,12 +88,12 @@ class RealProxy:
 
     async def start(self):
         file = str(self._folder / self.kind)
-        squid = [outside.program("squid"), "-N", "-n", self._folder.name, "-f", file]
-        command = squid if self.kind == "squid" else [outside.program("tinyproxy"), "-d", "-c", file]
+        squid = [external_tools.require("squid"), "-N", "-n", self._folder.name, "-f", file]
+        command = squid if self.kind == "squid" else [external_tools.require("tinyproxy"), "-d", "-c", file]
         self.process = self._sandbox.start(
             command, log=self._folder / "log", as_nobody=True, stop_signal=signal.SIGTERM
         )
-        await listens(self.port)
+        await wait_for_port(self.port)
 
     async def stop(self):
         await asyncio.to_thread(self._sandbox.stop, self.process, signal.SIGTERM, fallback=signal.SIGKILL)
@@ -135,7 +135,7 @@ async def test_tls_ends_at_the_host_and_one_tunnel_carries_several_requests(prox
     names["hooks.test"] = ["127.0.0.1"]
     async with (
         sending(proxy, tls=Tls(ca_file=str(tmp_path / "ca.pem"))) as (send, _),
-        receiving(keep_answering, tls=server, port=proxy.host_port) as host,
+        raw_receiver(keep_responding, tls=server, port=proxy.host_port) as host,
     ):
         assert [(await send(f"https://hooks.test:{host.port}/")).status for _ in range(3)] == [200] * 3
     assert len(host.connections) == 1
@@ -196,7 +196,7 @@ async def test_jobs_wait_through_an_outage_and_lose_no_attempt(proxy, sandbox, t
             jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
             await replica.event("proxy_down")
 
-        await ends(connection, jobs[-1], "done")
+        await wait_for_status(connection, jobs[-1], "done")
         assert numbers(host.arrivals) == [0, 1, 2]
         assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
         assert await rows(connection, "SELECT failing_since FROM outbox.endpoint") == [(None,)]

@@ -11,11 +11,11 @@ from aiohttp import web
 from botocore.session import Session
 
 from tests.release.identity import services
-from tests.release.identity.listening import listening
+from tests.release.identity.server_process import run_server
 from tests.support.installation import Installation
+from tests.support.markdown import snippet
 from tests.support.meilisearch import MASTER_KEY, Meilisearch
-from tests.support.pages import snippet
-from tests.support.table import rows, until, value
+from tests.support.queries import rows, until, value
 
 PAGE = "docs/produce/bodies.md"
 KEY, KEY_SECRET = "AKIAWRITER0000000000", "secret-of-the-writer"
@@ -27,7 +27,7 @@ IDS = ["1", "a b", 'Zürich "東京"', "x" * 200]
 
 @pytest.fixture(scope="module")
 def sqs(sandbox, tmp_path_factory):
-    with listening(sandbox, services.moto(), services.MOTO_PORT, tmp_path_factory.mktemp("moto") / "log") as url:
+    with run_server(sandbox, services.moto(), services.MOTO_PORT, tmp_path_factory.mktemp("moto") / "log") as url:
         client = Session().create_client(
             "sqs", "eu-west-1", endpoint_url=url, aws_access_key_id=KEY, aws_secret_access_key=KEY_SECRET
         )

@@ -15,7 +15,7 @@ from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
 from relay.identity.extras import missing_extra_error
 from relay.identity.google import Google
-from tests.support.stand_ins import POD_TOKEN
+from tests.support.fake_clouds import POD_TOKEN
 
 MODULES = {"aws": "botocore", "google": "google.auth", "azure": "azure.identity"}
 FETCHERS = {

@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 from botocore.session import Session
 
 from tests.release.identity.seaweed import READER, WRITER, seaweed
-from tests.support.table import rows, until
+from tests.support.queries import rows, until
 
 REGION = "us-east-1"
 AUTH = {"aws": {"service": "s3", "region": REGION}}

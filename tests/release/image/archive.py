@@ -12,7 +12,7 @@ from pathlib import Path
 
 from relay import __version__
 from tests.release.image import store as recipe
-from tests.release.image.store import BASE, IMAGE, Store, missing
+from tests.release.image.store import BASE, IMAGE, Store, missing_prerequisites
 from tests.support.pythons import pythons
 from tests.support.repository import ROOT
 
@@ -40,19 +40,19 @@ def build(store: Store, tree: Path = ROOT, tag: str = __version__) -> None:
     else:
         store.build_base(_self_contained_python())
         _keep(store, BASE, BASE, base)
-    file = file_of(tree, tag)
+    file = archive_path(tree, tag)
     store.build(tree, VERSION=__version__, REVISION="0123abc", CREATED="2026-01-01T00:00:00Z")
     _keep(store, IMAGE, f"{REPOSITORY}:{tag}", file)
 
 
-def file_of(tree: Path, tag: str) -> Path:
+def archive_path(tree: Path, tag: str) -> Path:
     """Where `build` keeps the image of `tree` as it is now. The image's name is REPOSITORY:`tag`."""
     return _file(tag, _context(tree))
 
 
 def _require_tools() -> None:
     with tempfile.TemporaryDirectory(prefix="outbox-relay-image-") as folder:
-        lacking = missing(Path(folder))
+        lacking = missing_prerequisites(Path(folder))
     assert not lacking, f"the image cannot be built here: {'; '.join(lacking)}"
 
 

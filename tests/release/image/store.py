@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.support import outside
+from tests.support import external_tools
 
 BASE = "docker.io/library/python:3.13-slim"
 IMAGE = "localhost/outbox-relay:test"
 TOOLS = ("buildah", "podman", "runc", "mmdebstrap", "iptables")
-AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
+CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 # What the modules of Python's standard library are linked with, and the shell and programs of the Dockerfile.
 PACKAGES = (
     "ca-certificates",
@@ -94,7 +94,7 @@ class Store:
         """Builds the Dockerfile of `tree` with these build arguments."""
         given = [f"--build-arg={name}={value}" for name, value in arguments.items()]
         # A volume leaves no trace in the image; docker's own format is the one with health checks.
-        volume = f"--volume={AUTHORITIES}:{AUTHORITIES}:ro"
+        volume = f"--volume={CA_BUNDLE}:{CA_BUNDLE}:ro"
         base = f"--from={BASE}"  # in place of the first FROM, which names a digest that is not here
         options = ("--quiet", "--pull-never", "--format=docker", base, volume, *given, f"--tag={IMAGE}")
         self.buildah("bud", *options, str(tree))
@@ -115,11 +115,11 @@ class Store:
         return done.stdout.strip()
 
 
-def missing(folder: Path) -> list[str]:
+def missing_prerequisites(folder: Path) -> list[str]:
     """What this machine lacks to build and run an image in `folder`, each with what to do."""
     if os.getuid():
         return ["run it as root"]
-    if tools := [tool for tool in TOOLS if outside.find(tool) is None]:
+    if tools := [tool for tool in TOOLS if external_tools.find(tool) is None]:
         return [f"apt-get install {' '.join(tools)}"]
     names = ("lower", "upper", "work", "merged")
     for name in names:

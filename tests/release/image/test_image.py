@@ -23,7 +23,7 @@ from aiohttp import web
 from relay import __version__
 from tests.release.image.store import BASE, HARDENED, IMAGE, Store
 from tests.support.databases import silent_server
-from tests.support.pages import blocks, inline_code, snippet, table
+from tests.support.markdown import blocks, inline_code, snippet, table
 from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
 

@@ -1,2 +1,2 @@
-from tests.support.loading import loaded  # noqa: F401
-from tests.support.manual.fixtures import _shop, shop, shop_owner  # noqa: F401
+from tests.support.config_loading import loaded  # noqa: F401
+from tests.support.doc_examples.fixtures import _shop, shop, shop_owner  # noqa: F401

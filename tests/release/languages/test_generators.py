@@ -16,9 +16,9 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from tests.support.databases import connected
+from tests.support.markdown import blocks
 from tests.support.npm import PACKAGES, modules
-from tests.support.pages import blocks
-from tests.support.table import rows
+from tests.support.queries import rows
 
 # The first test installs the packages.
 pytestmark = pytest.mark.timeout(600)

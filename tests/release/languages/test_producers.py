@@ -17,9 +17,9 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.upgrade import build_script
 from tests.release.languages.go import GO_CACHE
-from tests.support.manual.producers import TRACEPARENT, assert_created
+from tests.support.doc_examples.producers import TRACEPARENT, assert_created
+from tests.support.markdown import blocks, snippet
 from tests.support.npm import modules
-from tests.support.pages import blocks, snippet
 
 DRIVERS = Path(__file__).parent / "producers"
 JDBC = "/usr/share/java/postgresql.jar"

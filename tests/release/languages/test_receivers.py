@@ -15,10 +15,10 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.release.languages.go import GO_CACHE
+from tests.support.doc_examples.receivers import Program, check, check_backlog_and_restart, write_page_code
 from tests.support.installation import Installation
-from tests.support.manual.receivers import Program, bad_day, check, page
 from tests.support.npm import modules
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 DRIVERS = Path(__file__).parent / "receivers"
 JARS = ":".join(
@@ -35,18 +35,18 @@ Check = Callable[[Program], Awaitable[None]]
 def run(request: pytest.FixtureRequest, sandbox: Sandbox, installation: Installation, connection: Connection) -> Check:
     """Check one program with a replica, or with a backlog and a restart of its database."""
     if request.param == "bad_day":
-        return lambda program: bad_day(program, installation, connection)
+        return lambda program: check_backlog_and_restart(program, installation, connection)
     return lambda program: check({"shop": program}, sandbox, installation, connection)
 
 
 async def test_express(run: Check, tmp_path: Path) -> None:
-    page("express", tmp_path, {"shop.mjs": None})
+    write_page_code("express", tmp_path, {"shop.mjs": None})
     (tmp_path / "node_modules").symlink_to(modules("receivers", NODE))
     await run(Program(tmp_path, ("node", "shop.mjs"), {}))
 
 
 async def test_go(run: Check, tmp_path: Path) -> None:
-    page("go", tmp_path, {"shop.go": None})
+    write_page_code("go", tmp_path, {"shop.go": None})
     # Debian packages Go libraries for GOPATH, not as modules.
     build = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(GO_CACHE)}
     subprocess.run(["go", "build", "-o", "shop", "shop.go"], cwd=tmp_path, env=build, check=True)  # noqa: ASYNC221
@@ -54,7 +54,7 @@ async def test_go(run: Check, tmp_path: Path) -> None:
 
 
 async def test_spring(run: Check, tmp_path: Path) -> None:
-    page("spring", tmp_path, {"HooksController.java": None})
+    write_page_code("spring", tmp_path, {"HooksController.java": None})
     shutil.copy(DRIVERS / "Main.java", tmp_path)
     compiler = ["javac", "-parameters", "--release", "8", "-Xlint:-options", "-cp", JARS]
     subprocess.run([*compiler, "Main.java", "HooksController.java"], cwd=tmp_path, check=True)  # noqa: ASYNC221
@@ -62,6 +62,6 @@ async def test_spring(run: Check, tmp_path: Path) -> None:
 
 
 async def test_rails(run: Check, tmp_path: Path) -> None:
-    page("rails", tmp_path, {"models.rb": "models", "hooks_controller.rb": "controller"})
+    write_page_code("rails", tmp_path, {"models.rb": "models", "hooks_controller.rb": "controller"})
     shutil.copy(DRIVERS / "config.ru", tmp_path)
     await run(Program(tmp_path, ("puma", "--port", "{port}", "config.ru"), {"RAILS_ENV": "production"}))

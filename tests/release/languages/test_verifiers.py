@@ -12,9 +12,9 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Response
 from relay.rules.requests.headers import build_headers
-from tests.support.loading import Load
+from tests.support.config_loading import Load
 from tests.support.npm import modules
-from tests.support.signatures import JOB, SECRET, configured
+from tests.support.signatures import JOB, SECRET, signing_destination
 
 LIBRARIES = ("@octokit/webhooks@14", "@shopify/shopify-api@15")
 
@@ -49,7 +49,9 @@ def middleware(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 async def test_the_services_own_middleware_handles_a_genuine_request(
     loaded: Load, middleware: str, *, preset: str, topic: str, added: bytes, status: int, handled: str
 ) -> None:
-    shop = replace(configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}"), url=f"{middleware}/{preset}")
+    shop = replace(
+        signing_destination(loaded, f"{{preset: {preset}, secret: {{env: K}}}}"), url=f"{middleware}/{preset}"
+    )
     job = replace(JOB, topic=topic, idempotency_key="key-7")
     async with Sender() as sender:
         answer = await sender.send(shop, build_headers(job, shop, 0), job.body + added)

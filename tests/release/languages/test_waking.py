@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.release.languages.go import GO_CACHE
-from tests.support.pages import blocks
+from tests.support.markdown import blocks
 from tests.support.receiver import Receiver, status
 
 TOKEN = "the-token-that-only-wakes"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cache import CACHE, filled
+from tests.support.cache import CACHE, ensure_cached
 from tests.support.meilisearch import Meilisearch
 from tests.support.program import environment_with
 from tests.support.pythons import install
@@ -24,7 +24,7 @@ def shop_python():
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
         install(folder / "bin/python", "--compile", "--requirement", REQUIREMENTS)
 
-    return filled(CACHE / "oscar", create, version=sys.version + REQUIREMENTS.read_text()) / "bin/python"
+    return ensure_cached(CACHE / "oscar", create, version=sys.version + REQUIREMENTS.read_text()) / "bin/python"
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from tests.support.installation import Installation
+from tests.support.markdown import snippet
 from tests.support.meilisearch import MASTER_KEY
-from tests.support.pages import snippet
-from tests.support.table import rows, until, value
+from tests.support.queries import rows, until, value
 from tests.support.waiting import eventually
 
 FINISHED = "SELECT count(*) = 0 FROM outbox.job WHERE status IN ('pending', 'running', 'blocked')"

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from relay import __version__
-from tests.support.build import Built, build, unpack
+from tests.support.build import Distributions, build, unpack
 from tests.support.django_app.project import LATEST, PAGE, Project
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 
 COMMIT = """
@@ -42,7 +42,7 @@ def test_jobs_do_not_leak(repetition):
     ids=["wheel", "sdist", "git"],
 )
 def test_the_page_leads_to_passing_tests(
-    built: Built, server: Postgres, tmp_path: Path, source: str, requirements: str
+    built: Distributions, server: Postgres, tmp_path: Path, source: str, requirements: str
 ) -> None:
     for name in ("sources", "project"):
         (tmp_path / name).mkdir()

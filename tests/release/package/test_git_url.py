@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.build import Built, unpack
-from tests.support.pages import snippet
+from tests.support.build import Distributions, unpack
+from tests.support.markdown import snippet
 
 COMMIT = """
 git init --quiet && git add . && git -c user.name=test -c user.email=test@example.com commit --quiet --message test
@@ -24,7 +24,7 @@ ls environment/bin/relay environment/lib/*/site-packages/relay/_migrations/0001_
 
 @pytest.mark.timeout(400)
 @pytest.mark.long
-def test_pip_installs_each_package_from_a_git_url(built: Built, tmp_path: Path) -> None:
+def test_pip_installs_each_package_from_a_git_url(built: Distributions, tmp_path: Path) -> None:
     (tmp_path / "sources").mkdir()
     repository = unpack(built, tmp_path / "sources")
     subprocess.run(["bash", "-ec", COMMIT], cwd=repository, check=True)

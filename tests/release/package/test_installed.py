@@ -20,9 +20,9 @@ from psycopg.conninfo import make_conninfo
 
 from relay import __version__
 from relay.local.sandbox import Sandbox
-from tests.support.build import ROOT, Built, unpack
+from tests.support.build import ROOT, Distributions, unpack
 from tests.support.databases import run
-from tests.support.pages import inline_code, table
+from tests.support.markdown import inline_code, table
 from tests.support.postgres import Postgres
 from tests.support.pythons import pythons
 
@@ -58,7 +58,7 @@ EACH_PYTHON = [
 
 @pytest.fixture(scope="module", params=EACH_PYTHON)
 def installed(
-    request: pytest.FixtureRequest, built: Built, tmp_path_factory: pytest.TempPathFactory
+    request: pytest.FixtureRequest, built: Distributions, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Installed]:
     home = tmp_path_factory.mktemp("installed")
     (home / "folder").mkdir()
@@ -144,7 +144,9 @@ def typed(way: str) -> str:
 
 @pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
 @pytest.mark.long
-def test_a_tool_of_python_installs_the_relay(built: Built, tmp_path: Path, way: str, program: str | None) -> None:
+def test_a_tool_of_python_installs_the_relay(
+    built: Distributions, tmp_path: Path, way: str, program: str | None
+) -> None:
     uv = Path(sys.executable).parent
     clone = unpack(built, tmp_path)
     environment = {

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox, log_tail
-from tests.support import outside
+from tests.support import external_tools
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
@@ -56,7 +56,7 @@ def caddy(folder: Path, upstream: int) -> contextlib.AbstractAsyncContextManager
 
     def argv(port: int) -> list[str]:
         (folder / "Caddyfile").write_text(_CADDY.format(port=port, upstream=upstream))
-        return [outside.program("caddy"), "run", "--adapter", "caddyfile", "--config", str(folder / "Caddyfile")]
+        return [external_tools.require("caddy"), "run", "--adapter", "caddyfile", "--config", str(folder / "Caddyfile")]
 
     return _running(folder, argv)
 
@@ -68,11 +68,11 @@ def apache(folder: Path, upstream: int, directives: str) -> contextlib.AbstractA
         modules = "\n".join(f"LoadModule {each}_module /usr/lib/apache2/modules/mod_{each}.so" for each in _MODULES)
         text = _APACHE.format(modules=modules, port=port, folder=folder, upstream=upstream, directives=directives)
         (folder / "apache.conf").write_text(text)
-        return [outside.program("apache2"), "-X", "-d", str(folder), "-f", "apache.conf"]
+        return [external_tools.require("apache2"), "-X", "-d", str(folder), "-f", "apache.conf"]
 
     return _running(folder, argv)
 
 
 def php(folder: Path, script: Path) -> contextlib.AbstractAsyncContextManager[int]:
     """Runs a script for every request in PHP's own server, without a php.ini."""
-    return _running(folder, lambda port: [outside.program("php"), "-n", "-S", f"127.0.0.1:{port}", str(script)])
+    return _running(folder, lambda port: [external_tools.require("php"), "-n", "-S", f"127.0.0.1:{port}", str(script)])

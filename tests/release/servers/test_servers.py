@@ -7,11 +7,11 @@ import json
 import pytest
 
 from tests.release.servers.servers import apache, caddy, php
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.engine.jobs import Jobs
-from tests.support.installation import UNTIL_DUE
+from tests.support.installation import NO_EARLY_TRIES
+from tests.support.queries import counts, rows, until, value
 from tests.support.receiver import accept, status
-from tests.support.table import counts, rows, until, value
 from tests.support.waiting import eventually
 
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
@@ -35,7 +35,7 @@ async def insert(connection, jobs):
 
 async def test_a_firewall_that_begins_to_challenge_loses_no_job_and_is_reported(installation, receiver, connection):
     """The firewall is a mock, which answers as AWS WAF is documented to."""
-    installation.usual = {}
+    installation.base_settings = {}
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.succeed("sync")
     replica = await installation.start()
@@ -63,7 +63,7 @@ async def test_caddys_200_for_a_path_without_a_route_is_found_by_ping_and_fails_
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/hooks"}})
         assert "Warning: a second request with a wrong signature" in await installation.succeed("ping", "shop")
 
-        strict = {"success_statuses": [204], "retry": {"base_s": 3600, "cap_s": 3600, **UNTIL_DUE}}
+        strict = {"success_statuses": [204], "retry": {"base_s": 3600, "cap_s": 3600, **NO_EARLY_TRIES}}
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/hooks", **strict}})
         assert (await installation.command("ping", "shop")).code == 1
         jobs = await insert(connection, 20)
@@ -108,7 +108,7 @@ async def test_a_fatal_error_of_php_with_200_is_found_by_ping_and_by_the_replica
 async def test_apache_gets_the_client_certificate_that_it_asks_for_after_the_handshake(
     installation, receiver, connection, tmp_path
 ):
-    authority, server = Authority(tmp_path / "authority"), tmp_path / "server.pem"
+    authority, server = CertificateAuthority(tmp_path / "authority"), tmp_path / "server.pem"
     authority.ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(server)
     certificate, key = authority.client()
     directives = NO_LIMIT + CLIENT_CERTIFICATE.format(server=server, authority=authority.file)
@@ -132,7 +132,7 @@ async def test_mod_evasive_slows_the_relay_down_if_403_is_in_rate_limit_statuses
     installation, receiver, connection, tmp_path, report, listed
 ):
     """Without the setting, it only reports what has arrived after 150 s."""
-    installation.usual, jobs = {}, 412
+    installation.base_settings, jobs = {}, 412
     async with apache(tmp_path, receiver.port, THROTTLE) as port:
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/hook", "rate_limit_statuses": listed}})
         await insert(connection, jobs)

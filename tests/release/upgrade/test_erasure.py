@@ -6,10 +6,10 @@ import pytest
 from aiohttp import web
 
 from relay.database.schema.migrate import migrate
+from tests.support.queries import column, until
 from tests.support.receiver import accept
-from tests.support.releases import installation_of
+from tests.support.releases import release_installation
 from tests.support.schema.rows import connected
-from tests.support.table import column, until
 
 RELEASE_1_13 = "5c52a90e"
 
@@ -22,7 +22,7 @@ async def echo(_arrival):
 @pytest.mark.parametrize("done_s", [0, pytest.param(0.1, marks=pytest.mark.long)])
 async def test_an_older_replica_leaves_no_response_behind(sandbox, tmp_path, new_database, receiver, done_s):
     await migrate(new_database)
-    old = await asyncio.to_thread(installation_of, RELEASE_1_13, sandbox, tmp_path, new_database, fresh=False)
+    old = await asyncio.to_thread(release_installation, RELEASE_1_13, sandbox, tmp_path, new_database, fresh=False)
     old.configure({"crm": {"url": receiver.url(), "topics": ["*"]}}, retention={"done_s": done_s, "sweep_s": 0.1})
     assert (await old.command("sync")).code == 0
     receiver.answer = echo

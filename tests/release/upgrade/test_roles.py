@@ -16,10 +16,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.database.schema.migrate import migrate
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.releases import RELEASES, installation_of
+from tests.support.queries import value
+from tests.support.releases import RELEASES, release_installation
 from tests.support.schema.rows import connected
-from tests.support.table import value
-from tools.surfaces import commands, endpoints
+from tools.public_api import commands, endpoints
 
 LOGINS = {"upgrade_relay": "outbox_relay", "upgrade_reader": "outbox_reader"}
 FILTERS = ("--tenant acme", "--topic stored.*", "--entity stored-1-1", "--since 1h", "--until 1h", "--error 503")
@@ -81,7 +81,7 @@ async def test_each_role_keeps_the_commands_of_schema_44(sandbox, postgres, tmp_
         for login, role in LOGINS.items():
             await admin.execute(f"CREATE ROLE {login}_{commit} LOGIN IN ROLE {role}".encode())
         old = await asyncio.to_thread(
-            installation_of, commit, sandbox, tmp_path, make_conninfo(new_database, user=owner)
+            release_installation, commit, sandbox, tmp_path, make_conninfo(new_database, user=owner)
         )
         destinations = {each: {"url": receiver.url("/"), "topics": ["order.*"]} for each in ("billing", "search")}
         await enable(old, destinations=destinations)

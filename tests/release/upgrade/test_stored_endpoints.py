@@ -12,7 +12,7 @@ from standardwebhooks import Webhook
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import insert
 from tests.support.installation import Installation
-from tests.support.releases import RELEASES, installation_of
+from tests.support.releases import RELEASES, release_installation
 from tests.support.schema.rows import connected
 
 FIRST_WITH_ENDPOINTS = 43
@@ -23,7 +23,7 @@ FIRST_WITH_ENDPOINTS = 43
 async def test_an_endpoint_keeps_its_url_its_headers_and_both_secrets(
     sandbox, tmp_path, new_database, receiver, commit
 ):
-    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database, fresh=False)
+    old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)
     await enable(old)
     added = await old.command("endpoint", "add", "Zoë", receiver.url("/hook?k=1"), "--header", "X-Shop=7", "--json")
     first = json.loads(added.output)

@@ -2,11 +2,11 @@
 
 import signal
 
-from tests.support.releases import installation_of
+from tests.support.releases import release_installation
 
 
 async def test_an_older_replica_refuses_an_identity_and_says_so(sandbox, tmp_path, new_database, receiver):
-    old = installation_of("33e3bd7", sandbox, tmp_path, new_database, fresh=False)
+    old = release_installation("33e3bd7", sandbox, tmp_path, new_database, fresh=False)
     try:
         old.configure({"shop": {"url": receiver.url()}})
         assert (await old.command("migrate")).code == 0

@@ -18,11 +18,11 @@ from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.upgrade import build_script
 from tests.support import oracle
+from tests.support.queries import column, rows, value
 from tests.support.receiver import Receiver
-from tests.support.releases import OLDER, installation_of
+from tests.support.releases import OLDER, release_installation
 from tests.support.schema.dependents import assert_dependents_work, create_dependents
 from tests.support.schema.rows import connected
-from tests.support.table import column, rows, value
 
 STORED = {
     "job": "starts_with(topic, 'stored.')",
@@ -96,7 +96,7 @@ UPGRADES = [
 async def test_a_release_is_migrated_under_load(
     sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
 ):
-    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database, fresh=False)
+    old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)
     old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
     assert (await old.command("migrate")).code == 0
 
@@ -136,7 +136,7 @@ async def test_a_release_is_migrated_under_load(
     for name in ("billing", "search"):
         arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]
         assert sorted(each.key for each in arrivals) == sorted(producers.committed)
-        assert oracle.faults(oracle.seen(arrivals)) == []
+        assert oracle.find_violations(oracle.from_arrivals(arrivals)) == []
     if upgrade is with_the_command:
         # The release's commands and new replicas work on today's schema, too.
         assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]

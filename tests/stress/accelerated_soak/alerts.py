@@ -8,9 +8,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from tests.stress.days.recording import Recording
-from tests.stress.days.script import MINUTE
-from tests.support import outside
+from tests.stress.accelerated_soak.recording import Recording
+from tests.stress.accelerated_soak.script import MINUTE
+from tests.support import external_tools
 from tests.support.program import ROOT
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
@@ -27,7 +27,7 @@ class Alert(NamedTuple):
     severity: str
 
 
-def fired(recording: Recording, until_s: float) -> list[Alert]:
+def fired_alerts(recording: Recording, until_s: float) -> list[Alert]:
     minutes = defaultdict(list)
     for minute, labels in _firing(recording, int(until_s / MINUTE)):
         minutes[labels["alertname"], labels.get("destination", ""), labels["severity"]].append(minute)
@@ -48,7 +48,7 @@ def _firing(recording: Recording, minutes: int) -> Iterator[tuple[int, dict[str,
     }
     file = recording.folder / "promtool.json"
     file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
-    argv = [outside.program("promtool"), "test", "rules", file]
+    argv = [external_tools.require("promtool"), "test", "rules", file]
     done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     results = re.findall(r"\{(alertname=.*?)\} ([\d.E+]+)", done.stdout)
     assert results or done.returncode == 0, done.stdout

@@ -4,9 +4,9 @@ import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from tests.stress.days import script
-from tests.stress.days.alerts import Alert
-from tests.stress.days.script import HOUR, LONG_S, MINUTE
+from tests.stress.accelerated_soak import script
+from tests.stress.accelerated_soak.alerts import Alert
+from tests.stress.accelerated_soak.script import HOUR, LONG_S, MINUTE
 
 FAILING, OLD, LATE = "RelayDestinationFailing", "RelayBacklogOld", "RelayBacklogLate"
 BREAKER, BLOCKED, DEAD = "RelayBreakerOpen", "RelayLanesBlocked", "RelayDeadLettersGrowing"
@@ -14,7 +14,7 @@ PAUSED, TOPIC = "RelayDestinationPaused", "RelayTopicFailing"
 #: For how long a command may have had its effect when its process ends.
 COMMAND_S = 10 * MINUTE
 #: For how long an alarm may outlast its cause: a probe, the backlog, a sample and a scrape, on a busy machine.
-LINGERS_S = 15 * MINUTE
+ALERT_LINGER_S = 15 * MINUTE
 # The range over which the rules look for the rise of a counter.
 _RANGE_S = 15 * MINUTE
 # A shorter stall cannot fill the five minutes for which the alerts about a destination wait.
@@ -38,10 +38,10 @@ class Cause:
         return (is_own or self.excuses_all) and self.covers(at_s)
 
     def covers(self, at_s: float) -> bool:
-        return self.from_s <= at_s <= self.until_s + LINGERS_S
+        return self.from_s <= at_s <= self.until_s + ALERT_LINGER_S
 
 
-def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
+def scripted_causes(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
     """Returns the causes, given when each of the operator's steps ended, and when the import had arrived."""
     began_s = {each.name: each.at_s for each in script.STEPS}
 
@@ -52,17 +52,17 @@ def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
     # The finding of an outage may name the topics that have failed so far.
     waits = (OLD, LATE, BREAKER, BLOCKED, TOPIC)
     quiet, ledger = (
-        [job.at_s for job in script.troubles(0)[name].inserts if job.is_bad] for name in ("quiet", "ledger")
+        [job.at_s for job in script.build_scenarios(0)[name].inserts if job.is_bad] for name in ("quiet", "ledger")
     )
     return [
         Cause("503 for half an hour", "billing", *script.BRIEF_OUTAGE, {FAILING: 20}, waits),
-        Cause("503 overnight", "billing", *script.NIGHT, {FAILING: 20}, waits),
+        Cause("503 overnight", "billing", *script.NIGHT_OUTAGE, {FAILING: 20}, waits),
         Cause("503 for 41 hours", "legacy", *script.LONG_OUTAGE, {FAILING: 45}, waits),
         Cause("401 for 41 hours", "locked", *script.LONG_OUTAGE, {FAILING: 45}, [LATE, TOPIC]),
         Cause("an import at priority 3", "search", script.IMPORT_AT_S, imported_s - 2 * MINUTE, {LATE: 35}),
         Cause("a pause of an hour", "archive", paused_s, paused_s + script.PAUSE_S, {PAUSED: 20}),
-        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[0], {LATE: 35}),
-        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[1], may=[LATE]),
+        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.RETRY_LIFETIME_S[0], {LATE: 35}),
+        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.RETRY_LIFETIME_S[1], may=[LATE]),
         Cause("a job gets 500, and blocks its entity", "ledger", ledger[0], ended("discard"), may=[LATE, BLOCKED]),
         Cause("a job gets 500, and blocks its entity", "ledger", 43 * HOUR, began_s["discard"], {BLOCKED: 0}),
         # Only the next job tells a bad one from an outage.
@@ -71,42 +71,42 @@ def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
     ]
 
 
-def death(destination: str, at_s: float) -> Cause:
+def dead_letter_cause(destination: str, at_s: float) -> Cause:
     return Cause("a job has used its attempts", destination, at_s - MINUTE, at_s + 10 * MINUTE, {DEAD: 8})
 
 
-def stall(from_s: float, until_s: float) -> Cause:
+def stall_cause(from_s: float, until_s: float) -> Cause:
     """A brief stall excuses only alerts about the replicas themselves."""
     of_replicas, is_long = ["RelayLeasesLost", "RelayNoProgress"], until_s - from_s >= _LONG_STALL_S
     return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=of_replicas, excuses_all=is_long)
 
 
-def is_excused(at_s: float, causes: Sequence[Cause]) -> bool:
+def is_exempt(at_s: float, causes: Sequence[Cause]) -> bool:
     return any(each.excuses_all and each.covers(at_s) for each in causes)
 
 
-def minutes(from_s: float, until_s: float) -> range:
+def evaluation_times(from_s: float, until_s: float) -> range:
     """Returns the times in a period at which the rules are evaluated."""
     return range(math.ceil(from_s / MINUTE) * MINUTE, int(until_s) + 1, MINUTE)
 
 
-def cause_of(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
+def find_cause(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
     """Returns the cause with which an alert began, if it had one in each of its minutes."""
     found = [
         next((each for each in causes if each.allows(alert.name, alert.destination, at_s)), None)
-        for at_s in minutes(alert.from_s, alert.until_s)
+        for at_s in evaluation_times(alert.from_s, alert.until_s)
     ]
     return found[0] if all(found) else None
 
 
-def missed(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
+def find_missing_alerts(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
     """Yields a sentence for each alert that a cause demands before `end_s`, and that did not fire throughout."""
     for cause in causes:
         for name, after_min in cause.must.items():
-            silent = set(minutes(cause.from_s + after_min * MINUTE, min(cause.until_s, end_s) - MINUTE))
+            silent = set(evaluation_times(cause.from_s + after_min * MINUTE, min(cause.until_s, end_s) - MINUTE))
             for each in alerts:
                 if (each.name, each.destination) == (name, cause.destination):
-                    silent.difference_update(minutes(each.from_s, each.until_s))
-            if found := sorted(at_s for at_s in silent if not is_excused(at_s, causes)):
-                when = f"for {len(found)} minutes, first at {script.clock(found[0])}"
+                    silent.difference_update(evaluation_times(each.from_s, each.until_s))
+            if found := sorted(at_s for at_s in silent if not is_exempt(at_s, causes)):
+                when = f"for {len(found)} minutes, first at {script.format_time(found[0])}"
                 yield f"{name} of {cause.destination} is missing {when}: {cause.text}"

@@ -1,4 +1,4 @@
-"""Judges a recording. `python -m tests.stress.days.judge FOLDER` does so again, with the present rules of the chart."""
+"""Judges a recording. `python -m tests.stress.accelerated_soak.checker FOLDER` does so again, with the present rules of the chart."""
 
 import json
 import statistics
@@ -7,10 +7,10 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from tests.stress.days import alerts, causes, script
-from tests.stress.days.recording import Recording
-from tests.stress.days.script import DAY, HOUR, LONG_S, MINUTE, clock
-from tests.stress.days.stalls import stalls
+from tests.stress.accelerated_soak import alerts, causes, script
+from tests.stress.accelerated_soak.recording import Recording
+from tests.stress.accelerated_soak.script import DAY, HOUR, LONG_S, MINUTE, format_time
+from tests.stress.accelerated_soak.stalls import find_stalls
 from tests.support import oracle
 
 _BUGS = frozenset({"lane_healed", "loop_crashed", "attempt_crashed"})
@@ -22,25 +22,28 @@ _SHARE = 0.05
 _SLACK = {"memory": 0, "descriptors": 3, "connections": 3, "rows": 20, "table": 256}
 
 
-class Judge:
+class RecordingChecker:
     """Each check yields a sentence for each fault, and passes its figures to `report`."""
 
     def __init__(self, folder: Path, report: Callable[[str], None]) -> None:
         self._recording, self._report = Recording(folder), report
         read = self._read = self._recording.read
         [self._run] = read("run")
-        self._troubles = script.troubles(self._run.seed)
+        self._troubles = script.build_scenarios(self._run.seed)
         self._requests, self._tables = list(read("requests")), list(read("tables"))
         self._end_s = min(self._run.until_s, self._tables[-1].at_s)
         self._committed_s = {(each.name, number): each.at_s for each in read("commits") for number in each.numbers}
         self._accepted_s = {(each.name, each.number): each.at_s for each in self._requests[::-1] if each.status == 204}
         self._lived_s = {(job["name"], job["number"]): job["lived_s"] for each in self._tables for job in each.dead}
         self._ended_s = {each.name: each.at_s for each in read("steps")}
-        imported_s = max(self._accepted_s.get(("search", number), LONG_S) for number in range(script.IMPORTED))
+        imported_s = max(self._accepted_s.get(("search", number), LONG_S) for number in range(script.IMPORTED_JOBS))
         self._causes = [
-            *causes.scripted(self._ended_s, imported_s),
-            *(causes.death(job[0], self._committed_s[job] + lived_s) for job, lived_s in self._lived_s.items()),
-            *(causes.stall(*each) for each in stalls(self._recording)),
+            *causes.scripted_causes(self._ended_s, imported_s),
+            *(
+                causes.dead_letter_cause(job[0], self._committed_s[job] + lived_s)
+                for job, lived_s in self._lived_s.items()
+            ),
+            *(causes.stall_cause(*each) for each in find_stalls(self._recording)),
         ]
 
     def faults(self) -> list[str]:
@@ -51,13 +54,15 @@ class Judge:
 
     def excused_share(self) -> float:
         """The share of the run in which long stalls excuse any alert and any delay."""
-        return statistics.fmean(causes.is_excused(at_s, self._causes) for at_s in causes.minutes(0, self._end_s))
+        return statistics.fmean(
+            causes.is_exempt(at_s, self._causes) for at_s in causes.evaluation_times(0, self._end_s)
+        )
 
     def _script(self) -> Iterator[str]:
         self._report(f"long stalls excuse {100 * self.excused_share():.1f} % of the time")
-        yield from (f"at {clock(each.at_s)}: {each.error}" for each in self._read("errors"))
+        yield from (f"at {format_time(each.at_s)}: {each.error}" for each in self._read("errors"))
         if self._end_s < self._run.until_s:
-            yield f"the recording ends at {clock(self._end_s)}"
+            yield f"the recording ends at {format_time(self._end_s)}"
         for kind, every_s in (("metrics", MINUTE), ("status", HOUR)):
             if (records := sum(1 for _ in self._read(kind))) < self._end_s / every_s:
                 yield f"only {records} requests for the {kind} were answered"
@@ -75,12 +80,14 @@ class Judge:
             place = places[each.name, each.number]
             requests.append(oracle.Request(place, lane, each.at_s, is_accepted=each.status == 204))
         self._report(f"{len(places)} jobs, {len(requests)} requests, {len(oracle.duplicates(requests))} duplicates")
-        yield from oracle.faults(requests, [place for job, place in places.items() if self._must_arrive(*job)])
+        yield from oracle.find_violations(requests, [place for job, place in places.items() if self._must_arrive(*job)])
 
     def _must_arrive(self, name: str, number: int) -> bool:
         job = self._troubles[name].inserts[number]
-        is_blocked = (name, job.entity) == ("ledger", script.BLOCKED) and "discard" not in self._ended_s
-        is_stalled = all(causes.is_excused(at_s, self._causes) for at_s in causes.minutes(job.at_s, self._end_s))
+        is_blocked = (name, job.entity) == ("ledger", script.BLOCKED_ENTITY) and "discard" not in self._ended_s
+        is_stalled = all(
+            causes.is_exempt(at_s, self._causes) for at_s in causes.evaluation_times(job.at_s, self._end_s)
+        )
         return not (job.is_bad or is_blocked or is_stalled)
 
     def _times(self) -> Iterator[str]:
@@ -89,27 +96,29 @@ class Judge:
         resumed_s = paused_s - causes.COMMAND_S + script.PAUSE_S
         for (name, number), at_s in self._accepted_s.items():
             planned_s = self._troubles[name].inserts[number].at_s
-            is_late = at_s > planned_s + causes.LINGERS_S and not causes.is_excused(at_s, self._causes)
+            is_late = at_s > planned_s + causes.ALERT_LINGER_S and not causes.is_exempt(at_s, self._causes)
             if name == "reports" and (is_late or at_s < planned_s - MINUTE):
-                yield f"a timer for {clock(planned_s)} arrived at {clock(at_s)}"
+                yield f"a timer for {format_time(planned_s)} arrived at {format_time(at_s)}"
             if name == "archive" and paused_s < planned_s <= at_s < resumed_s:
-                yield f"a job arrived at {clock(at_s)}, during the pause"
+                yield f"a job arrived at {format_time(at_s)}, during the pause"
 
     def _tokens(self) -> Iterator[str]:
         tokens = sum(1 for _ in self._read("tokens"))
         expired = [each for each in self._requests if (each.name, each.status) == ("gateway", 401)]
-        refused = sum(not causes.is_excused(each.at_s, self._causes) for each in expired)
+        refused = sum(not causes.is_exempt(each.at_s, self._causes) for each in expired)
         self._report(f"{tokens} tokens")
         if refused or tokens > 4 * (1 + self._end_s / HOUR):
             yield f"{tokens} tokens were fetched, and {refused} requests had an expired one"
 
     def _deaths(self) -> Iterator[str]:
-        least_s, most_s = script.LIVES_S
+        least_s, most_s = script.RETRY_LIFETIME_S
         for name, trouble in self._troubles.items():
             lived_s = {number: each for (own, number), each in self._lived_s.items() if own == name}
             if lived_s:
                 first_s, last_s = min(lived_s.values()), max(lived_s.values())
-                self._report(f"{name}: {len(lived_s)} jobs died, after {clock(first_s)} to {clock(last_s)} hours")
+                self._report(
+                    f"{name}: {len(lived_s)} jobs died, after {format_time(first_s)} to {format_time(last_s)} hours"
+                )
                 if first_s < least_s or last_s > most_s:
                     yield f"the jobs of {name} did not live as long as the manual says"
             for number, job in enumerate(trouble.inserts):
@@ -117,15 +126,15 @@ class Judge:
                     yield f"a bad job of {name} has not died"
 
     def _alerts(self) -> Iterator[str]:
-        fired = alerts.fired(self._recording, self._end_s)
+        fired = alerts.fired_alerts(self._recording, self._end_s)
         for each in fired:
-            cause = causes.cause_of(each, self._causes)
-            text = f"{clock(each.from_s)} to {clock(each.until_s)} {each.severity} {each.name} {each.destination}"
+            cause = causes.find_cause(each, self._causes)
+            text = f"{format_time(each.from_s)} to {format_time(each.until_s)} {each.severity} {each.name} {each.destination}"
             if cause:
                 self._report(f"{text}: {cause.text}")
             else:
                 yield f"{text} has no cause"
-        yield from causes.missed(fired, self._causes, self._end_s)
+        yield from causes.find_missing_alerts(fired, self._causes, self._end_s)
 
     def _alarms(self) -> Iterator[str]:
         """Findings and events may call a destination failing only when its alert may."""
@@ -142,11 +151,13 @@ class Judge:
         ]
         for what, name, at_s in alarms:
             if not any(each.allows(causes.FAILING, name, at_s) for each in self._causes):
-                yield f"at {clock(at_s)}, {what} calls {name} failing"
+                yield f"at {format_time(at_s)}, {what} calls {name} failing"
 
     def _retention(self) -> Iterator[str]:
         kept_s = [each.kept_s for each in self._tables if each.at_s > DAY + HOUR]
-        self._report(f"on the second day, the oldest done job was {clock(min(kept_s))} to {clock(max(kept_s))} old")
+        self._report(
+            f"on the second day, the oldest done job was {format_time(min(kept_s))} to {format_time(max(kept_s))} old"
+        )
         if min(kept_s) < DAY - HOUR / 2 or max(kept_s) > DAY + HOUR / 2:
             yield "done jobs were not kept for one day"
 
@@ -181,4 +192,4 @@ class Judge:
 
 
 if __name__ == "__main__":
-    sys.exit("\n".join(Judge(Path(sys.argv[1]), print).faults()) or 0)
+    sys.exit("\n".join(RecordingChecker(Path(sys.argv[1]), print).faults()) or 0)

@@ -11,8 +11,8 @@ import aiohttp
 from psycopg import AsyncConnection
 from psycopg.rows import dict_row
 
-from tests.stress.days.recording import Recording
-from tests.stress.days.replicas import Replicas
+from tests.stress.accelerated_soak.recording import Recording
+from tests.stress.accelerated_soak.replicas import Replicas
 from tests.support.installation import Installation
 
 TOKEN = "a-token-for-the-viewer"
@@ -33,7 +33,7 @@ SELECT (SELECT json_object_agg(relname, pg_total_relation_size(relid) / 1024)
           FROM outbox.job WHERE status = 'dead') AS dead"""
 
 
-class Watch:
+class Monitor:
     """Each method takes one look."""
 
     def __init__(

@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import signal
 
-from tests.stress.days.recording import Recording
+from tests.stress.accelerated_soak.recording import Recording
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.waiting import eventually

@@ -13,16 +13,16 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-from tests.stress.days import script
-from tests.stress.days.recording import Recording
-from tests.stress.days.replicas import Replicas
-from tests.stress.days.script import DAY, MINUTE, TENANTS, Step
-from tests.stress.days.watch import TOKEN, Watch
-from tests.support import databases, provider
+from tests.stress.accelerated_soak import script
+from tests.stress.accelerated_soak.monitor import TOKEN, Monitor
+from tests.stress.accelerated_soak.recording import Recording
+from tests.stress.accelerated_soak.replicas import Replicas
+from tests.stress.accelerated_soak.script import DAY, MINUTE, TENANTS, Step
+from tests.support import databases, oauth_provider
 from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.failure_scenarios import SimulatedReceiver
 from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.troubles import Troubled
 from tests.support.waiting import eventually
 
 Action = Callable[[], Awaitable[None]]
@@ -39,7 +39,7 @@ _LAST_S = 20 * MINUTE
 _PHASE_S = 20
 
 
-async def live(installation: Installation, folder: Path, seed: int, until_s: float) -> None:
+async def run_script(installation: Installation, folder: Path, seed: int, until_s: float) -> None:
     """Records the script up to `until_s` in the folder."""
     run = _Run(installation, Recording(folder), seed, until_s)
     async with Receiver(run.answer) as receiver:
@@ -54,8 +54,8 @@ async def live(installation: Installation, folder: Path, seed: int, until_s: flo
 class _Run:
     def __init__(self, installation: Installation, recording: Recording, seed: int, until_s: float) -> None:
         self._installation, self._recording, self._seed, self._until_s = installation, recording, seed, until_s
-        self._receivers = {name: Troubled(each, seed) for name, each in script.troubles(seed).items()}
-        self._provider = provider.Provider(expires_in=script.HOUR)
+        self._receivers = {name: SimulatedReceiver(each, seed) for name, each in script.build_scenarios(seed).items()}
+        self._provider = oauth_provider.OAuthProvider(expires_in=script.HOUR)
         self._replicas = Replicas(installation, recording)
 
     async def answer(self, arrival: Arrival) -> web.StreamResponse:
@@ -84,10 +84,10 @@ class _Run:
     async def install(self, receiver: Receiver) -> None:
         destinations = {name: {"url": receiver.url(f"/{name}")} for name in self._receivers if name not in TENANTS}
         destinations["ops"] = {"url": receiver.url("/ops"), "topics": ["relay.*"]}
-        client = {"client_id": provider.ID, "client_secret": {"env": "CLIENT_SECRET"}}
+        client = {"client_id": oauth_provider.ID, "client_secret": {"env": "CLIENT_SECRET"}}
         destinations["gateway"]["auth"] = {"oauth2": {"token_url": receiver.url("/token"), **client}}
         endpoints = {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
-        self._installation.environment |= {"ENDPOINT_KEY": KEY, "CLIENT_SECRET": provider.SECRET, "TOKEN": TOKEN}
+        self._installation.environment |= {"ENDPOINT_KEY": KEY, "CLIENT_SECRET": oauth_provider.SECRET, "TOKEN": TOKEN}
         self._installation.configure(destinations, endpoints=endpoints, web={"viewer_token": {"env": "TOKEN"}})
         await self._command("sync")
         for name in TENANTS:
@@ -98,7 +98,7 @@ class _Run:
 
     async def play(self) -> None:
         async with databases.connected(self._installation.dsn) as connection, aiohttp.ClientSession() as http:
-            watch = Watch(self._installation, self._replicas, self._recording, connection, http)
+            watch = Monitor(self._installation, self._replicas, self._recording, connection, http)
             self._recording.began_s = time.monotonic()
             self._recording.add("run", seed=self._seed, until_s=self._until_s)
             often = (watch.metrics, watch.log, watch.processes, self._replicas.replace_crashed)
@@ -144,7 +144,7 @@ class _Run:
 
     def _columns(self, name: str, number: int) -> tuple:
         destination, tenant = (None, name) if name in TENANTS else (name, None)
-        priority = 3 if name == "search" and number < script.IMPORTED else 1
+        priority = 3 if name == "search" and number < script.IMPORTED_JOBS else 1
         return destination, tenant, self._receivers[name].trouble.inserts[number].entity, number, priority
 
     async def _operate(self, step: Step) -> None:

@@ -6,7 +6,7 @@ The first hours have most kinds of trouble once, so that the short form meets th
 import random
 from typing import NamedTuple
 
-from tests.support.troubles import Insert, Reply, Trouble, burst, by_chance, steady
+from tests.support.failure_scenarios import FailureScenario, Insert, Reply, burst, random_inserts, steady
 
 MINUTE, HOUR, DAY = 60, 3_600, 86_400
 SHORT_S, LONG_S = 5 * HOUR, 48 * HOUR
@@ -14,13 +14,13 @@ SPEED = 40
 
 #: These receivers are endpoints, and the others are destinations.
 TENANTS = ("acme", "globex", "initech")
-BRIEF_OUTAGE, NIGHT, LONG_OUTAGE = (2.5 * HOUR, 3 * HOUR), (14 * HOUR, 22 * HOUR), (5 * HOUR, 46 * HOUR)
-IMPORT_AT_S, IMPORTED = 1 * HOUR, 1_200
+BRIEF_OUTAGE, NIGHT_OUTAGE, LONG_OUTAGE = (2.5 * HOUR, 3 * HOUR), (14 * HOUR, 22 * HOUR), (5 * HOUR, 46 * HOUR)
+IMPORT_AT_S, IMPORTED_JOBS = 1 * HOUR, 1_200
 PAUSE_S = 1 * HOUR
 #: For how long a job that always fails is retried, as the manual says.
-LIVES_S = (31.5 * HOUR, 40 * HOUR)
+RETRY_LIFETIME_S = (31.5 * HOUR, 40 * HOUR)
 #: The entity of `ledger` that a bad job blocks.
-BLOCKED = 0
+BLOCKED_ENTITY = 0
 
 
 class Step(NamedTuple):
@@ -41,7 +41,7 @@ STEPS = (
 )
 
 
-def troubles(seed: int) -> dict[str, Trouble]:
+def build_scenarios(seed: int) -> dict[str, FailureScenario]:
     """Returns the jobs and the troubles of each receiver.
 
     `gateway` wants an OAuth token, the jobs of `reports` come from timers, and the first of `search` are an import.
@@ -51,25 +51,27 @@ def troubles(seed: int) -> dict[str, Trouble]:
     def hourly(jobs: int, entities: int = 0) -> list[Insert]:
         return steady(HOUR / jobs, LONG_S, entities=entities)
 
-    imported = [Insert(IMPORT_AT_S, entity=number) for number in range(IMPORTED)]
+    imported = [Insert(IMPORT_AT_S, entity=number) for number in range(IMPORTED_JOBS)]
     two_bad = burst(20 * MINUTE, is_bad=True) + burst(125 * MINUTE, is_bad=True)
     return {
-        "quiet": Trouble(hourly(4) + two_bad, bad=Reply(422)),
-        "ledger": Trouble([*hourly(4, 8), Insert(50 * MINUTE, is_bad=True, entity=BLOCKED)], bad=Reply(500)),
-        "flaky": Trouble(by_chance(3 * MINUTE, LONG_S, rng), flaky=0.05),
-        "billing": Trouble(hourly(12, 20), Reply(503), (BRIEF_OUTAGE, NIGHT)),
-        "legacy": Trouble(hourly(2), Reply(503), (LONG_OUTAGE,)),
-        "locked": Trouble(hourly(2), Reply(401), (LONG_OUTAGE,)),
-        "search": Trouble(imported + hourly(6, 50), quota=30, tells_wait=True),
-        "archive": Trouble(hourly(6, 3)),
-        "gateway": Trouble(by_chance(10 * MINUTE, LONG_S, rng)),
-        "reports": Trouble(burst(4 * HOUR, 20) + burst(4 * HOUR + DAY, 20)),
-        "acme": Trouble(hourly(4, 3)),
-        "globex": Trouble(hourly(4, 3), flaky=0.05),
-        "initech": Trouble(hourly(4, 3), Reply(502), (NIGHT,)),
+        "quiet": FailureScenario(hourly(4) + two_bad, bad=Reply(422)),
+        "ledger": FailureScenario(
+            [*hourly(4, 8), Insert(50 * MINUTE, is_bad=True, entity=BLOCKED_ENTITY)], bad=Reply(500)
+        ),
+        "flaky": FailureScenario(random_inserts(3 * MINUTE, LONG_S, rng), flaky=0.05),
+        "billing": FailureScenario(hourly(12, 20), Reply(503), (BRIEF_OUTAGE, NIGHT_OUTAGE)),
+        "legacy": FailureScenario(hourly(2), Reply(503), (LONG_OUTAGE,)),
+        "locked": FailureScenario(hourly(2), Reply(401), (LONG_OUTAGE,)),
+        "search": FailureScenario(imported + hourly(6, 50), quota=30, tells_wait=True),
+        "archive": FailureScenario(hourly(6, 3)),
+        "gateway": FailureScenario(random_inserts(10 * MINUTE, LONG_S, rng)),
+        "reports": FailureScenario(burst(4 * HOUR, 20) + burst(4 * HOUR + DAY, 20)),
+        "acme": FailureScenario(hourly(4, 3)),
+        "globex": FailureScenario(hourly(4, 3), flaky=0.05),
+        "initech": FailureScenario(hourly(4, 3), Reply(502), (NIGHT_OUTAGE,)),
     }
 
 
-def clock(at_s: float) -> str:
+def format_time(at_s: float) -> str:
     """Returns a time as hours and minutes since the start."""
     return f"{int(at_s // HOUR):02}:{int(at_s % HOUR // MINUTE):02}"

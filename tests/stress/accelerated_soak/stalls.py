@@ -3,11 +3,11 @@
 import itertools
 from collections.abc import Iterator
 
-from tests.stress.days.recording import Recording
-from tests.stress.days.script import MINUTE, SPEED
+from tests.stress.accelerated_soak.recording import Recording
+from tests.stress.accelerated_soak.script import MINUTE, SPEED
 
 
-def stalls(recording: Recording) -> list[tuple[float, float]]:
+def find_stalls(recording: Recording) -> list[tuple[float, float]]:
     """Returns the periods in which the receivers or the database stood still, or a replica mostly waited for a CPU."""
     joined = []
     for from_s, until_s in sorted(_moments(recording)):

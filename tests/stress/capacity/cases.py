@@ -70,7 +70,7 @@ class Case:
         await run(installation.dsn, _INSERT, topic, tenant, text or topic, jobs)
 
     async def _configure(self, installation, url):
-        installation.usual = {}
+        installation.base_settings = {}
         if self.mode == "endpoint":
             installation.environment["ENDPOINT_KEY"] = KEY
             installation.configure({}, endpoints=_ENDPOINTS)
@@ -89,7 +89,7 @@ async def _run_again_and_again(installation):
 
 
 @dataclass(frozen=True)
-class Share(Case):
+class ThroughputCase(Case):
     """A backlog for a receiver that takes `per_s` jobs a second.
 
     The share is the deliveries of `for_s`, divided by what the receiver can take in that time. The backlog is inserted
@@ -112,7 +112,7 @@ class Share(Case):
 
 
 @dataclass(frozen=True)
-class Wait(Case):
+class PoisonJobCase(Case):
     """Good jobs for a receiver that answers the `bad` ones with `status`. With `every_s`, bad ones keep coming.
 
     The wait is the longest time from the INSERT of a good job to its delivery.
@@ -151,7 +151,7 @@ class Wait(Case):
 
 
 @dataclass(frozen=True)
-class Steady(Case):
+class SteadyTrafficCase(Case):
     """Steady traffic for 100 s at a receiver without a limit. Its answers take 0.1 s, unless it has a trouble.
 
     The wait is that of a good job for its first attempt. `later_s` is the longest from 15 s after the slow spell.

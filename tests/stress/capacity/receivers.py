@@ -6,7 +6,7 @@ import random
 
 from aiohttp import web
 
-from tests.support.gunicorn import four_workers
+from tests.support.gunicorn import run_gunicorn
 from tests.support.nginx import nginx
 from tests.support.receiver import Receiver
 
@@ -22,7 +22,7 @@ def application(environment, start_response):
 
 
 @contextlib.asynccontextmanager
-async def large(_folder, *, takes_s, failing=0.0, status=503):
+async def unlimited_receiver(_folder, *, takes_s, failing=0.0, status=503):
     """Yields the URL of a receiver that takes any number of requests, and fails a share of them at random."""
     rng = random.Random(1)
 
@@ -40,7 +40,7 @@ async def large(_folder, *, takes_s, failing=0.0, status=503):
 async def _limited(folder, zone, limit, *, takes_s, retry_after):
     header = "add_header Retry-After 1 always;" if retry_after else ""
     async with (
-        large(folder, takes_s=takes_s) as url,
+        unlimited_receiver(folder, takes_s=takes_s) as url,
         nginx(folder, f"{limit} {header} proxy_pass {url};", zone) as origin,
     ):
         yield f"{origin}/relay/"
@@ -62,5 +62,5 @@ def limit_req(folder, *, retry_after=False):
 async def gunicorn(folder):
     """Four workers take a second for each request. The others wait in the socket's queue."""
     (folder / "slow.py").write_text(_APPLICATION)
-    async with four_workers(folder, "slow") as port:
+    async with run_gunicorn(folder, "slow") as port:
         yield f"http://127.0.0.1:{port}/"

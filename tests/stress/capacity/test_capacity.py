@@ -11,9 +11,9 @@ from functools import partial
 import pytest
 
 from tests.stress.capacity import receivers
-from tests.stress.capacity.cases import Share, Steady, Wait
+from tests.stress.capacity.cases import PoisonJobCase, SteadyTrafficCase, ThroughputCase
 from tests.support.cases import long_except
-from tests.support.databases import copy_of
+from tests.support.databases import temporary_database
 from tests.support.installation import Installation
 
 pytestmark = [pytest.mark.timed, pytest.mark.needs("nginx", "gunicorn")]
@@ -26,35 +26,37 @@ def shares():
     small = [("limit_conn", receivers.limit_conn, 80), ("limit_req", receivers.limit_req, 20)]
     ways = [("destination", 1), ("destination", 2), ("destination", 3), ("endpoint", 2), ("runs", 1)]
     for mode, replicas in ways:
-        yield Share("gunicorn", receivers.gunicorn, 4, from_s=60, mode=mode, replicas=replicas)
+        yield ThroughputCase("gunicorn", receivers.gunicorn, 4, from_s=60, mode=mode, replicas=replicas)
     for (name, receiver, per_s), retry_after, (mode, replicas) in itertools.product(small, (False, True), ways):
         title = f"{name} Retry-After" if retry_after else name
-        yield Share(title, partial(receiver, retry_after=retry_after), per_s, mode=mode, replicas=replicas)
-    yield Share("always 6 s", partial(receivers.large, takes_s=6), 64 / 6, from_s=3, for_s=48, least=0.9)
+        yield ThroughputCase(title, partial(receiver, retry_after=retry_after), per_s, mode=mode, replicas=replicas)
+    yield ThroughputCase(
+        "always 6 s", partial(receivers.unlimited_receiver, takes_s=6), 64 / 6, from_s=3, for_s=48, least=0.9
+    )
     for status in (500, 503):
-        flaky = partial(receivers.large, takes_s=0.5, failing=0.05, status=status)
-        yield Share(f"1 in 20 gets {status}", flaky, 64 / 0.5, least=0.9)
+        flaky = partial(receivers.unlimited_receiver, takes_s=0.5, failing=0.05, status=status)
+        yield ThroughputCase(f"1 in 20 gets {status}", flaky, 64 / 0.5, least=0.9)
 
 
 def waits():
     behind_100_s = 15 + 0.2 * 100
     for mode in ("destination", "endpoint", "runs"):
-        yield Wait("behind 100 bad", 100, behind_100_s, mode=mode)
-        yield Wait("a bad one every 2 s", 10, 15, every_s=2, after_s=30, mode=mode)
-        yield Wait("behind 100 retries", 100, 10, after_s=90, mode=mode)
-        yield Wait("behind 10,000 bad", 10_000, behind_100_s, mode=mode)
-        yield Wait("behind 100 with 502", 100, behind_100_s, status=502, mode=mode)
-    yield Wait("behind 100 with 404", 100, behind_100_s, status=404, mode="endpoint")
-    yield Wait("behind 100 with 503", 100, behind_100_s, status=503)
+        yield PoisonJobCase("behind 100 bad", 100, behind_100_s, mode=mode)
+        yield PoisonJobCase("a bad one every 2 s", 10, 15, every_s=2, after_s=30, mode=mode)
+        yield PoisonJobCase("behind 100 retries", 100, 10, after_s=90, mode=mode)
+        yield PoisonJobCase("behind 10,000 bad", 10_000, behind_100_s, mode=mode)
+        yield PoisonJobCase("behind 100 with 502", 100, behind_100_s, status=502, mode=mode)
+    yield PoisonJobCase("behind 100 with 404", 100, behind_100_s, status=404, mode="endpoint")
+    yield PoisonJobCase("behind 100 with 503", 100, behind_100_s, status=503)
 
 
 def steady():
     # An endpoint has a quarter of the slots, which the requests that hang must not fill.
     for mode, per_s in (("destination", 5), ("endpoint", 1.25)):
-        yield Steady("a topic hangs", per_s, hangs=True, mode=mode)
-        yield Steady("a third gets 502", per_s, fails=True, mode=mode)
-        yield Steady("8 s for 40 s", per_s, slows=True, mode=mode)
-        yield Steady("all troubles", per_s, hangs=True, fails=True, slows=True, mode=mode, replicas=2)
+        yield SteadyTrafficCase("a topic hangs", per_s, hangs=True, mode=mode)
+        yield SteadyTrafficCase("a third gets 502", per_s, fails=True, mode=mode)
+        yield SteadyTrafficCase("8 s for 40 s", per_s, slows=True, mode=mode)
+        yield SteadyTrafficCase("all troubles", per_s, hangs=True, fails=True, slows=True, mode=mode, replicas=2)
 
 
 def for_each(cases, *short):
@@ -75,7 +77,11 @@ def measure(sandbox, postgres, template):
     async def measure(case):
         folder = sandbox.path / f"capacity_{next(numbers)}"
         folder.mkdir()
-        async with room, copy_of(postgres, template, folder.name) as dsn, Installation(sandbox, folder, dsn) as relay:
+        async with (
+            room,
+            temporary_database(postgres, template, folder.name) as dsn,
+            Installation(sandbox, folder, dsn) as relay,
+        ):
             return await case.measure(relay, folder)
 
     return measure

@@ -7,8 +7,8 @@ import psycopg
 from psycopg import AsyncConnection
 
 from tests.stress.capture import shop
-from tests.stress.capture.copy import Copy
-from tests.stress.capture.writers import Work, is_conflict
+from tests.stress.capture.table_copy import TableCopy
+from tests.stress.capture.writers import Workload, is_conflict
 
 KINDS = ("add_column", "add_partition", "retype_column", "rename_column", "rename_table", "redefine", "drop_column")
 _MOST_SHELVES = 12
@@ -17,7 +17,7 @@ _MOST_SHELVES = 12
 class Migrations:
     """Each changes rows before and after it alters a table, in one transaction."""
 
-    def __init__(self, owner: AsyncConnection, work: Work, copy: Copy, seed: int, *, plain: bool) -> None:
+    def __init__(self, owner: AsyncConnection, work: Workload, copy: TableCopy, seed: int, *, plain: bool) -> None:
         self._owner = owner
         self._work = work
         self._copy = copy

@@ -11,15 +11,15 @@ from psycopg import AsyncConnection
 
 from relay.local.sandbox import Sandbox
 from tests.stress.capture import shop
-from tests.stress.capture.copy import Copy, parse
 from tests.stress.capture.migrations import KINDS, Migrations
-from tests.stress.capture.writers import Work, write
-from tests.support import majors
+from tests.stress.capture.table_copy import TableCopy, parse
+from tests.stress.capture.writers import Workload, run_writer
+from tests.support import postgres_versions
 from tests.support.databases import run
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 WRITERS = 4
 # Random writers deadlock often.
@@ -65,12 +65,12 @@ class Result:
 
 
 class _Mirror:
-    def __init__(self, sandbox: Sandbox, dsn: str, plan: Plan, seed: int, copy: Copy) -> None:
+    def __init__(self, sandbox: Sandbox, dsn: str, plan: Plan, seed: int, copy: TableCopy) -> None:
         self._dsn = dsn
         self._plan = plan
         self._seed = seed
         self._copy = copy
-        self._work = Work(plan.rows)
+        self._work = Workload(plan.rows)
         self._installation = Installation(sandbox, sandbox.path, dsn)
         self._receiver = Receiver(self._answer)
         self._random = random.Random(f"{seed}-receiver")
@@ -100,7 +100,7 @@ class _Mirror:
     async def _load(self, owner: AsyncConnection) -> None:
         async with asyncio.TaskGroup() as group:
             for number in range(WRITERS):
-                group.create_task(write(self._dsn, self._work, self._seed, number))
+                group.create_task(run_writer(self._dsn, self._work, self._seed, number))
             snapshots = group.create_task(self._send_snapshots())
             await asyncio.wait([snapshots, group.create_task(self._migrate(owner)), group.create_task(self._kill())])
             # A snapshot repairs the copy, so the last part of the writes has none.
@@ -138,7 +138,7 @@ class _Mirror:
         for number in range(1, self._plan.kills + 1):
             await self._after(number * self._plan.transactions / self._plan.kills / 2)
             self._kills_due += 1
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
                 name = await self._killed.get()
             await self._installation.start(name)
 
@@ -163,7 +163,7 @@ class _Mirror:
         return bool(senders)
 
     async def _result(self) -> Result:
-        work, copy, tables = self._work, self._copy, await shop.rows(self._dsn)
+        work, copy, tables = self._work, self._copy, await shop.read_rows(self._dsn)
         events = {name: copy.counts[name] for name in ("created", "updated", "deleted", "snapshot", "omitted")}
         counts = {
             "rows": len(tables),
@@ -181,10 +181,10 @@ class _Mirror:
         return Result(copy.differences(tables), copy.gaps, work.failures, doubts, counts)
 
 
-async def mirror(major: str, plan: Plan, seed: int) -> Result:
+async def run_mirror(major: str, plan: Plan, seed: int) -> Result:
     """Runs the mirror on a server of its own."""
-    binaries = majors.binaries(major)
+    binaries = postgres_versions.binaries(major)
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_SERVER, binaries=binaries) as postgres:
         dsn = postgres.create_database("shop")
         await shop.create(dsn, plan.rows)
-        return await _Mirror(sandbox, dsn, plan, seed, Copy(existing=set(await shop.rows(dsn)))).run()
+        return await _Mirror(sandbox, dsn, plan, seed, TableCopy(existing=set(await shop.read_rows(dsn)))).run()

@@ -6,7 +6,7 @@ from pathlib import Path
 from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
-from tests.stress.capture.copy import Rows, entity, parse, stored
+from tests.stress.capture.table_copy import Rows, normalize_row, parse, row_id
 
 TABLES = ("orders", "lines")
 ACCOUNTS = 100
@@ -68,11 +68,11 @@ async def capture(owner: AsyncConnection, *, plain: bool) -> None:
             )
 
 
-async def rows(dsn: str) -> Rows:
+async def read_rows(dsn: str) -> Rows:
     """The rows of both tables, in the form of the receiver's copy."""
     found = {}
     async with await AsyncConnection.connect(dsn, options="-c timezone=UTC") as connection:
         for table, statement in _READ.items():
             for key, row in await (await connection.execute(statement)).fetchall():
-                found[entity(table, parse(key))] = stored(None if "\\u0000" in row else parse(row))
+                found[row_id(table, parse(key))] = normalize_row(None if "\\u0000" in row else parse(row))
     return found

@@ -23,12 +23,12 @@ def parse(text: str | bytes) -> Any:
     return json.loads(text, parse_float=Decimal)
 
 
-def entity(table: str, key: Mapping[str, object]) -> str:
+def row_id(table: str, key: Mapping[str, object]) -> str:
     """Names a row. It is made from the payload, so that a wrong entity key cannot hide behind itself."""
     return " ".join((table, *(f"{name}={value}" for name, value in sorted(key.items()))))
 
 
-def stored(row: Row | None) -> Row:
+def normalize_row(row: Row | None) -> Row:
     """A row as the receiver keeps it, whichever schema the table had.
 
     ALTER TABLE makes no events, so the receiver follows migrations itself: a column that it has not seen is null, and
@@ -40,7 +40,7 @@ def stored(row: Row | None) -> Row:
 
 
 @dataclass
-class Copy:
+class TableCopy:
     """Applies events of the shape `change`. `existing` names the rows from before the capture."""
 
     existing: Collection[str]
@@ -61,14 +61,14 @@ class Copy:
             return
         self._keys.add(idempotency_key)
         self.counts.update([event["op"], *(["omitted"] if event.get("omitted") else [])])
-        name = entity(event["table"], event["key"])
+        name = row_id(event["table"], event["key"])
         if not self._follows(name, event):
             self.gaps.append(f"{name}: the copy has {self.rows.get(name)}, and then came {event}")
         self._seen.add(name)
         if event["op"] == "deleted":
             self.rows.pop(name, None)
         else:
-            self.rows[name] = stored(event.get("row"))
+            self.rows[name] = normalize_row(event.get("row"))
 
     def differences(self, tables: Rows) -> list[str]:
         """A sentence for each row that is missing, left over, or not as in its table."""
@@ -87,7 +87,7 @@ class Copy:
             return unseen
         if before == OMITTED or event.get("omitted"):
             return True
-        return self._same(before, stored(event["row"] | (event.get("old") or {})))
+        return self._same(before, normalize_row(event["row"] | (event.get("old") or {})))
 
     def _same(self, one: Row, other: Row) -> bool:
         return all(one.get(name) == other.get(name) for name in (one.keys() | other.keys()) - self.dropped)

@@ -57,7 +57,7 @@ def is_conflict(error: psycopg.Error) -> bool:
 
 
 @dataclass
-class Work:
+class Workload:
     """What the sessions share."""
 
     #: The highest id of the rows from before the capture.
@@ -77,7 +77,7 @@ class Work:
 class Writer:
     """A session of a role that has no privilege on the outbox."""
 
-    def __init__(self, connection: AsyncConnection, work: Work, seed: str) -> None:
+    def __init__(self, connection: AsyncConnection, work: Workload, seed: str) -> None:
         self._connection = connection
         self._work = work
         self._random = random.Random(seed)
@@ -163,7 +163,7 @@ class Writer:
             return await self._run(self._random.choice(("nested", "delete", "change_key")))
 
 
-async def write(dsn: str, work: Work, seed: int, number: int) -> None:
+async def run_writer(dsn: str, work: Workload, seed: int, number: int) -> None:
     """Runs the transactions of one session until the work stops."""
     options = _SETTINGS[number % len(_SETTINGS)]
     async with await AsyncConnection.connect(dsn, user="clerk", options=options, autocommit=True) as connection:

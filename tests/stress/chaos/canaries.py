@@ -8,9 +8,9 @@ from itertools import count
 from psycopg import AsyncConnection
 
 from tests.stress.chaos import tenants
+from tests.stress.chaos.database_tags import database_tag
 from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
-from tests.stress.chaos.liveness import Expected, Journal
-from tests.stress.chaos.marks import mark
+from tests.stress.chaos.liveness import ExpectedJob, Journal
 from tests.stress.chaos.plan import BUSY_DATABASES, Plan
 from tests.stress.chaos.producers import Producer
 from tests.support.waiting import eventually
@@ -52,22 +52,22 @@ class Canaries(Producer):
         async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
             id_ = await self._job(connection, topic)
         self.on_commit()
-        self._journal.expected.append(Expected(self._database, topic, id_, time.monotonic(), self.bound_s))
+        self._journal.expected.append(ExpectedJob(self._database, topic, id_, time.monotonic(), self.bound_s))
 
     async def _transaction(self, connection: AsyncConnection) -> None:
         if self._lacks_endpoint:
-            await tenants.add_steady(connection, self._origin, self._database)
+            await tenants.add_steady_endpoint(connection, self._origin, self._database)
             await connection.commit()
             self._lacks_endpoint = False
         names = [STEADY, *(topic for topic in self._topics if self._rng.random() < 0.7)]
         jobs = {name: await self._job(connection, name) for name in names}
         if self._has_endpoint and self._rng.random() < 0.5:
-            jobs[STEADY_ENDPOINT] = await self._job(connection, tenants.CATALOGUE[0], STEADY)
+            jobs[STEADY_ENDPOINT] = await self._job(connection, tenants.CATALOG[0], STEADY)
         await connection.commit()
         self.committed, self.last_job = self.committed + 1, jobs[STEADY]
         self.on_commit()
         for name, id_ in jobs.items():
-            self._journal.expected.append(Expected(self._database, name, id_, time.monotonic(), self.bound_s))
+            self._journal.expected.append(ExpectedJob(self._database, name, id_, time.monotonic(), self.bound_s))
         if self._bursting and time.monotonic() >= self._next_burst_s:
             await self._burst(connection)
         until_s = time.monotonic() + self._rng.uniform(*self._pause_s)
@@ -82,13 +82,13 @@ class Canaries(Producer):
         self.on_commit()
         now_s = time.monotonic()
         self._journal.expected += [
-            Expected(self._database, name, id_, now_s, self.bound_s, is_spared=spared) for name, id_, spared in jobs
+            ExpectedJob(self._database, name, id_, now_s, self.bound_s, is_spared=spared) for name, id_, spared in jobs
         ]
 
     async def _job(self, connection: AsyncConnection, topic: str, tenant: str | None = None) -> int:
         key = f"canary-{next(self._numbers)}"
         if tenant is not None:
-            await tenants.note(connection, key, tenant, topic)
-        values = (topic, self._rng.choice((key, None)), key, tenant, json.dumps({"of": mark(self._database)}))
+            await tenants.record_event(connection, key, tenant, topic)
+        values = (topic, self._rng.choice((key, None)), key, tenant, json.dumps({"of": database_tag(self._database)}))
         [[id_]] = await (await connection.execute(_INSERT, values)).fetchall()
         return id_

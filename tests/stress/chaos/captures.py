@@ -6,7 +6,7 @@ from tests.stress.chaos.producers import Producer
 
 NAME, TOPIC = "mirror", "account"
 #: The login of the table's owner runs this.
-SET_UP = b"""
+SETUP_SQL = b"""
 CREATE TABLE account (id integer PRIMARY KEY, version integer NOT NULL);
 SELECT outbox.capture('account');
 """
@@ -30,6 +30,6 @@ class Writer(Producer):
             await connection.execute(_WRITE, (id_,))
 
 
-async def wrong_rows(connection: AsyncConnection) -> list[int]:
+async def find_mismatched_rows(connection: AsyncConnection) -> list[int]:
     """Returns the rows whose jobs are not exactly their versions, in order."""
     return [id_ for (id_,) in await (await connection.execute(_WRONG)).fetchall()]

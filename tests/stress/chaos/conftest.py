@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos.experiment import running
+from tests.stress.chaos.experiment import start_experiment
 from tests.stress.chaos.incidents import INCIDENTS
-from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.plan import FEATURES, REFUSED, Plan, chosen, pairs_missing
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.plan import FEATURES, INCOMPATIBLE_FEATURES, Plan, choose_plan, uncovered_pairs
 from tests.stress.chaos.run import run
 from tests.stress.chaos.watchdog import watchdog
 from tests.support.installation import Installation
@@ -45,7 +45,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """After several runs, says which pairs of features none had."""
     if len(plans := terminalreporter.config.stash.get(_PLANS, [])) > 1:
-        missing = ", ".join("+".join(pair) for pair in pairs_missing(plans))
+        missing = ", ".join("+".join(pair) for pair in uncovered_pairs(plans))
         terminalreporter.write_line(f"pairs of features that no run had: {missing or 'none'}")
 
 
@@ -67,9 +67,12 @@ def chaos(
         allows_late: bool = False,
     ) -> None:
         with_ = [*with_, *pytestconfig.getoption("with")]
-        if set(REFUSED) <= set(with_):
-            pytest.fail(f"--with: the relay refuses {' together with '.join(REFUSED)}; leave one out", pytrace=False)
-        plan = chosen(seed, with_, [*without, *pytestconfig.getoption("without")])
+        if set(INCOMPATIBLE_FEATURES) <= set(with_):
+            pytest.fail(
+                f"--with: the relay refuses {' together with '.join(INCOMPATIBLE_FEATURES)}; leave one out",
+                pytrace=False,
+            )
+        plan = choose_plan(seed, with_, [*without, *pytestconfig.getoption("without")])
         pytestconfig.stash.setdefault(_PLANS, []).append(plan)
         # Nothing is captured, since a run that hangs may be killed before pytest would show what it has printed.
         with capsys.disabled(), Sandbox() as sandbox:
@@ -96,12 +99,15 @@ def _garbage_collected() -> Iterator[None]:
     gc.collect()
 
 
-async def _verdict(installation: Installation, folder: Path, plan: Plan, seconds: int) -> Verdict:
-    async with watchdog(seconds + _HANGS_AFTER_S, installation), running(installation, folder, plan) as experiment:
+async def _verdict(installation: Installation, folder: Path, plan: Plan, seconds: int) -> RunResult:
+    async with (
+        watchdog(seconds + _HANGS_AFTER_S, installation),
+        start_experiment(installation, folder, plan) as experiment,
+    ):
         return await run(experiment, seconds)
 
 
-def _conclude(verdict: Verdict, report: Callable[[object], None], *, allows_late: bool) -> None:
+def _conclude(verdict: RunResult, report: Callable[[object], None], *, allows_late: bool) -> None:
     lines = [f"NOT HELD: {each}" for each in verdict.faults[:_SHOWN]]
     lines += [f"LATE: {each}" for each in verdict.delays[:_SHOWN]]
     if verdict.faults or (verdict.delays and not allows_late):

@@ -12,11 +12,11 @@ from datetime import UTC, datetime
 from psycopg import AsyncConnection
 
 from relay.errors import RelayError
-from tests.stress.chaos.answers import Answers
-from tests.stress.chaos.databases import Member
-from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.databases import AppDatabase
+from tests.stress.chaos.oracle import FaultWindow
 from tests.stress.chaos.outages import signal_all
-from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
+from tests.stress.chaos.producers import INSERT, LOCK, LOCKED_ENTITIES
+from tests.stress.chaos.responder import Responder
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
 from tests.support.wal_writer import stop_wal_writer
@@ -55,7 +55,7 @@ class Look:
     claims: list[int]
 
 
-async def crash(members: Sequence[Member], answers: Answers, rng: random.Random) -> int:
+async def crash(members: Sequence[AppDatabase], answers: Responder, rng: random.Random) -> int:
     """Kills every process of the members' server and starts it again; how many claims of the first one it forgot.
 
     Its log's writer is stopped a while before, and the kill comes as soon as a claim has been made.
@@ -75,7 +75,7 @@ async def crash(members: Sequence[Member], answers: Answers, rng: random.Random)
     await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
     for member in members:
         sent = answers.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
-        member.blows.append(Blow("%", look.at, datetime.now(UTC), frozenset(sent)))
+        member.blows.append(FaultWindow("%", look.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()
     return len(forgotten)
@@ -106,7 +106,7 @@ async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
     async with connection.transaction():
         for _ in range(_UNORDERED):
             await connection.execute(INSERT, (None, _SLOW, 1))
-        for entity in sorted(rng.sample(LOCKED, _ENTITIES)):
+        for entity in sorted(rng.sample(LOCKED_ENTITIES, _ENTITIES)):
             await connection.execute(LOCK, (entity,))
             for _ in range(2):
                 await connection.execute(INSERT, (entity, _SLOW, 1))

@@ -11,11 +11,11 @@ from urllib.parse import quote, urlsplit
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar
 
-from tests.stress.chaos.database_oracle import KINDS, Page, unseen
-from tests.stress.chaos.databases import Member
+from tests.stress.chaos.database_list import TIMEOUT_S
+from tests.stress.chaos.database_tags import find_tags
+from tests.stress.chaos.databases import AppDatabase
 from tests.stress.chaos.fleet import ADMIN_TOKEN, PORTAL_ORIGIN, Fleet
-from tests.stress.chaos.listing import PATIENCE_S
-from tests.stress.chaos.marks import marked
+from tests.stress.chaos.multidb_oracle import PAGE_KINDS, Page, check_page_coverage
 from tests.stress.chaos.tenants import TENANTS
 from tests.support.waiting import eventually
 
@@ -36,15 +36,15 @@ class _Session(NamedTuple):
     cookie: str
 
 
-class Visitor:
+class PageCrawler:
     """Notes whose marks each page has. Sessions stay in use, also after their database has left."""
 
-    def __init__(self, members: Sequence[Member], fleet: Fleet, seed: str, *, endpoints: bool) -> None:
+    def __init__(self, members: Sequence[AppDatabase], fleet: Fleet, seed: str, *, endpoints: bool) -> None:
         self.pages: list[Page] = []
         self._members = members
         self._fleet = fleet
         #: Only an installation with endpoints has a portal.
-        self.kinds = KINDS if endpoints else KINDS[:-1]
+        self.kinds = PAGE_KINDS if endpoints else PAGE_KINDS[:-1]
         self._rng = random.Random(seed)
         self._sessions: list[_Session] = []
         self._login = ""
@@ -60,13 +60,13 @@ class Visitor:
         """Visits each database that is served until it has shown its own mark in each kind of page, or time is up."""
         # No replica is frozen any more, and a page of a distant database can take seconds on a busy machine.
         self._timeout_s = 20.0
-        end_s, since = time.monotonic() + PATIENCE_S, len(self.pages)
+        end_s, since = time.monotonic() + TIMEOUT_S, len(self.pages)
         names = [each.name for each in self._members if not (each.left or each.quiet)]
 
         async def is_over() -> bool:
             for name in names:
                 await self._visit(name)
-            names[:] = [name for name in names if unseen([name], self.pages[since:], self.kinds)]
+            names[:] = [name for name in names if check_page_coverage([name], self.pages[since:], self.kinds)]
             return not names or time.monotonic() > end_s
 
         await eventually(is_over, within_s=None, every_s=0.05)
@@ -124,7 +124,7 @@ class Visitor:
 
     async def _read(self, kind: str, database: str, path: str, headers: Mapping[str, str]) -> str:
         answer = await self._ask("GET", path, headers)
-        self.pages.append(Page(kind, database, path, answer.status, marked(answer.text)))
+        self.pages.append(Page(kind, database, path, answer.status, find_tags(answer.text)))
         return answer.text
 
     async def _ask(

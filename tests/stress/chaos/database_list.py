@@ -7,12 +7,12 @@ from itertools import count
 
 from psycopg import AsyncConnection, errors, sql
 
-from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
-from tests.stress.chaos.liveness import Excuse, Journal
+from tests.stress.chaos.databases import LISTENER, LOGIN, AppDatabase, Server
+from tests.stress.chaos.liveness import Exemption, Journal
 from tests.stress.chaos.plan import BUSY_DATABASES, DEADLINE_S
 from tests.support.waiting import eventually
 
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 _CONTROL = "control"
 # A sync commits the catalogue of endpoints after the destinations. A tenant's event in between would be routed later,
 # to other endpoints than those that its INSERT saw.
@@ -23,24 +23,24 @@ SELECT EXISTS (SELECT FROM outbox.destination)
 _SESSIONS = b"SELECT application_name FROM pg_stat_activity WHERE datname = %s AND backend_type = 'client backend'"
 
 
-class Listing:
+class DatabaseList:
     """Several databases. The first is named in the file, and a query lists the others.
 
     The list is on the first server, and so shares its faults. The last server has the quiet databases, and the others
     have the busy ones. `make` returns a database that is not created yet.
     """
 
-    def __init__(self, servers: Sequence[Server], make: Callable[..., Member], journal: Journal) -> None:
+    def __init__(self, servers: Sequence[Server], make: Callable[..., AppDatabase], journal: Journal) -> None:
         #: All that there have been.
-        self.members: list[Member] = []
-        #: What the replicas should have done within `PATIENCE_S`, and did not.
+        self.members: list[AppDatabase] = []
+        #: What the replicas should have done within `TIMEOUT_S`, and did not.
         self.overdue: list[str] = []
         self._servers = servers
         self._make = make
         self._journal = journal
         self._numbers = count()
         self._control = servers[0].postgres.dsn(_CONTROL)
-        self._absences: dict[str, Excuse] = {}
+        self._absences: dict[str, Exemption] = {}
 
     @property
     def settings(self) -> dict[str, object]:
@@ -62,16 +62,16 @@ class Listing:
         for member in self.members[1:]:
             await self.add(member)
 
-    async def add(self, member: Member) -> None:
+    async def add(self, member: AppDatabase) -> None:
         """Puts a database on the list."""
         await self._write(b"INSERT INTO listed VALUES (%s, %s)", member.name, member.server.port)
         if absence := self._absences.pop(member.name, None):
             # It is served again when the replicas have finished its requests, and have let go of it.
             absence.ended_s = time.monotonic() + DEADLINE_S + 2.0
 
-    async def remove(self, member: Member) -> None:
+    async def remove(self, member: AppDatabase) -> None:
         """Takes a database off the list."""
-        self._absences[member.name] = Excuse(time.monotonic(), database=member.name)
+        self._absences[member.name] = Exemption(time.monotonic(), database=member.name)
         self._journal.excuses.append(self._absences[member.name])
         await self._write(b"DELETE FROM listed WHERE name = %s", member.name)
 
@@ -88,7 +88,7 @@ class Listing:
             self.members.append(member)
             member.start()
 
-    async def leave(self, member: Member) -> None:
+    async def leave(self, member: AppDatabase) -> None:
         """Takes a database off the list under load, and drops it without force. The oracle gets a copy."""
         await self.remove(member)
         member.left = True
@@ -109,7 +109,7 @@ class Listing:
 
         await self._in_time(member, missing)
 
-    async def _created(self, *, quiet: bool = False) -> Member:
+    async def _created(self, *, quiet: bool = False) -> AppDatabase:
         number = next(self._numbers)
         member = self._make(f"db{number}", self._servers[-1 if quiet else number % 2], quiet=quiet)
         await member.create()
@@ -119,9 +119,9 @@ class Listing:
         async with self._servers[0].turn, await AsyncConnection.connect(self._control) as connection:
             await connection.execute(statement, parameters or None)
 
-    async def _in_time(self, member: Member, missing: Callable[[], Awaitable[str | None]]) -> bool:
+    async def _in_time(self, member: AppDatabase, missing: Callable[[], Awaitable[str | None]]) -> bool:
         """Asks, between the faults of its server, until nothing is missing."""
-        end_s, what = time.monotonic() + PATIENCE_S, None
+        end_s, what = time.monotonic() + TIMEOUT_S, None
 
         async def is_decided() -> bool:
             nonlocal what
@@ -136,5 +136,5 @@ class Listing:
         # A look that has waited for its turn beyond the limit still counts.
         await eventually(is_decided, within_s=None, every_s=0.3)
         if what is not None:
-            self.overdue.append(f"{member.name}: after {PATIENCE_S:g} s, {what}")
+            self.overdue.append(f"{member.name}: after {TIMEOUT_S:g} s, {what}")
         return what is None

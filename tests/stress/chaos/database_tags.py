@@ -8,11 +8,11 @@ import re
 _MARK = re.compile(r"from_(\w*?)_only")
 
 
-def mark(database: str) -> str:
+def database_tag(database: str) -> str:
     """The mark of a database; a single one has the name ""."""
     return f"from_{database}_only"
 
 
-def marked(text: str) -> set[str]:
+def find_tags(text: str) -> set[str]:
     """The databases whose marks are in a text."""
     return set(_MARK.findall(text))

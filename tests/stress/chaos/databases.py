@@ -14,11 +14,11 @@ from relay.database.schema.migrate import migrate
 from tests.stress.chaos import captures, tenants, timers
 from tests.stress.chaos.canaries import Canaries
 from tests.stress.chaos.liveness import Journal
-from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.oracle import FaultWindow
 from tests.stress.chaos.plan import Plan
-from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
+from tests.stress.chaos.producers import LOCKED_ENTITIES, UNLOCKED_ENTITIES, Producer, RulesProducer
 from tests.stress.chaos.sampler import Sampler
-from tests.support.history import RECORD
+from tests.support.history import INSTALL_HISTORY
 from tests.support.postgres import Postgres
 
 #: The logins of replicas and commands, and of LISTEN, for which a pooler keeps the session.
@@ -56,12 +56,16 @@ class Server:
         if not plan.has("one_login"):
             await _execute(dsn, f"GRANT outbox_relay TO {LOGIN}".encode())
         if plan.has("captures"):
-            await _execute(owner, captures.SET_UP)
-        await _execute(dsn, RECORD)
+            await _execute(owner, captures.SETUP_SQL)
+        await _execute(dsn, INSTALL_HISTORY)
         for file in ("changes.sql", "tenants.sql"):
             await _execute(dsn, (Path(__file__).parent / file).read_bytes())
-        await _execute(dsn, timers.SET_UP)
-        await _execute(dsn, b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", LOCKED + LOOSE + timers.ENTITIES)
+        await _execute(dsn, timers.SETUP_SQL)
+        await _execute(
+            dsn,
+            b"INSERT INTO chaos.entity SELECT unnest(%s::text[])",
+            LOCKED_ENTITIES + UNLOCKED_ENTITIES + timers.ENTITIES,
+        )
 
 
 async def _execute(dsn: str, statement: bytes, *parameters: object) -> None:
@@ -69,7 +73,7 @@ async def _execute(dsn: str, statement: bytes, *parameters: object) -> None:
         await connection.execute(statement, parameters or None)
 
 
-class Member:
+class AppDatabase:
     """A database with its application. A single one has the name "", and a `quiet` one has only canaries.
 
     `wake` sends a wake request for the database of this name, and returns its status.
@@ -94,21 +98,21 @@ class Member:
         self.dsn = server.postgres.dsn(self.dbname)
         #: Whether it has left the list for good. `dsn` then leads to a copy.
         self.left = False
-        self.blows: list[Blow] = []
+        self.blows: list[FaultWindow] = []
         #: Faults that can leave a claimed job to its lease, but repeat no request.
-        self.cuts: list[Blow] = []
+        self.cuts: list[FaultWindow] = []
         self.plan = plan
         self._wake = wake
         self._committed = asyncio.Event()
         seed, rest_s = f"{plan.seed}{name}", _REST_OF_SEVERAL_S if name else _REST_S
         own = {"database": name, "rest_s": rest_s}
         self.canaries = Canaries(self.dsn, plan, journal, database=name, quiet=quiet, origin=origin)
-        self.customers = tenants.Customers(self.dsn, f"{seed}-customers", origin, **own)
+        self.customers = tenants.EndpointChanger(self.dsn, f"{seed}-customers", origin, **own)
         by_feature = {
             "endpoints": [tenants.TenantProducer(self.dsn, f"{seed}-tenants", **own), self.customers],
-            "rules": [RuledProducer(self.dsn, f"{seed}-rules", **own)],
+            "rules": [RulesProducer(self.dsn, f"{seed}-rules", **own)],
             "captures": [captures.Writer(self.dsn, f"{seed}-captures", **own)],
-            "timers": [timers.Scheduler(self.dsn, f"{seed}-timers-{n}", **own) for n in range(2)],
+            "timers": [timers.TimerProducer(self.dsn, f"{seed}-timers-{n}", **own) for n in range(2)],
         }
         plain = [Producer(self.dsn, f"{seed}-{n}", **own) for n in range(2 if name else 4)]
         further = [each for feature, some in by_feature.items() if plan.has(feature) for each in some]

@@ -25,7 +25,7 @@ SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore) + (SELECT count(*
 """
 
 
-async def drained(dsn: str, *, redrives: bool, wake: Callable[[], None] = lambda: None) -> bool:
+async def wait_until_drained(dsn: str, *, redrives: bool, wake: Callable[[], None] = lambda: None) -> bool:
     """Waits until nothing moves, and with `redrives` once more after all dead jobs were made due and `wake` was called.
 
     Returns false if something still moves after 90 s.

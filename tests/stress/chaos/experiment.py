@@ -15,23 +15,23 @@ from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import settings, stalls
-from tests.stress.chaos.answers import Answers
 from tests.stress.chaos.balancer import Balancer
-from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
-from tests.stress.chaos.fleet import Fleet, Runs
-from tests.stress.chaos.listing import Listing
-from tests.stress.chaos.liveness import Excuse, Journal
+from tests.stress.chaos.database_list import DatabaseList
+from tests.stress.chaos.databases import LISTENER, LOGIN, AppDatabase, Server
+from tests.stress.chaos.fleet import CronFleet, Fleet
+from tests.stress.chaos.liveness import Exemption, Journal
 from tests.stress.chaos.operators import Operators
-from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.oracle import FaultWindow
 from tests.stress.chaos.plan import DEADLINE_S, Plan
-from tests.support.configuration import Groups, merged
-from tests.support.distance import distant
+from tests.stress.chaos.responder import Responder
+from tests.support.configuration import Groups, merge_groups
+from tests.support.environment import new_sandbox
 from tests.support.installation import Installation
+from tests.support.latency_proxy import add_latency
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.surroundings import new_sandbox
 
 #: After an error, a loop of a replica tries again within 5 s and a half of that.
 RECONNECT_S = 8.0
@@ -48,15 +48,15 @@ class Experiment:
     plan: Plan
     installation: Installation
     servers: list[Server]
-    members: list[Member]
-    listing: Listing | None
-    answers: Answers
+    members: list[AppDatabase]
+    listing: DatabaseList | None
+    answers: Responder
     balancer: Balancer
     fleet: Fleet
     operators: Operators
     journal: Journal
 
-    def served(self, server: Server | None = None) -> list[Member]:
+    def served(self, server: Server | None = None) -> list[AppDatabase]:
         """The databases that have not left the list: all, or those of one server."""
         return [each for each in self.members if not each.left and server in (None, each.server)]
 
@@ -65,7 +65,9 @@ class Experiment:
         """The jobs of a server may wait from now until the replicas have had time to connect again."""
         # Each run reads the list anew, so it cannot do without that server.
         has_list = server is self.servers[0] and self.plan.has("until_idle")
-        excuses = [Excuse(time.monotonic(), database=each.name) for each in self.served(None if has_list else server)]
+        excuses = [
+            Exemption(time.monotonic(), database=each.name) for each in self.served(None if has_list else server)
+        ]
         self.journal.excuses += excuses
         try:
             yield
@@ -81,11 +83,11 @@ class Experiment:
             yield
             for member in self.members:
                 if member.server is server:
-                    member.blows.append(Blow("%", began, datetime.now(UTC)))
+                    member.blows.append(FaultWindow("%", began, datetime.now(UTC)))
 
 
 @contextlib.asynccontextmanager
-async def running(installation: Installation, folder: Path, plan: Plan) -> AsyncIterator[Experiment]:
+async def start_experiment(installation: Installation, folder: Path, plan: Plan) -> AsyncIterator[Experiment]:
     """Yields the experiment, synced and with its replicas started. Its application has not started."""
     async with contextlib.AsyncExitStack() as stack:
         # In memory, a commit takes `commit_ms` and no more, although it needs fsync for that.
@@ -94,15 +96,15 @@ async def running(installation: Installation, folder: Path, plan: Plan) -> Async
         servers = [_server(stack, home, plan) for home in homes]
         poolers = await stack.enter_async_context(contextlib.AsyncExitStack())
         await asyncio.gather(*(server.prepare(plan) for server in servers))
-        shaped = settings.shaped(plan)
-        answers = Answers(plan.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
+        shaped = settings.templated_destinations(plan)
+        answers = Responder(plan.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
         tls, ca_file = _tls(folder) if plan.has("https") else (None, None)
         receiver = await stack.enter_async_context(Receiver(answers, tls=tls, cancels=True))
         balancer, journal = Balancer(f"{plan.seed}-balancer"), Journal()
         stack.push_async_callback((await balancer.start()).cleanup)
         origin = f"{'https' if tls else 'http'}://127.0.0.1:{receiver.port}"
-        make = partial(Member, plan=plan, journal=journal, origin=origin, wake=balancer.wake)
-        listing = Listing(servers, make, journal) if plan.has("databases") else None
+        make = partial(AppDatabase, plan=plan, journal=journal, origin=origin, wake=balancer.wake)
+        listing = DatabaseList(servers, make, journal) if plan.has("databases") else None
         if listing is None:
             members = [make("", servers[0])]
             await members[0].create()
@@ -114,9 +116,9 @@ async def running(installation: Installation, folder: Path, plan: Plan) -> Async
         stack.callback(lambda: [each.close() for each in members])
 
         def groups(**state: object) -> Groups:
-            return merged(settings.groups(plan, origin, ca_file, **state), where)
+            return merge_groups(settings.build_config(plan, origin, ca_file, **state), where)
 
-        kind = Runs if plan.has("until_idle") else Fleet
+        kind = CronFleet if plan.has("until_idle") else Fleet
         fleet = kind(installation, plan, groups, balancer.port, folder / "commands.txt")
         stack.push_async_callback(fleet.close)
         balancer.ready = fleet.ready
@@ -139,7 +141,7 @@ def _server(stack: contextlib.AsyncExitStack, home: Sandbox, plan: Plan) -> Serv
     options = (_SERVER | slow) if plan.has("slow_commits") else _SERVER
     postgres = stack.enter_context(Postgres(home, tcp=True, options=options))
     round_trip_ms = plan.round_trip_ms if plan.has("distance") else 0
-    far_port = stack.enter_context(distant(home, postgres.port, round_trip_ms))
+    far_port = stack.enter_context(add_latency(home, postgres.port, round_trip_ms))
     server = Server(postgres, free_port() if plan.has("pooler") else far_port, far_port)
     if plan.has("pooler"):
         _start_pooler(stack, home, server)

@@ -13,13 +13,13 @@ import psycopg
 from psycopg import AsyncConnection
 
 from tests.stress.chaos.crash import crash
-from tests.stress.chaos.databases import Member, Server
+from tests.stress.chaos.databases import AppDatabase, Server
 from tests.stress.chaos.experiment import Experiment
 from tests.stress.chaos.incidents import STEADY
-from tests.stress.chaos.liveness import Excuse
-from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.liveness import Exemption
+from tests.stress.chaos.oracle import FaultWindow
 from tests.stress.chaos.plan import LEASE_S
-from tests.stress.chaos.settings import NOISY
+from tests.stress.chaos.settings import FLAKY_DESTINATIONS
 
 T = TypeVar("T")
 Fault = Callable[[], Awaitable[None]]
@@ -33,7 +33,7 @@ _CRASH_EVERY = 3
 _SIGNAL = timedelta(seconds=0.1)
 
 
-class Faults:
+class FaultInjector:
     """Injects one fault after another, while operators act. The system can recover from each."""
 
     def __init__(self, experiment: Experiment) -> None:
@@ -53,7 +53,7 @@ class Faults:
         """Injects for `seconds`, then undoes what lasts. Even the shortest run has each act of an operator."""
         acts: list[Fault] = [self._pause, self._redrive, self._retry, self._replay, self._reload]
         await asyncio.gather(
-            self._series(rounds(acts, self._of_operators), seconds, self._of_operators, least=len(acts)),
+            self._series(shuffled_cycle(acts, self._of_operators), seconds, self._of_operators, least=len(acts)),
             self._inject(seconds),
         )
         await self._restart_dead()
@@ -91,7 +91,7 @@ class Faults:
         await self._restart_dead()
         return self._rng.choice(self._fleet.names)
 
-    def _reachable(self, rng: random.Random) -> Member:
+    def _reachable(self, rng: random.Random) -> AppDatabase:
         """A database whose server has no fault at the moment, if there is one."""
         served = self._experiment.served()
         return rng.choice([each for each in served if not each.server.turn.locked()] or served)
@@ -122,7 +122,7 @@ class Faults:
         """Makes a replica stop moving for `away_s`, and takes note of the time."""
         experiment, began, now_s = self._experiment, datetime.now(UTC), time.monotonic()
         experiment.installation.latest[name].signal(number)
-        blow = Blow(name, began, datetime.now(UTC) + _SIGNAL)
+        blow = FaultWindow(name, began, datetime.now(UTC) + _SIGNAL)
         self.kills += 1
         journal = experiment.journal
         for member in experiment.members:
@@ -130,7 +130,7 @@ class Faults:
             # The wake requests that it has accepted, and the times that only it knows, wait for its return.
             if any(each[:2] == (member.name, name) for each in experiment.balancer.accepted):
                 before = frozenset(each.job for each in journal.expected if each.database == member.name)
-                journal.excuses.append(Excuse(now_s, now_s + away_s, member.name, jobs=before))
+                journal.excuses.append(Exemption(now_s, now_s + away_s, member.name, jobs=before))
 
     # Servers
 
@@ -142,7 +142,7 @@ class Faults:
                 for pid in self._rng.sample(pids, min(len(pids), 3)):
                     await connection.execute(b"SELECT pg_terminate_backend(%s)", (pid,))
         for each in self._experiment.served(member.server):
-            each.cuts.append(Blow("%", began, datetime.now(UTC) + _SIGNAL))
+            each.cuts.append(FaultWindow("%", began, datetime.now(UTC) + _SIGNAL))
 
     async def _crash(self) -> None:
         await self._crash_of(self._experiment.servers[0], self._rng)
@@ -160,11 +160,11 @@ class Faults:
 
     # Operators
 
-    def _target(self, *destinations: str) -> tuple[Member, str]:
+    def _target(self, *destinations: str) -> tuple[AppDatabase, str]:
         return self._reachable(self._of_operators), self._of_operators.choice(destinations)
 
     async def _pause(self) -> None:
-        target = self._target(*NOISY, *(["rules"] if self._experiment.plan.has("rules") else []))
+        target = self._target(*FLAKY_DESTINATIONS, *(["rules"] if self._experiment.plan.has("rules") else []))
         try:
             await self._experiment.operators.pause(*target)
             await asyncio.sleep(self._of_operators.uniform(0.5, 2.0))
@@ -172,20 +172,20 @@ class Faults:
             await self._experiment.operators.resume(*target)
 
     async def _redrive(self) -> None:
-        await self._experiment.operators.redrive(*self._target(*NOISY))
+        await self._experiment.operators.redrive(*self._target(*FLAKY_DESTINATIONS))
 
     async def _retry(self) -> None:
-        member, destination = self._target(*NOISY)
+        member, destination = self._target(*FLAKY_DESTINATIONS)
         await self._experiment.operators.command(member, "job", "retry", f"--destination={destination}", "--yes")
 
     async def _replay(self) -> None:
-        await self._experiment.operators.replay(*self._target(STEADY, STEADY, *NOISY))
+        await self._experiment.operators.replay(*self._target(STEADY, STEADY, *FLAKY_DESTINATIONS))
 
     async def _reload(self) -> None:
         self._experiment.operators.reload()
 
 
-def rounds(choices: Sequence[T], rng: random.Random) -> Iterator[T]:
+def shuffled_cycle(choices: Sequence[T], rng: random.Random) -> Iterator[T]:
     """Yields all choices in a random order, again and again."""
     while True:
         yield from rng.sample(choices, len(choices))

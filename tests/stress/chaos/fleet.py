@@ -11,10 +11,10 @@ from typing import NamedTuple
 from tests.stress.chaos import balancer
 from tests.stress.chaos.oracle import Freeze
 from tests.stress.chaos.plan import CRON_S, Plan
-from tests.support.configuration import Groups, merged
+from tests.support.configuration import Groups, merge_groups
 from tests.support.endpoints.installation import KEY
 from tests.support.installation import Installation
-from tests.support.ports import free_port, listens
+from tests.support.ports import free_port, wait_for_port
 from tests.support.waiting import eventually
 
 REPLICAS = ("replica-a", "replica-b", "replica-c")
@@ -55,7 +55,7 @@ class Fleet:
         self._groups = groups
         self._wake_url = f"http://127.0.0.1:{wake_port}"
         self._unready: set[str] = set()
-        installation.usual = {}
+        installation.base_settings = {}
         installation.environment |= {"ENDPOINT_KEY": KEY, "CHAOS_TOKEN": ADMIN_TOKEN, "WAKE_TOKEN": balancer.TOKEN}
         self.write(_OPERATOR)
 
@@ -70,7 +70,9 @@ class Fleet:
             own["web"] |= {"wake_token": {"env": "WAKE_TOKEN"}, "wake_url": self._wake_url}
         if plan.has("endpoints"):
             own["portal"] = {"port": ports.portal, "url": PORTAL_ORIGIN, "requests_per_minute": 100_000}
-        groups = merged(merged(self._groups(replica=name, revision=self.revision, routed=self.routed), own), further)
+        groups = merge_groups(
+            merge_groups(self._groups(replica=name, revision=self.revision, routed=self.routed), own), further
+        )
         if name == _OPERATOR:
             self.installation.configure(**groups)
         else:
@@ -139,7 +141,7 @@ class Fleet:
             await self.end(old)
 
     async def _serves(self, name: str) -> None:
-        await listens(self.ports[name].web)
+        await wait_for_port(self.ports[name].web)
         await asyncio.sleep(1.0)  # for its first visits
 
     async def command(self, *arguments: str) -> tuple[int, str]:
@@ -151,7 +153,7 @@ class Fleet:
         return done.code, done.output or done.error
 
 
-class Runs(Fleet):
+class CronFleet(Fleet):
     """Each replica is a series of `relay run --until-idle`, as cron would start them."""
 
     _cron: asyncio.Task[None] | None = None

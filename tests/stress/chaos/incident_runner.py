@@ -9,11 +9,11 @@ import time
 from collections.abc import Callable
 
 from tests.stress.chaos import outages
-from tests.stress.chaos.databases import Member
+from tests.stress.chaos.databases import AppDatabase
 from tests.stress.chaos.experiment import RECONNECT_S, Experiment
 from tests.stress.chaos.incidents import INCIDENTS, STEADY, Incident
-from tests.stress.chaos.liveness import Excuse
-from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.liveness import Exemption
+from tests.stress.chaos.oracle import RunResult
 from tests.support.waiting import eventually
 
 # The incidents stand for a bound after the random faults, but for no longer than this.
@@ -46,7 +46,7 @@ SELECT DISTINCT j.destination
 """
 
 
-class Standing:
+class IncidentRunner:
     """The random faults soon excuse most waits. When they have ended, only the incidents remain, and excuse few."""
 
     def __init__(self, experiment: Experiment) -> None:
@@ -54,7 +54,7 @@ class Standing:
         self._journal = experiment.journal
         self._incidents = experiment.plan.broken
         self._rng = random.Random(f"{experiment.plan.seed}-incidents")
-        self._excuses: dict[str, list[Excuse]] = {each.name: [] for each in self._incidents}
+        self._excuses: dict[str, list[Exemption]] = {each.name: [] for each in self._incidents}
 
     async def begin(self, seconds: float) -> None:
         """Breaks each destination before its first job, or within the first half of so many seconds."""
@@ -67,21 +67,21 @@ class Standing:
         if name == "paused":
             members = [each for each in experiment.members[:3] if not each.left]
             for each in members:
-                self._excuse(name, Excuse(time.monotonic(), database=each.name, destination=name))
+                self._excuse(name, Exemption(time.monotonic(), database=each.name, destination=name))
             await asyncio.gather(*(experiment.operators.pause(each, name) for each in members))
             return
         # The first database never leaves the list.
         database = experiment.members[0].name if incident.one_database else None
-        self._excuse(name, Excuse(time.monotonic(), database=database, destination=name))
+        self._excuse(name, Exemption(time.monotonic(), database=database, destination=name))
         if incident.answer is not None:
             experiment.answers.broken[name] = (incident, database)
 
-    def _excuse(self, incident: str, excuse: Excuse) -> None:
+    def _excuse(self, incident: str, excuse: Exemption) -> None:
         excuse.incident = incident
         self._excuses[incident].append(excuse)
         self._journal.excuses.append(excuse)
 
-    async def stand(self, verdict: Verdict) -> None:
+    async def stand(self, verdict: RunResult) -> None:
         """Adds the incidents without jobs, waits for a bound, looks at the findings, and ends those incidents."""
         experiment = self._experiment
         refuser, began_s = experiment.fleet.names[0], time.monotonic()
@@ -90,7 +90,7 @@ class Standing:
         if "silent" in self._excuses:
             async with experiment.outage(experiment.servers[1]):
                 for each in experiment.served(experiment.servers[1]):
-                    self._excuse("silent", Excuse(began_s, database=each.name))
+                    self._excuse("silent", Exemption(began_s, database=each.name))
                 try:
                     outages.signal_all(experiment.servers[1].postgres, signal.SIGSTOP)
                     await self._wait_and_inspect()
@@ -115,13 +115,13 @@ class Standing:
         await self._until(lambda: False, seconds)
         self._journal.inspections.append(await self._experiment.operators.inspect())
 
-    def _judge_refusal(self, verdict: Verdict) -> None:
+    def _judge_refusal(self, verdict: RunResult) -> None:
         found = {code for each in self._journal.inspections[-1].findings.values() for code, _ in each}
         if not found.issuperset(INCIDENTS["misconfigured"].codes):
             verdict.unexplained += 1
             verdict.faults.append(f"a replica has refused its file, and the findings are only {sorted(found)}")
 
-    async def repair(self, verdict: Verdict) -> None:
+    async def repair(self, verdict: RunResult) -> None:
         """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
         experiment = self._experiment
         experiment.answers.broken.clear()
@@ -156,7 +156,7 @@ class Standing:
                 excuse.ended_s = ended_s
         await self._all_arrived(_RESUMES_S + _FOLLOWS_S + _PATIENCE_S)
 
-    def _affected(self, incident: Incident) -> list[Member]:
+    def _affected(self, incident: Incident) -> list[AppDatabase]:
         names = {each.database for each in self._journal.expected if each.destination == incident.name}
         return [each for each in self._experiment.served() if each.name in names]
 
@@ -169,7 +169,7 @@ class Standing:
         with contextlib.suppress(TimeoutError):
             await eventually(sleeps, within_s=_PATIENCE_S, every_s=1.0)
 
-    async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
+    async def _remedies(self, incidents: list[Incident], verdict: RunResult, after_s: float = 0.0) -> None:
         """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
         experiment = self._experiment
         for each in incidents:
@@ -193,7 +193,7 @@ class Standing:
         names = [each.name for each in self._incidents]
         return all([(await each.rows(_RUNNING, names)) == [(0,)] for each in self._experiment.served()])
 
-    async def _remedy(self, incident: Incident, verdict: Verdict) -> None:
+    async def _remedy(self, incident: Incident, verdict: RunResult) -> None:
         experiment = self._experiment
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
@@ -209,7 +209,7 @@ class Standing:
                 else:
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
-    async def judge_all_clear(self, verdict: Verdict) -> None:
+    async def judge_all_clear(self, verdict: RunResult) -> None:
         """Once all is delivered, only dead letters and expired jobs may have a finding, and dead letters must."""
         began_s, bound_s = time.monotonic(), self._experiment.members[0].canaries.bound_s
         wrong: dict[tuple[str, str, str], bool] = {}

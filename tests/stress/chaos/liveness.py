@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.stress.chaos.answers import Received
 from tests.stress.chaos.incidents import INCIDENTS, STEADY
-from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.responder import ReceivedRequest
 
 # One or two jobs that fail after deliveries are "a retry" for a minute, and no finding (docs/operate/status.md).
 _A_RETRY_S, _SEVERAL = 60.0, 3
@@ -24,7 +24,7 @@ _BEHIND_BAD_S, _FOR_EACH_UNTRIED_S = 15.0, 0.2
 _SHARE_OF_CAPACITY = 0.7
 
 
-class Expected(NamedTuple):
+class ExpectedJob(NamedTuple):
     """A job that must arrive, because it was committed or a `command` has said so, at `since_s`.
 
     A request that began before `after_s` does not count. Without a finite `bound_s` any request does, at any time.
@@ -42,7 +42,7 @@ class Expected(NamedTuple):
 
 
 @dataclass
-class Excuse:
+class Exemption:
     """A time in which jobs may wait: those of one `database`, one `destination` or these `jobs`, or all.
 
     An `incident` is no excuse for a missing finding. It ends when the `command` that repairs it has returned.
@@ -56,7 +56,7 @@ class Excuse:
     incident: str = ""
     command: str = ""
 
-    def concerns(self, each: Expected) -> bool:
+    def concerns(self, each: ExpectedJob) -> bool:
         """Whether it is about this job."""
         if self.database not in {None, each.database} or self.destination not in {None, each.destination}:
             return False
@@ -75,7 +75,7 @@ class Pause:
     ended_s: float = math.inf
 
 
-class Inspection(NamedTuple):
+class StatusSnapshot(NamedTuple):
     """What `relay status` said between two times: the code and subject of each finding, by database."""
 
     began_s: float
@@ -87,18 +87,18 @@ class Inspection(NamedTuple):
 class Journal:
     """What the application, the operators and the faults have done."""
 
-    expected: list[Expected] = field(default_factory=list)
-    excuses: list[Excuse] = field(default_factory=list)
+    expected: list[ExpectedJob] = field(default_factory=list)
+    excuses: list[Exemption] = field(default_factory=list)
     pauses: list[Pause] = field(default_factory=list)
     #: When each revision of the steady destination's URL was written to the files.
     reloads: dict[int, float] = field(default_factory=dict)
     #: The replica, the start and the end of each time in which its file was not valid.
     refusals: list[tuple[str, float, float]] = field(default_factory=list)
-    inspections: list[Inspection] = field(default_factory=list)
+    inspections: list[StatusSnapshot] = field(default_factory=list)
     #: The times in which the machine stood still, in their order.
     stalls: list[tuple[float, float]] = field(default_factory=list)
 
-    def running_s(self, since_s: float, until_s: float, excuses: Iterable[Excuse] = ()) -> float:
+    def running_s(self, since_s: float, until_s: float, excuses: Iterable[Exemption] = ()) -> float:
         """The seconds between two times that neither a stall nor one of these excuses covers."""
         left_s, reached_s = 0.0, since_s
         for began_s, ended_s in sorted([*self.stalls, *((each.began_s, each.ended_s) for each in excuses)]):
@@ -108,7 +108,7 @@ class Journal:
             reached_s = max(reached_s, ended_s)
         return left_s + max(0.0, until_s - reached_s)
 
-    def unmet(self, arrivals: Sequence[Received]) -> list[Expected]:
+    def unmet(self, arrivals: Sequence[ReceivedRequest]) -> list[ExpectedJob]:
         """The jobs that have not arrived, and have no excuse that lasts."""
         arrived_s = _arrival_times(arrivals)
         lasting = [each for each in self.excuses if each.ended_s == math.inf]
@@ -116,7 +116,7 @@ class Journal:
         return [each for each in waiting if not any(excuse.concerns(each) for excuse in lasting)]
 
 
-def judge(journal: Journal, arrivals: Sequence[Received], ended_s: float, verdict: Verdict) -> None:
+def check(journal: Journal, arrivals: Sequence[ReceivedRequest], ended_s: float, verdict: RunResult) -> None:
     """Adds to the verdict what is late, what a command has not brought about, and what no finding has explained."""
     arrived_s = _arrival_times(arrivals)
     expected = [
@@ -137,35 +137,37 @@ def judge(journal: Journal, arrivals: Sequence[Received], ended_s: float, verdic
         verdict.faults.append(sentence)
 
 
-def judge_reloads(
+def check_reloads(
     journal: Journal,
-    arrivals: Sequence[Received],
+    arrivals: Sequence[ReceivedRequest],
     bound_s: float,
     freezes: Sequence[tuple[str, float, float]],
-    verdict: Verdict,
+    verdict: RunResult,
 ) -> None:
     """Counts as late each request to a URL that was replaced in the file more than `bound_s` before."""
     for each in arrivals:
         if each.destination == STEADY and (written_s := journal.reloads.get(each.revision + 1)):
-            unable = [Excuse(*times) for name, *times in (*freezes, *journal.refusals) if name == each.replica]
+            unable = [Exemption(*times) for name, *times in (*freezes, *journal.refusals) if name == each.replica]
             if (old_s := journal.running_s(written_s, each.began_s, unable)) > bound_s:
                 verdict.late += 1
                 verdict.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
 
 
-def _arrival_times(arrivals: Sequence[Received]) -> Callable[[Expected], float]:
-    by_job: dict[tuple[str, int], list[Received]] = defaultdict(list)
+def _arrival_times(arrivals: Sequence[ReceivedRequest]) -> Callable[[ExpectedJob], float]:
+    by_job: dict[tuple[str, int], list[ReceivedRequest]] = defaultdict(list)
     for each in arrivals:
         by_job[each.database, each.sequence].append(each)
 
-    def arrived_s(job: Expected) -> float:
+    def arrived_s(job: ExpectedJob) -> float:
         requests = (each for each in by_job.get((job.database, job.job), ()) if each.began_s >= job.after_s)
         return min((e.began_s for e in requests if e.status == 204 or job.bound_s == math.inf), default=math.inf)
 
     return arrived_s
 
 
-def _bound_of_spared_s(job: Expected, arrived_s: float, journal: Journal, arrivals: Sequence[Received]) -> float:
+def _bound_of_spared_s(
+    job: ExpectedJob, arrived_s: float, journal: Journal, arrivals: Sequence[ReceivedRequest]
+) -> float:
     """Adds the time for the other jobs of its destination, in all databases, that may go first."""
     requests = [each for each in arrivals if each.destination == job.destination]
     if per_s := INCIDENTS[job.destination].per_s:
@@ -178,7 +180,7 @@ def _bound_of_spared_s(job: Expected, arrived_s: float, journal: Journal, arriva
     return max(job.bound_s, _BEHIND_BAD_S) + _FOR_EACH_UNTRIED_S * len(untried)
 
 
-def _progress(each: Expected, until_s: float, journal: Journal, verdict: Verdict) -> None:
+def _progress(each: ExpectedJob, until_s: float, journal: Journal, verdict: RunResult) -> None:
     waited_s = journal.running_s(each.since_s, until_s, (e for e in journal.excuses if e.concerns(each)))
     verdict.awaited += 1
     verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / each.bound_s))
@@ -189,15 +191,15 @@ def _progress(each: Expected, until_s: float, journal: Journal, verdict: Verdict
 
 
 def _truth(
-    inspection: Inspection,
-    waiting: Sequence[Expected],
+    inspection: StatusSnapshot,
+    waiting: Sequence[ExpectedJob],
     tried: set[tuple[str, str]],
     journal: Journal,
-    verdict: Verdict,
+    verdict: RunResult,
 ) -> None:
     """`tried` has each database and destination at which an attempt has failed."""
     at_s = inspection.began_s
-    overdue: dict[tuple[str, str], list[tuple[Expected, float]]] = defaultdict(list)
+    overdue: dict[tuple[str, str], list[tuple[ExpectedJob, float]]] = defaultdict(list)
     for each in waiting:
         excuses = [excuse for excuse in journal.excuses if excuse.concerns(each) and not excuse.incident]
         waited_s = journal.running_s(each.since_s, at_s, excuses)
@@ -217,11 +219,11 @@ def _truth(
             (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
 
 
-def _is_a_retry(jobs: Sequence[tuple[Expected, float]]) -> bool:
+def _is_a_retry(jobs: Sequence[tuple[ExpectedJob, float]]) -> bool:
     return len(jobs) < _SEVERAL and all(waited_s < _A_RETRY_S for _, waited_s in jobs)
 
 
-def _of_pauses(journal: Journal, arrivals: Sequence[Received]) -> Iterator[str]:
+def _of_pauses(journal: Journal, arrivals: Sequence[ReceivedRequest]) -> Iterator[str]:
     for pause in journal.pauses:
         for each in arrivals:
             is_paused = (each.database, each.destination) == (pause.database, pause.destination)
@@ -229,11 +231,11 @@ def _of_pauses(journal: Journal, arrivals: Sequence[Received]) -> Iterator[str]:
                 yield f"job {each.sequence} of {each.destination} was inserted and sent after `relay pause`"
 
 
-def _job(each: Expected) -> str:
+def _job(each: ExpectedJob) -> str:
     what = f"{'healthy ' * each.is_spared}job {each.job} of {each.destination}"
     return what + (f" in {each.database}" if each.database else "")
 
 
-def _after(each: Expected, journal: Journal) -> str:
+def _after(each: ExpectedJob, journal: Journal) -> str:
     repairs = (e.command for e in journal.excuses if e.command and e.concerns(each) and e.ended_s > each.since_s)
     return f" after `relay {command}`" if (command := each.command or next(repairs, "")) else ""

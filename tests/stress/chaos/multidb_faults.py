@@ -6,29 +6,31 @@ from collections.abc import Awaitable, Callable
 from itertools import chain, cycle
 
 from tests.stress.chaos import outages
-from tests.stress.chaos.databases import Member
+from tests.stress.chaos.database_list import DatabaseList
+from tests.stress.chaos.databases import AppDatabase
 from tests.stress.chaos.experiment import Experiment
-from tests.stress.chaos.faults import FREEZE_S, Fault, Faults, rounds
-from tests.stress.chaos.listing import Listing
+from tests.stress.chaos.faults import FREEZE_S, Fault, FaultInjector, shuffled_cycle
 from tests.support.postgres import Postgres
 
 
-class FaultsOfSeveral(Faults):
+class MultiDbFaultInjector(FaultInjector):
     """Even the shortest run kills a replica, and has each fault of a server and each change of the list."""
 
-    def __init__(self, experiment: Experiment, listing: Listing) -> None:
+    def __init__(self, experiment: Experiment, listing: DatabaseList) -> None:
         super().__init__(experiment)
         self._listing = listing
         self._of_servers = random.Random(f"{experiment.plan.seed}-servers")
         self._of_list = random.Random(f"{experiment.plan.seed}-list")
-        self._targets = rounds(experiment.servers, self._of_servers)
+        self._targets = shuffled_cycle(experiment.servers, self._of_servers)
 
     async def _inject(self, seconds: float) -> None:
         of_servers: list[Fault] = [self._crash, self._silent, self._read_only]
         of_list: list[Fault] = [self._join, self._away, self._leave]
         await asyncio.gather(
             self._series(chain([self._kill], iter(self._drawn, None)), seconds, self._rng, least=1),
-            self._series(rounds(of_servers, self._of_servers), seconds, self._of_servers, least=len(of_servers)),
+            self._series(
+                shuffled_cycle(of_servers, self._of_servers), seconds, self._of_servers, least=len(of_servers)
+            ),
             self._series(cycle(of_list), seconds, self._of_list, least=len(of_list)),
         )
 
@@ -61,7 +63,7 @@ class FaultsOfSeveral(Faults):
     async def _leave(self) -> None:
         await self._listing.leave(self._of_list.choice(self._spare()))
 
-    def _spare(self) -> list[Member]:
+    def _spare(self) -> list[AppDatabase]:
         """The busy listed databases that are not the last of their server."""
         return [
             each

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from psycopg import AsyncConnection
 
-from tests.stress.chaos.answers import LATE, Received, success_of
-from tests.stress.chaos.marks import marked
-from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.database_tags import find_tags
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.responder import LATE_STATUS, ReceivedRequest, success_status
 
-KINDS = ("API", "dashboard", "portal")
+PAGE_KINDS = ("API", "dashboard", "portal")
 # A replica frees the slot of a request that it gives up before its event loop has closed the connection.
 _NOTICE_S = 0.2
 
@@ -48,7 +48,9 @@ async def read(connection: AsyncConnection) -> Record:
     return Record(set(jobs), successes, failures)
 
 
-def judge(records: Mapping[str, Record], arrivals: Sequence[Received], pages: Sequence[Page], verdict: Verdict) -> None:
+def check(
+    records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest], pages: Sequence[Page], verdict: RunResult
+) -> None:
     """Adds to the verdict. `records` are by the name of their database."""
     verdict.pages = sum(bool(page.marks) for page in pages)
     for figure, sentence in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
@@ -56,9 +58,9 @@ def judge(records: Mapping[str, Record], arrivals: Sequence[Received], pages: Se
         verdict.faults.append(sentence)
 
 
-def judge_slots(arrivals: Sequence[Received], max_in_flight: int, verdict: Verdict) -> None:
+def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict: RunResult) -> None:
     """Counts the requests that each replica had open at each configured destination, over all databases."""
-    still_open: dict[tuple[str, str], list[Received]] = defaultdict(list)
+    still_open: dict[tuple[str, str], list[ReceivedRequest]] = defaultdict(list)
     most: dict[tuple[str, str], int] = defaultdict(int)
     for later in sorted((each for each in arrivals if not each.is_endpoint), key=lambda each: each.began_s):
         slots, noticed_s = (later.replica, later.destination), later.began_s + _NOTICE_S
@@ -73,7 +75,7 @@ def judge_slots(arrivals: Sequence[Received], max_in_flight: int, verdict: Verdi
     ]
 
 
-def unseen(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = KINDS) -> list[str]:
+def check_page_coverage(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = PAGE_KINDS) -> list[str]:
     """Returns a sentence for each kind of page that has never shown anything of a database."""
     sentences = []
     for name, kind in product(served, kinds):
@@ -83,7 +85,7 @@ def unseen(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = 
     return sentences
 
 
-def _of_requests(records: Mapping[str, Record], arrivals: Sequence[Received]) -> Iterator[tuple[str, str]]:
+def _of_requests(records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest]) -> Iterator[tuple[str, str]]:
     for arrival in arrivals:
         what = f"job {arrival.sequence} arrived at {arrival.destination}"
         job = arrival.sequence, arrival.key, arrival.body
@@ -100,10 +102,10 @@ def _of_requests(records: Mapping[str, Record], arrivals: Sequence[Received]) ->
 def _of_outcomes(records: Mapping[str, Record]) -> Iterator[tuple[str, str]]:
     for name, record in records.items():
         for id_, status in record.successes:
-            if status not in {success_of(name), LATE}:
+            if status not in {success_status(name), LATE_STATUS}:
                 yield "misplaced", f"job {id_} of {name!r} is done with {status}, the response to another database"
         for id_, response in record.failures:
-            if others := marked(response) - {name}:
+            if others := find_tags(response) - {name}:
                 yield "misplaced", f"job {id_} of {name!r} has a failed attempt of {sorted(others)}"
 
 

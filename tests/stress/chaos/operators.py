@@ -7,10 +7,10 @@ import time
 
 import psycopg
 
-from tests.stress.chaos.databases import Member
+from tests.stress.chaos.databases import AppDatabase
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.incidents import STEADY
-from tests.stress.chaos.liveness import Expected, Inspection, Journal, Pause
+from tests.stress.chaos.liveness import ExpectedJob, Journal, Pause, StatusSnapshot
 
 _LAST_JOB = b"SELECT pg_sequence_last_value(pg_get_serial_sequence('outbox.job', 'id'))"
 _JOBS = b"SELECT id FROM outbox.job WHERE destination = %s AND status = %s ORDER BY id"
@@ -26,9 +26,9 @@ class Operators:
         self._fleet = fleet
         self._journal = journal
         self._commands_wake = commands_wake
-        self._unresumed: list[tuple[Member, str]] = []
+        self._unresumed: list[tuple[AppDatabase, str]] = []
 
-    async def command(self, member: Member | None, *arguments: str, wakes: bool = True) -> bool:
+    async def command(self, member: AppDatabase | None, *arguments: str, wakes: bool = True) -> bool:
         """Runs a command for one database, or for all. Returns whether it has succeeded.
 
         If commands send no wake requests, the application does after one that `wakes`.
@@ -42,7 +42,7 @@ class Operators:
             self.done[verb] = self.done.get(verb, 0) + 1
         return code == 0
 
-    async def pause(self, member: Member, destination: str) -> None:
+    async def pause(self, member: AppDatabase, destination: str) -> None:
         """Pauses a destination."""
         self._unresumed.append((member, destination))
         if await self.command(member, "pause", destination):
@@ -51,7 +51,7 @@ class Operators:
                 [[last_job]] = await member.rows(_LAST_JOB)
                 self._journal.pauses.append(Pause(member.name, destination, last_job or 0))
 
-    async def resume(self, member: Member, destination: str) -> bool:
+    async def resume(self, member: AppDatabase, destination: str) -> bool:
         """Resumes a destination."""
         for each in self._journal.pauses:
             if (each.database, each.destination) == (member.name, destination):
@@ -66,12 +66,12 @@ class Operators:
             if destination != but and not member.left:
                 await self.resume(member, destination)
 
-    async def redrive(self, member: Member, destination: str) -> None:
+    async def redrive(self, member: AppDatabase, destination: str) -> None:
         """Redrives the dead letters of a destination that fails at random, so they need only be tried again."""
         if ids := [id_ for (id_,) in await member.rows(_JOBS, destination, "dead")]:
             await self._sends(member, destination, ids, ("dead", "redrive", "--force", "--yes", *map(str, ids)))
 
-    async def replay(self, member: Member, destination: str) -> None:
+    async def replay(self, member: AppDatabase, destination: str) -> None:
         """Sends the delivered jobs of a destination again; of one that fails at random, only the first 30."""
         if destination != STEADY:
             await self.command(member, "replay", f"--destination={destination}", "--limit=30", *_REPLAY)
@@ -79,12 +79,12 @@ class Operators:
         ids = [id_ for (id_,) in await member.rows(_JOBS, destination, "done")]
         await self._sends(member, destination, ids, ("replay", f"--destination={destination}", *_REPLAY))
 
-    async def _sends(self, member: Member, destination: str, ids: list[int], arguments: tuple[str, ...]) -> None:
+    async def _sends(self, member: AppDatabase, destination: str, ids: list[int], arguments: tuple[str, ...]) -> None:
         began_s = time.monotonic()
         if await self.command(member, *arguments):
             bound_s = member.canaries.bound_s if destination == STEADY else math.inf
             said = (time.monotonic(), bound_s, " ".join(arguments[:2]), began_s)
-            self._journal.expected += [Expected(member.name, destination, id_, *said) for id_ in ids]
+            self._journal.expected += [ExpectedJob(member.name, destination, id_, *said) for id_ in ids]
 
     def reload(self) -> None:
         """Gives the steady destination a new URL."""
@@ -93,10 +93,10 @@ class Operators:
         self._journal.reloads[self._fleet.revision] = time.monotonic()
         self.done["reload"] = self._fleet.revision
 
-    async def inspect(self) -> Inspection:
+    async def inspect(self) -> StatusSnapshot:
         """Runs `relay status`."""
         began_s = time.monotonic()
         _, said = await self._fleet.command("status", "--json")
         lines = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
         found = {each.get("database") or "": {(f["code"], f["subject"]) for f in each["findings"]} for each in lines}
-        return Inspection(began_s, time.monotonic(), found)
+        return StatusSnapshot(began_s, time.monotonic(), found)

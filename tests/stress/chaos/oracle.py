@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from psycopg import AsyncConnection
 
 from relay.model.discard import RULE_REASONS
-from tests.stress.chaos.answers import LATE, Received
+from tests.stress.chaos.responder import LATE_STATUS, ReceivedRequest
 from tests.support import oracle
 from tests.support.history import OVERTAKEN, rules
 
@@ -49,7 +49,7 @@ SELECT count(*) FROM outbox.job
 """
 
 
-class Blow(NamedTuple):
+class FaultWindow(NamedTuple):
     """A time in which the replicas whose names are LIKE `replicas` could not write their outcomes.
 
     `sent` are the jobs that were in flight at a crash, as the receiver saw it.
@@ -70,7 +70,7 @@ class Freeze(NamedTuple):
 
 
 @dataclass
-class Verdict:
+class RunResult:
     """The figures of a run. `faults` says in words what was broken, and `delays` what was only late."""
 
     seed: int
@@ -138,7 +138,7 @@ class Verdict:
         """The figures."""
         return {key: value for key, value in asdict(self).items() if type(value) is int}
 
-    def add(self, database: str, part: "Verdict") -> None:
+    def add(self, database: str, part: "RunResult") -> None:
         """Adds the verdict on one database."""
         self.databases += 1
         for name, value in vars(part).items():
@@ -158,7 +158,7 @@ class Verdict:
         return [sentence for sentence, times in happened.items() if not times]
 
 
-async def in_flight(connection: AsyncConnection, blows: Sequence[Blow]) -> list[int]:
+async def in_flight(connection: AsyncConnection, blows: Sequence[FaultWindow]) -> list[int]:
     """Returns the jobs that ran during a blow, each once for every blow."""
     columns = [[getattr(blow, name) for blow in blows] for name in ("replicas", "began", "ended")]
     found = await connection.execute((Path(__file__).parent / "in_flight.sql").read_bytes(), columns)
@@ -166,30 +166,30 @@ async def in_flight(connection: AsyncConnection, blows: Sequence[Blow]) -> list[
     return [id_ for _, id_ in sent.union(await found.fetchall())]
 
 
-async def judge(
-    connection: AsyncConnection, arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze] = ()
+async def check(
+    connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze] = ()
 ) -> None:
     """Fills the verdict."""
     # A run ends before autovacuum has looked: planned without, the search for overtaken claims takes minutes.
     await connection.execute("ANALYZE outbox.job, chaos.history")
     rows = await (await connection.execute(_JOBS)).fetchall()
     jobs = {row[0]: row for row in rows}
-    _fates(rows, arrivals, verdict, freezes)
+    _check_final_states(rows, arrivals, verdict, freezes)
     given_up = set(await (await connection.execute(_GIVEN_UP)).fetchall())
-    _repeats(arrivals, given_up, verdict)
+    _check_duplicates(arrivals, given_up, verdict)
     for id_, destination, entity_key in await (await connection.execute(_VANISHED)).fetchall():
         verdict.jobs += 1
         verdict.lost += 1
         verdict.faults.append(f"job {id_} of {destination}/{entity_key} was committed, and is gone")
     _same_bytes(jobs, arrivals, verdict)
-    _order(arrivals, verdict, freezes, set(await (await connection.execute(_ABANDONED)).fetchall()))
-    _one_open(arrivals, verdict, freezes)
+    _check_order(arrivals, verdict, freezes, set(await (await connection.execute(_ABANDONED)).fetchall()))
+    _check_lane_overlaps(arrivals, verdict, freezes)
     overtaken = await (await connection.execute(OVERTAKEN)).fetchall()
     verdict.overtaken_claims = len(overtaken)
     _conclude(verdict, overtaken)
 
 
-async def judge_events(connection: AsyncConnection, verdict: Verdict) -> None:
+async def check_events(connection: AsyncConnection, verdict: RunResult) -> None:
     """Compares the events of the relay with the changes that they report."""
     [[verdict.events]] = await (await connection.execute(_EVENTS)).fetchall()
     differences = await connection.execute((Path(__file__).parent / "events.sql").read_bytes())
@@ -200,11 +200,13 @@ async def judge_events(connection: AsyncConnection, verdict: Verdict) -> None:
         verdict.faults.append(f"the event {topic} about {destination} and the jobs {job_ids} {what}")
 
 
-async def judge_rules(connection: AsyncConnection, arrivals: list[Received], verdict: Verdict) -> None:
+async def check_rules(connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult) -> None:
     """Checks the jobs that `judge` has counted as discarded by a rule, and those that were sent in spite of one."""
     unsent = [sentence for _, sentence in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
-    unsent += [f"job {id_} is a last state, and was skipped" for id_ in await rules.last_states_skipped(connection)]
-    sent = await rules.never_to_be_sent(connection) & {arrival.sequence for arrival in arrivals}
+    unsent += [
+        f"job {id_} is a last state, and was skipped" for id_ in await rules.find_skipped_last_states(connection)
+    ]
+    sent = await rules.find_unsendable(connection) & {arrival.sequence for arrival in arrivals}
     verdict.wrongly_unsent, verdict.wrongly_sent = len(unsent), len(sent)
     verdict.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
 
@@ -221,7 +223,9 @@ def overlapping_work(requests: Sequence[oracle.Request]) -> list[tuple[oracle.Re
     ]
 
 
-def _fates(rows: list[Row], arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
+def _check_final_states(
+    rows: list[Row], arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze]
+) -> None:
     standing = {(row[1], row[2]) for row in rows if row[3] == "dead" and row[4]}
     verdict.jobs += len(rows)
     verdict.attempts += len(arrivals)
@@ -241,16 +245,16 @@ def _fates(rows: list[Row], arrivals: list[Received], verdict: Verdict, freezes:
             verdict.lost += 1
             verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
     # Who is frozen until after the answer finds it in time: its own clock stood still too.
-    taken = {a.sequence for a in arrivals if a.status == LATE and _is_frozen(freezes, a.replica, a.ended_s)}
+    taken = {a.sequence for a in arrivals if a.status == LATE_STATUS and _is_frozen(freezes, a.replica, a.ended_s)}
     done = {row[0] for row in rows if row[3] == "done"}
     for id_ in oracle.lost(map(_request, arrivals), done - taken):
         verdict.lost += 1
         verdict.faults.append(f"job {id_} is done, and the receiver never accepted it")
 
 
-def _repeats(arrivals: list[Received], given_up: set[Row], verdict: Verdict) -> None:
+def _check_duplicates(arrivals: list[ReceivedRequest], given_up: set[Row], verdict: RunResult) -> None:
     """Counts the duplicates that follow an answer in time. The retries of a repeat are no further duplicates."""
-    by_job: dict[int, list[Received]] = defaultdict(list)
+    by_job: dict[int, list[ReceivedRequest]] = defaultdict(list)
     for arrival in arrivals:
         by_job[arrival.sequence].append(arrival)
     for again in oracle.duplicates(map(_request, arrivals)):
@@ -263,7 +267,7 @@ def _repeats(arrivals: list[Received], given_up: set[Row], verdict: Verdict) -> 
                 verdict.faults.append(f"job {again.job} arrived again, and was in flight at no kill")
 
 
-def _same_bytes(jobs: dict[int, Row], arrivals: list[Received], verdict: Verdict) -> None:
+def _same_bytes(jobs: dict[int, Row], arrivals: list[ReceivedRequest], verdict: RunResult) -> None:
     for arrival in arrivals:
         row = jobs.get(arrival.sequence)
         if row is None or (row[5], row[6]) != (arrival.key, arrival.body):
@@ -271,8 +275,8 @@ def _same_bytes(jobs: dict[int, Row], arrivals: list[Received], verdict: Verdict
             verdict.faults.append(f"job {arrival.sequence} was never committed, or not with this key and body")
 
 
-def _order(
-    arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze], abandoned: Collection[Row] = ()
+def _check_order(
+    arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze], abandoned: Collection[Row] = ()
 ) -> None:
     requests = [_request(each) for each in arrivals if not each.redrive]
     # A process frozen between its last look at the lease and its send is late, and nobody can prevent it.
@@ -292,7 +296,7 @@ def _order(
             verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
 
 
-def _one_open(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
+def _check_lane_overlaps(arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze]) -> None:
     """Counts requests that began while a live replica waited for the answer to another job of the lane.
 
     One that was killed has no request open any more, since the kernel closes its connections; one that is frozen is
@@ -312,7 +316,7 @@ def _one_open(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Free
             )
 
 
-def _request(arrival: Received) -> oracle.Request:
+def _request(arrival: ReceivedRequest) -> oracle.Request:
     """It ends when the receiver has finished it, even if its sender has gone before."""
     return oracle.Request(
         arrival.sequence,
@@ -329,11 +333,11 @@ def _is_frozen(freezes: Sequence[Freeze], replica: str, at_s: float | None) -> b
     return at_s is not None and any(e.replica == replica and e.began_s <= at_s <= e.ended_s for e in freezes)
 
 
-def _was_just_thawed(freezes: Sequence[Freeze], arrival: Received) -> bool:
+def _was_just_thawed(freezes: Sequence[Freeze], arrival: ReceivedRequest) -> bool:
     return any(e.replica == arrival.replica and 0 <= arrival.began_s - e.ended_s <= _NOTICE_S for e in freezes)
 
 
-def _conclude(verdict: Verdict, overtaken: list[Row]) -> None:
+def _conclude(verdict: RunResult, overtaken: list[Row]) -> None:
     for job_id, destination, entity_key, lower_id, at in overtaken:
         lane = f"{destination}/{entity_key}"
         verdict.faults.append(f"the claim of {job_id} of {lane} at {at} could see {lower_id} unfinished")

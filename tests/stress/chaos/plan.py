@@ -12,7 +12,7 @@ FEATURES = (
     "one_login", "until_idle", "distance", "slow_commits", "timers",
 )  # fmt: skip
 #: The relay refuses this pair: limits for the fleet are counted in one database.
-REFUSED = ("databases", "totals")
+INCOMPATIBLE_FEATURES = ("databases", "totals")
 
 # These two decide how long a run takes, so every run has them short. A request outlives a crash of the database.
 DEADLINE_S, LEASE_S = 5.0, 10.5
@@ -140,7 +140,7 @@ class Plan:
         return rivals / self.max_awake * (_WAKING_S if quiet else _TURN_S + DEADLINE_S)
 
 
-def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()) -> Plan:
+def choose_plan(seed: int, with_: Collection[str] = (), without: Collection[str] = ()) -> Plan:
     """The installation of a seed. Features and incidents can be forced on or off, which changes no other choice."""
 
     def dice(name: str) -> random.Random:
@@ -151,7 +151,7 @@ def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()
 
     # A run is a kind of sleep, so it gets the smaller chance.
     features = [name for name in FEATURES if is_on(name, 0.25 if name == "until_idle" else 0.5)]
-    if set(REFUSED) <= set(features):
+    if set(INCOMPATIBLE_FEATURES) <= set(features):
         features.remove("databases" if "totals" in with_ else "totals")
     sizes = {name: dice(name).choice(values) for name, values in _SIZES.items()}
     if "until_idle" in features:
@@ -165,7 +165,7 @@ def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()
     return Plan(seed, tuple(features), incidents, is_on("commands_wake", 0.5), **sizes)
 
 
-def pairs_missing(plans: Iterable[Plan]) -> list[tuple[str, str]]:
+def uncovered_pairs(plans: Iterable[Plan]) -> list[tuple[str, str]]:
     """The pairs of features that none of them had together."""
     had = {pair for each in plans for pair in combinations(each.features, 2)}
-    return [pair for pair in combinations(FEATURES, 2) if pair not in had and pair != REFUSED]
+    return [pair for pair in combinations(FEATURES, 2) if pair not in had and pair != INCOMPATIBLE_FEATURES]

@@ -9,11 +9,11 @@ from collections.abc import Callable
 import psycopg
 from psycopg import AsyncConnection
 
-from tests.stress.chaos.marks import mark
+from tests.stress.chaos.database_tags import database_tag
 from tests.support.history import rules
 
-LOCKED = [f"locked-{n}" for n in range(30)]
-LOOSE = [f"loose-{n}" for n in range(8)]
+LOCKED_ENTITIES = [f"locked-{n}" for n in range(30)]
+UNLOCKED_ENTITIES = [f"loose-{n}" for n in range(8)]
 
 LOCK = b"SELECT key FROM chaos.entity WHERE key = %s FOR UPDATE"
 INSERT = b"INSERT INTO outbox.job (topic, entity_key, payload, priority) VALUES ('event', %s, %s::json, %s)"
@@ -49,12 +49,16 @@ class Producer:
     async def _insert(self, connection: AsyncConnection) -> None:
         rng = self._rng
         kind = rng.random()
-        entity = rng.choice(LOCKED) if kind < 0.6 else rng.choice(LOOSE) if kind < 0.85 else None
+        entity = rng.choice(LOCKED_ENTITIES) if kind < 0.6 else rng.choice(UNLOCKED_ENTITIES) if kind < 0.85 else None
         async with connection.cursor() as cursor:
-            if entity in LOCKED:
+            if entity in LOCKED_ENTITIES:
                 await cursor.execute(LOCK, (entity,))
             for _ in range(rng.choice((1, 1, 1, 2, 3))):
-                payload = {"poison": rng.random() < 0.01, "pad": "ü" * rng.randrange(40), "of": mark(self._database)}
+                payload = {
+                    "poison": rng.random() < 0.01,
+                    "pad": "ü" * rng.randrange(40),
+                    "of": database_tag(self._database),
+                }
                 body = json.dumps(payload, ensure_ascii=False)
                 await cursor.execute(INSERT, (entity, body, rng.choice((0, 1, 1, 1, 3))))
 
@@ -73,7 +77,7 @@ class Producer:
         await asyncio.sleep(self._rest_s + rng.uniform(0.0, 0.05))
 
 
-class RuledProducer(Producer):
+class RulesProducer(Producer):
     """Inserts the jobs of the destination with rules."""
 
     async def _insert(self, connection: AsyncConnection) -> None:

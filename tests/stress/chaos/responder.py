@@ -13,22 +13,22 @@ from urllib.parse import parse_qsl
 from aiohttp import web
 
 from tests.stress.chaos.capacity import Capacity
+from tests.stress.chaos.database_tags import database_tag
 from tests.stress.chaos.incidents import HANGS, INCIDENTS, STEADY, STEADY_ENDPOINT, Incident
-from tests.stress.chaos.marks import mark
 from tests.support.receiver import Arrival
 
 # A poisoned job fails this often for each destination: its whole budget, and no more after a redrive.
 POISON_FAILS = 6
 # Recorded for an answer that comes after the sender's deadline, whatever it says: to the sender it is a failure.
-LATE = 299
+LATE_STATUS = 299
 #: The setting `requests` of a destination that is shaped, and the body that it makes.
-REQUESTS = {"*": {"method": "PUT", "path": "/documents", "body": {"id": "{sequence}", "data": "{$}"}}}
+REQUEST_TEMPLATES = {"*": {"method": "PUT", "path": "/documents", "body": {"id": "{sequence}", "data": "{$}"}}}
 _SHAPED = re.compile(rb'{"id":"(\d+)","data":(.*)}', re.DOTALL)
 _SIGNED = ("webhook-timestamp", "webhook-signature")
 
 
 @dataclass
-class Received:
+class ReceivedRequest:
     """One request as the receiver saw it; times are monotonic seconds, `status` None while it is unanswered.
 
     `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed. An endpoint's
@@ -63,20 +63,20 @@ class Received:
         return self.closed_s is None or self.closed_s > at_s
 
 
-def success_of(database: str) -> int:
+def success_status(database: str) -> int:
     """The status that is sent for a recorded 204. It differs between databases, since a done job stores it."""
     return 210 + int(database.removeprefix("db")) % 80 if database else 204
 
 
-class Answers:
+class Responder:
     """The `answer` of a receiver that `cancels`. The first segment of a path names the destination.
 
     Some answers come only after `hang_s`, and with `slow_s` a good share after anything up to that. The destinations of
-    canaries accept everything, unless they are `broken`. Those that are `shaped` must send `REQUESTS`.
+    canaries accept everything, unless they are `broken`. Those that are `shaped` must send `REQUEST_TEMPLATES`.
     """
 
     def __init__(self, seed: int, hang_s: float, slow_s: float = 0.0, shaped: Collection[str] = ()) -> None:
-        self.arrivals: list[Received] = []
+        self.arrivals: list[ReceivedRequest] = []
         self.calm = False
         #: For a destination: its incident, and the only database that it concerns.
         self.broken: dict[str, tuple[Incident, str | None]] = {}
@@ -89,7 +89,7 @@ class Answers:
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
         # The requests of each destination that are being handled.
-        self._handled: dict[str, dict[int, tuple[Arrival, Received]]] = defaultdict(dict)
+        self._handled: dict[str, dict[int, tuple[Arrival, ReceivedRequest]]] = defaultdict(dict)
 
     async def __call__(self, request: Arrival) -> web.Response:
         handled = self._handled[request.path.split("/")[1]]
@@ -116,8 +116,8 @@ class Answers:
             del handled[id(request)]
             arrival.closed_s = arrival.closed_s or time.monotonic()
         if status == 204:
-            return web.Response(status=success_of(arrival.database))
-        return web.Response(status=status, text=mark(arrival.database), headers=incident and incident.headers)
+            return web.Response(status=success_status(arrival.database))
+        return web.Response(status=status, text=database_tag(arrival.database), headers=incident and incident.headers)
 
     def _during(self, incident: Incident, topic: str) -> tuple[int, float]:
         """The status and the delay of an answer during an incident."""
@@ -125,13 +125,13 @@ class Answers:
             return (204, capacity.answer_s) if capacity.takes(time.monotonic()) else (incident.answer, 0.0)
         if incident.spares(topic):
             return 204, 0.0
-        return (LATE, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
+        return (LATE_STATUS, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
 
-    def _read(self, request: Arrival) -> Received:
+    def _read(self, request: Arrival) -> ReceivedRequest:
         destination, _, rest = request.path.removeprefix("/").partition("/")
         revision, _, further = rest.partition("/")
         headers, query = request.headers, dict(parse_qsl(request.target.partition("?")[2], keep_blank_values=True))
-        return Received(
+        return ReceivedRequest(
             destination=destination,
             sequence=request.sequence,
             attempt=int(headers["Relay-Attempt"]),
@@ -156,7 +156,7 @@ class Answers:
         fits = found and form == ("PUT", "documents") and found[1].decode() == request.headers["Relay-Sequence"]
         return found[2] if fits else b"misshapen"
 
-    async def _accept(self, arrival: Received, status: int, delay_s: float) -> None:
+    async def _accept(self, arrival: ReceivedRequest, status: int, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
         arrival.ended_s, arrival.status = time.monotonic(), status
 
@@ -165,7 +165,7 @@ class Answers:
         ours = (a for a in self.arrivals if a.database == database)
         return {a.sequence for a in ours if a.was_open_at(since_s)}
 
-    def _rule(self, arrival: Received, time_seen: int) -> tuple[int, float]:
+    def _rule(self, arrival: ReceivedRequest, time_seen: int) -> tuple[int, float]:
         if self.calm or arrival.destination in {STEADY, STEADY_ENDPOINT, *INCIDENTS}:
             return 204, 0.0
         if b'"poison": true' in arrival.body and time_seen <= POISON_FAILS:
@@ -179,6 +179,6 @@ class Answers:
         if roll < 0.06:
             return 500, 0.0
         if roll < 0.08:
-            return LATE, self._hang_s
+            return LATE_STATUS, self._hang_s
         slow = self._slow_s > 0 and roll < 0.20
         return 204, dice.uniform(0.0, self._slow_s) if slow else dice.choice((0.0, 0.0, 0.0, 0.002, 0.01, 0.1))

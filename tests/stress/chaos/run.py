@@ -8,17 +8,17 @@ from collections.abc import AsyncIterator
 
 from psycopg import AsyncConnection
 
-from tests.stress.chaos import captures, database_oracle, liveness, oracle, tenant_oracle, timers
-from tests.stress.chaos.answers import LATE
-from tests.stress.chaos.database_faults import FaultsOfSeveral
-from tests.stress.chaos.databases import Member
-from tests.stress.chaos.drain import drained
+from tests.stress.chaos import captures, liveness, multidb_oracle, oracle, tenant_oracle, timers
+from tests.stress.chaos.crawler import PageCrawler
+from tests.stress.chaos.databases import AppDatabase
+from tests.stress.chaos.drain import wait_until_drained
 from tests.stress.chaos.experiment import Experiment
-from tests.stress.chaos.faults import Faults
-from tests.stress.chaos.fleet import ADMIN_TOKEN, Runs
+from tests.stress.chaos.faults import FaultInjector
+from tests.stress.chaos.fleet import ADMIN_TOKEN, CronFleet
+from tests.stress.chaos.incident_runner import IncidentRunner
+from tests.stress.chaos.multidb_faults import MultiDbFaultInjector
 from tests.stress.chaos.plan import DEADLINE_S
-from tests.stress.chaos.standing import Standing
-from tests.stress.chaos.visitor import Visitor
+from tests.stress.chaos.responder import LATE_STATUS
 from tests.support.installation import SECRET
 from tests.support.waiting import eventually
 
@@ -27,11 +27,11 @@ _BUGS = ("lane_healed", "loop_crashed", "attempt_crashed", "page_crashed")
 _NEVER_LOGGED = {"a traceback": "Traceback (most", "a secret": SECRET.removeprefix("whsec_"), "a token": ADMIN_TOKEN}
 
 
-async def run(experiment: Experiment, seconds: float) -> oracle.Verdict:
+async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
     """Injects random faults for `seconds`; returns the verdict."""
     plan, fleet = experiment.plan, experiment.fleet
-    verdict, standing = oracle.Verdict(plan.seed), Standing(experiment)
-    faults = FaultsOfSeveral(experiment, experiment.listing) if experiment.listing else Faults(experiment)
+    verdict, standing = oracle.RunResult(plan.seed), IncidentRunner(experiment)
+    faults = MultiDbFaultInjector(experiment, experiment.listing) if experiment.listing else FaultInjector(experiment)
     logged = experiment.installation.logged
     await eventually(lambda: len(logged("replica_started")) >= len(fleet.names), "the replicas", within_s=_START_S)
     breaking = asyncio.create_task(standing.begin(seconds))
@@ -48,7 +48,7 @@ async def run(experiment: Experiment, seconds: float) -> oracle.Verdict:
     redrives = random.Random(f"{plan.seed}-drain").random() < 0.5
     await asyncio.gather(*(_drain(each, experiment, verdict, redrives=redrives) for each in experiment.served()))
     await standing.judge_all_clear(verdict)
-    if not isinstance(fleet, Runs):
+    if not isinstance(fleet, CronFleet):
         ended = [*faults.ended, *(name for name in fleet.names if not fleet.alive(name))]
         verdict.faults += [f"{name} ended by itself" for name in ended]
     elif not await fleet.ends_idle():
@@ -64,13 +64,13 @@ async def run(experiment: Experiment, seconds: float) -> oracle.Verdict:
 
 
 @contextlib.asynccontextmanager
-async def _visited(experiment: Experiment, verdict: oracle.Verdict) -> AsyncIterator[list[database_oracle.Page]]:
+async def _visited(experiment: Experiment, verdict: oracle.RunResult) -> AsyncIterator[list[multidb_oracle.Page]]:
     """Reads the pages of several databases meanwhile, and those of each once more at the end. A run has no pages."""
-    if experiment.listing is None or isinstance(experiment.fleet, Runs):
+    if experiment.listing is None or isinstance(experiment.fleet, CronFleet):
         yield []
         return
     plan = experiment.plan
-    visitor = Visitor(experiment.members, experiment.fleet, f"{plan.seed}-visitor", endpoints=plan.has("endpoints"))
+    visitor = PageCrawler(experiment.members, experiment.fleet, f"{plan.seed}-visitor", endpoints=plan.has("endpoints"))
     visiting = asyncio.create_task(visitor.run())
     try:
         yield visitor.pages
@@ -81,27 +81,27 @@ async def _visited(experiment: Experiment, verdict: oracle.Verdict) -> AsyncIter
     before = len(visitor.pages)
     await visitor.see_all()
     busy = [each.name for each in experiment.served() if not each.quiet]
-    verdict.faults += database_oracle.unseen(busy, visitor.pages[before:], visitor.kinds)
+    verdict.faults += multidb_oracle.check_page_coverage(busy, visitor.pages[before:], visitor.kinds)
 
 
-async def _drain(member: Member, experiment: Experiment, verdict: oracle.Verdict, *, redrives: bool) -> None:
+async def _drain(member: AppDatabase, experiment: Experiment, verdict: oracle.RunResult, *, redrives: bool) -> None:
     if experiment.plan.has("endpoints"):
         await member.customers.resume_all()
         member.wake()
-    if not await drained(member.dsn, redrives=redrives, wake=member.wake):
+    if not await wait_until_drained(member.dsn, redrives=redrives, wake=member.wake):
         where = f"some jobs of {member.dbname}"
         verdict.faults.append(f"{where} were neither final nor blocked by a dead job 90 s after the repair")
 
 
-async def _judge(experiment: Experiment, pages: list[database_oracle.Page], verdict: oracle.Verdict) -> None:
+async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], verdict: oracle.RunResult) -> None:
     plan, fleet, journal, arrivals = experiment.plan, experiment.fleet, experiment.journal, experiment.answers.arrivals
     ended_s = time.monotonic()
     _accept_what_stalls_let_through(experiment)
     records = {each.name: await _judge_database(each, experiment, verdict) for each in experiment.members}
-    database_oracle.judge(records, arrivals, pages, verdict)
-    database_oracle.judge_slots(arrivals, plan.max_in_flight, verdict)
-    liveness.judge(journal, arrivals, ended_s, verdict)
-    liveness.judge_reloads(journal, arrivals, plan.reload_s, fleet.freezes, verdict)
+    multidb_oracle.check(records, arrivals, pages, verdict)
+    multidb_oracle.check_slots(arrivals, plan.max_in_flight, verdict)
+    liveness.check(journal, arrivals, ended_s, verdict)
+    liveness.check_reloads(journal, arrivals, plan.reload_s, fleet.freezes, verdict)
     verdict.stalled_s = round(sum(until_s - since_s for since_s, until_s in journal.stalls))
     logged, log = experiment.installation.logged, experiment.installation.log
     verdict.healed = len(logged("lane_healed"))
@@ -115,43 +115,45 @@ async def _judge(experiment: Experiment, pages: list[database_oracle.Page], verd
 def _accept_what_stalls_let_through(experiment: Experiment) -> None:
     """A replica that had no core at its deadline may find the late answer first, and rightly takes it."""
     for each in experiment.answers.arrivals:
-        was_awaited = each.status == LATE and (each.closed_s or 0.0) >= (each.ended_s or 0.0)
+        was_awaited = each.status == LATE_STATUS and (each.closed_s or 0.0) >= (each.ended_s or 0.0)
         if was_awaited and experiment.journal.running_s(each.began_s, each.ended_s or 0.0) < DEADLINE_S + 0.5:
             each.status = 204
 
 
-async def _judge_database(member: Member, experiment: Experiment, verdict: oracle.Verdict) -> database_oracle.Record:
+async def _judge_database(
+    member: AppDatabase, experiment: Experiment, verdict: oracle.RunResult
+) -> multidb_oracle.Record:
     """Adds to the verdict what holds within one database; returns what is needed to compare it with the others."""
     arrivals = [each for each in experiment.answers.arrivals if each.database == member.name]
-    part = oracle.Verdict(verdict.seed, left=member.left, samples=member.sampler.samples)
+    part = oracle.RunResult(verdict.seed, left=member.left, samples=member.sampler.samples)
     part.doubled = member.sampler.doubled
     async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
         in_flight = await oracle.in_flight(connection, member.blows)
         part.in_flight_at_kills, part.repeatable = len(in_flight), set(in_flight)
-        await oracle.judge(connection, arrivals, part, experiment.fleet.freezes)
-        await oracle.judge_events(connection, part)
-        await oracle.judge_rules(connection, arrivals, part)
-        tenant_oracle.judge(await tenant_oracle.read(connection), arrivals, part)
-        timers.judge(*await timers.read(connection), part)
-        for id_ in await captures.wrong_rows(connection) if experiment.plan.has("captures") else ():
+        await oracle.check(connection, arrivals, part, experiment.fleet.freezes)
+        await oracle.check_events(connection, part)
+        await oracle.check_rules(connection, arrivals, part)
+        tenant_oracle.check(await tenant_oracle.read(connection), arrivals, part)
+        timers.check(*await timers.read(connection), part)
+        for id_ in await captures.find_mismatched_rows(connection) if experiment.plan.has("captures") else ():
             part.lost += 1
             part.faults.append(f"the jobs of the captured row {id_} are not its versions")
         verdict.add(member.name, part)
         await _excuse_leases(connection, member, experiment)
-        return await database_oracle.read(connection)
+        return await multidb_oracle.read(connection)
 
 
-async def _excuse_leases(connection: AsyncConnection, member: Member, experiment: Experiment) -> None:
+async def _excuse_leases(connection: AsyncConnection, member: AppDatabase, experiment: Experiment) -> None:
     """A job that was claimed when a fault came may wait until it is reclaimed."""
     to_monotonic_s = time.monotonic() - time.time()
     for blow in (*member.blows, *member.cuts):
         began_s, ended_s = (each.timestamp() + to_monotonic_s for each in (blow.began, blow.ended))
         jobs = frozenset(await oracle.in_flight(connection, [blow]))
         ended_s += experiment.plan.reclaim_s
-        experiment.journal.excuses.append(liveness.Excuse(began_s, ended_s, member.name, jobs=jobs))
+        experiment.journal.excuses.append(liveness.Exemption(began_s, ended_s, member.name, jobs=jobs))
 
 
-def _tell(experiment: Experiment, faults: Faults) -> None:
+def _tell(experiment: Experiment, faults: FaultInjector) -> None:
     fleet, logged = experiment.fleet, experiment.installation.logged
     producers = [each for member in experiment.members for each in (member.canaries, *member.producers)]
     committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)
@@ -162,5 +164,5 @@ def _tell(experiment: Experiment, faults: Faults) -> None:
     for name in (each.name for each in experiment.plan.broken if each.burst):
         statuses = [each.status for each in experiment.answers.arrivals if each.destination == name]
         print(f"{name}: {statuses.count(204)} of {len(statuses)} requests accepted")
-    if isinstance(fleet, Runs):
+    if isinstance(fleet, CronFleet):
         print("runs:", ", ".join(f"{why} {fleet.endings(why)}" for why in ("idle", "time_limit", "signal")))

@@ -3,25 +3,25 @@
 from pathlib import Path
 
 from tests.stress.chaos import captures, tenants
-from tests.stress.chaos.answers import POISON_FAILS, REQUESTS
 from tests.stress.chaos.incidents import INCIDENTS, STEADY
 from tests.stress.chaos.plan import DEADLINE_S, LEASE_S, Plan
+from tests.stress.chaos.responder import POISON_FAILS, REQUEST_TEMPLATES
 from tests.support.configuration import Groups
 from tests.support.history import rules
 
 #: The destinations that fail at random.
-NOISY = ("block", "skip")
+FLAKY_DESTINATIONS = ("block", "skip")
 RETRY = {"max_attempts": POISON_FAILS, "base_s": 0.05, "factor": 2, "cap_s": 0.5}
 # The limits for the fleet. They are below what the producers insert at times.
 _TOTALS = {"block": {"max_in_flight_total": 8}, "skip": {"rate_per_s_total": 60}, STEADY: {"max_in_flight_total": 50}}
 
 
-def shaped(plan: Plan) -> set[str]:
+def templated_destinations(plan: Plan) -> set[str]:
     """The destinations that have `requests`."""
     return {"block", STEADY, "down", captures.NAME} if plan.has("bodies") else set()
 
 
-def groups(plan: Plan, origin: str, ca_file: Path | None, *, replica: str, revision: int, routed: bool) -> Groups:
+def build_config(plan: Plan, origin: str, ca_file: Path | None, *, replica: str, revision: int, routed: bool) -> Groups:
     """The groups for one replica, whose name each request carries in the header `X-Replica`.
 
     `revision` is that of the steady destination's URL. With `routed`, the topic `unrouted` has a destination.
@@ -63,7 +63,7 @@ def groups(plan: Plan, origin: str, ca_file: Path | None, *, replica: str, revis
                 "url": f"{origin}/{name}/{revision if name == STEADY else 0}",
                 "topics": [name],
                 **own,
-                **({"requests": REQUESTS} if name in shaped(plan) else {}),
+                **({"requests": REQUEST_TEMPLATES} if name in templated_destinations(plan) else {}),
                 **(_TOTALS.get(name, {}) if plan.has("totals") else {}),
             }
             for name, own in _destinations(plan, routed=routed).items()
@@ -77,7 +77,7 @@ def groups(plan: Plan, origin: str, ca_file: Path | None, *, replica: str, revis
 
 
 def _destinations(plan: Plan, *, routed: bool) -> Groups:
-    found: Groups = {name: {"topics": ["event"], "on_dead": name} for name in NOISY}
+    found: Groups = {name: {"topics": ["event"], "on_dead": name} for name in FLAKY_DESTINATIONS}
     found |= {"events": {"topics": ["relay.*"], "on_dead": "skip"}, STEADY: {}}
     if plan.has("rules"):
         found[rules.NAME] = {"topics": ["state", "note"], "max_age_s": rules.MAX_AGE_S, **rules.SETTINGS}

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from psycopg import AsyncConnection
 
-from tests.stress.chaos.answers import Received
-from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.tenants import CATALOGUE, secret_of
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.responder import ReceivedRequest
+from tests.stress.chaos.tenants import CATALOG, endpoint_secret
 
 _ENDPOINTS = b"""
 SELECT name, path, tenant, NOT EXISTS (SELECT FROM outbox.endpoint e WHERE e.name = c.name) FROM chaos.endpoint c
@@ -33,7 +33,7 @@ class Endpoint(NamedTuple):
     deleted: bool
 
 
-class Seen(NamedTuple):
+class EndpointSnapshot(NamedTuple):
     """An endpoint as an INSERT saw it."""
 
     name: str
@@ -47,20 +47,20 @@ class Event(NamedTuple):
 
     tenant: str
     topic: str
-    endpoints: Sequence[Seen]
+    endpoints: Sequence[EndpointSnapshot]
 
-    def wanted_by(self) -> dict[str, Seen]:
+    def wanted_by(self) -> dict[str, EndpointSnapshot]:
         """The endpoints that must get it, by name."""
         return {
             each.name: each
             for each in self.endpoints
-            if self.topic in CATALOGUE
+            if self.topic in CATALOG
             and each.state != "disabled"
             and any(fnmatchcase(self.topic, pattern) for pattern in each.topics)
         }
 
 
-class Copy(NamedTuple):
+class EndpointJob(NamedTuple):
     """A job of an endpoint, or one that was discarded for lack of one."""
 
     key: str
@@ -74,7 +74,7 @@ class Record:
 
     endpoints: Sequence[Endpoint]
     events: Mapping[str, Event]
-    copies: Sequence[Copy]
+    copies: Sequence[EndpointJob]
     changes: int
 
 
@@ -86,13 +86,13 @@ async def read(connection: AsyncConnection) -> Record:
     ]
     return Record(
         [Endpoint(*row) for row in endpoints],
-        {key: Event(tenant, topic, [Seen(*each) for each in seen]) for key, tenant, topic, seen in events},
-        [Copy(*row) for row in copies],
+        {key: Event(tenant, topic, [EndpointSnapshot(*each) for each in seen]) for key, tenant, topic, seen in events},
+        [EndpointJob(*row) for row in copies],
         changes,
     )
 
 
-def judge(record: Record, arrivals: Sequence[Received], verdict: Verdict) -> None:
+def check(record: Record, arrivals: Sequence[ReceivedRequest], verdict: RunResult) -> None:
     """Adds to the verdict."""
     theirs = [each for each in arrivals if each.is_endpoint]
     verdict.endpoint_changes = record.changes
@@ -103,7 +103,7 @@ def judge(record: Record, arrivals: Sequence[Received], verdict: Verdict) -> Non
         verdict.faults.append(sentence)
 
 
-def _of_requests(record: Record, arrivals: Sequence[Received]) -> Iterator[tuple[str, str]]:
+def _of_requests(record: Record, arrivals: Sequence[ReceivedRequest]) -> Iterator[tuple[str, str]]:
     by_path = {each.path: each for each in record.endpoints}
     for arrival in arrivals:
         endpoint, event = by_path.get(arrival.destination), record.events.get(arrival.key)
@@ -128,14 +128,14 @@ def _of_copies(record: Record) -> Iterator[tuple[str, str]]:
     deleted = {each.name for each in record.endpoints if each.deleted}
     for key, name, reason in record.copies:
         if reason == "no subscriber":
-            if key not in record.events or record.events[key].topic not in CATALOGUE:
+            if key not in record.events or record.events[key].topic not in CATALOG:
                 yield "lost", f"{key} is no event of the catalogue, and was discarded for lack of a subscriber"
         elif reason is not None and (reason != "endpoint deleted" or name not in deleted):
             yield "lost", f"the job of {key} for {name} was wrongly discarded as {reason}"
 
 
-def _is_signed(arrival: Received) -> bool:
-    key = base64.b64decode(secret_of(arrival.destination, arrival.database).removeprefix("whsec_"))
+def _is_signed(arrival: ReceivedRequest) -> bool:
+    key = base64.b64decode(endpoint_secret(arrival.destination, arrival.database).removeprefix("whsec_"))
     content = f"{arrival.key}.{arrival.headers.get('webhook-timestamp')}.".encode() + arrival.body
     signature = base64.b64encode(hmac.digest(key, content, "sha256")).decode()
     return arrival.headers.get("webhook-signature") == f"v1,{signature}"

@@ -11,13 +11,13 @@ from itertools import count
 
 from psycopg import AsyncConnection
 
+from tests.stress.chaos.database_tags import database_tag
 from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
-from tests.stress.chaos.marks import mark
 from tests.stress.chaos.producers import Producer
 
-CATALOGUE = ("order.paid", "order.shipped", "invoice.sent")
+CATALOG = ("order.paid", "order.shipped", "invoice.sent")
 SETTINGS = {
-    "topics": {topic: {} for topic in CATALOGUE},
+    "topics": {topic: {} for topic in CATALOG},
     "egress": ["127.0.0.1/32"],
     "insecure_http": True,
     "reveal": ["sequence"],
@@ -70,20 +70,20 @@ SELECT outbox.enqueue_ordered(%(topic)s, %(entity)s, %(payload)s::json,
 """
 
 
-def secret_of(path: str, database: str = "") -> str:
+def endpoint_secret(path: str, database: str = "") -> str:
     """The secret that the endpoint with this path imports in this database."""
     return "whsec_" + base64.b64encode(hashlib.sha256(f"{path} {database}".encode()).digest()).decode()
 
 
-async def note(connection: AsyncConnection, key: str, tenant: str, topic: str) -> None:
+async def record_event(connection: AsyncConnection, key: str, tenant: str, topic: str) -> None:
     """Records an event, with the endpoints that its tenant has."""
     await connection.execute(_NOTE, {"key": key, "tenant": tenant, "topic": topic})
 
 
-async def add_steady(connection: AsyncConnection, origin: str, database: str) -> None:
+async def add_steady_endpoint(connection: AsyncConnection, origin: str, database: str) -> None:
     """Adds the endpoint that nobody changes."""
-    url, secret = f"{origin}/{STEADY_ENDPOINT}/0?database={database}", secret_of(STEADY_ENDPOINT, database)
-    endpoint = {"tenant": STEADY, "path": STEADY_ENDPOINT, "url": url, "description": f"0 {mark(database)}"}
+    url, secret = f"{origin}/{STEADY_ENDPOINT}/0?database={database}", endpoint_secret(STEADY_ENDPOINT, database)
+    endpoint = {"tenant": STEADY, "path": STEADY_ENDPOINT, "url": url, "description": f"0 {database_tag(database)}"}
     await connection.execute(_ADD, {**endpoint, "topics": ["*"], "on_dead": "block", "secret": secret})
 
 
@@ -100,14 +100,14 @@ class TenantProducer(Producer):
         await connection.execute(b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         tenant, entity = rng.choice(TENANTS), rng.choice(_ENTITIES)
         for _ in range(rng.choice((1, 1, 2))):
-            topic = _INTERNAL if rng.random() < 0.1 else rng.choice(CATALOGUE)
+            topic = _INTERNAL if rng.random() < 0.1 else rng.choice(CATALOG)
             event = {"key": f"event-{next(self._numbers)}", "tenant": tenant, "topic": topic, "entity": entity}
-            await note(connection, event["key"], tenant, topic)
-            payload = json.dumps({"poison": rng.random() < 0.01, "of": mark(self._database)})
+            await record_event(connection, event["key"], tenant, topic)
+            payload = json.dumps({"poison": rng.random() < 0.01, "of": database_tag(self._database)})
             await connection.execute(_ENQUEUE, {**event, "payload": payload})
 
 
-class Customers(Producer):
+class EndpointChanger(Producer):
     """Makes one change in each transaction, and every kind of change in each round."""
 
     def __init__(self, dsn: str, seed: str, origin: str, *, database: str, rest_s: float) -> None:
@@ -150,13 +150,13 @@ class Customers(Producer):
         path, tenant = f"endpoint-{number}", TENANTS[number % len(TENANTS)]
         endpoint = {"tenant": tenant, "path": path, "url": self._url(path, 0), "description": self._description(0)}
         choices = {"topics": rng.choice(_PATTERNS), "on_dead": rng.choice(("skip", "skip", "block"))}
-        await connection.execute(_ADD, {**endpoint, **choices, "secret": secret_of(path, self._database)})
+        await connection.execute(_ADD, {**endpoint, **choices, "secret": endpoint_secret(path, self._database)})
 
     def _url(self, path: str, revision: int) -> str:
         return f"{self._origin}/{path}/{revision}?database={self._database}"
 
     def _description(self, revision: int) -> str:
-        return f"{revision} {mark(self._database)}"
+        return f"{revision} {database_tag(self._database)}"
 
 
 def _rounds(rng: random.Random) -> Iterator[str]:

@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from psycopg import AsyncConnection
 
-from tests.stress.chaos.marks import mark
-from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.database_tags import database_tag
+from tests.stress.chaos.oracle import RunResult
 from tests.stress.chaos.producers import LOCK, Producer
 
 ENTITIES = [f"timed-{n}" for n in range(6)]
 #: Each row commits with the call that it records. The entity's lock makes the ids the order of its calls.
-SET_UP = b"""
+SETUP_SQL = b"""
 CREATE TABLE chaos.timer_call (id bigserial, entity text, token text, run_at timestamptz, took_back boolean)
 """
 
@@ -60,7 +60,7 @@ class Job(NamedTuple):
     created_at: datetime
 
 
-class Scheduler(Producer):
+class TimerProducer(Producer):
     """Sets or moves an entity's timer, or takes it back and inserts a job."""
 
     async def _insert(self, connection: AsyncConnection) -> None:
@@ -68,7 +68,7 @@ class Scheduler(Producer):
         values = {
             "entity": rng.choice(ENTITIES),
             "token": token,
-            "payload": json.dumps({"token": token, "of": mark(self._database)}),
+            "payload": json.dumps({"token": token, "of": database_tag(self._database)}),
             "in_s": rng.uniform(0.0, rng.choice((0.1, 0.5, 2.0))),
             "keep_time": rng.random() < 0.3,
         }
@@ -83,7 +83,7 @@ async def read(connection: AsyncConnection) -> tuple[list[Call], list[Job], list
     return [Call(*row) for row in calls], [Job(*row) for row in jobs], [token for (token,) in waiting]
 
 
-def judge(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], verdict: Verdict) -> None:
+def check(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], verdict: RunResult) -> None:
     """Compares the jobs with what the calls have returned. `waiting` has the tokens of the timers that are left."""
     of_token: dict[str, list[Job]] = defaultdict(list)
     for job in jobs:

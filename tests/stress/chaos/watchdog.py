@@ -22,7 +22,7 @@ async def watchdog(seconds: float, installation: Installation) -> AsyncIterator[
 
     async def expire() -> None:
         await asyncio.sleep(seconds)
-        print(f"the run hangs after {seconds:g} s; its tasks wait at:\n{stacks.of_tasks()}", file=sys.stderr)
+        print(f"the run hangs after {seconds:g} s; its tasks wait at:\n{stacks.format_tasks()}", file=sys.stderr)
         for replica in [each for each in installation.replicas if each.is_alive]:
             print(f"{replica.name}:", *replica.events[-_LAST_EVENTS:], sep="\n", file=sys.stderr)
             print(await _stacks(replica), file=sys.stderr)

@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from benchmarks.compare.rest import rest
-from benchmarks.compare.traffic import COMMITS_MS, started, turn
+from benchmarks.compare.rest import measure_idle_cost
+from benchmarks.compare.traffic import COMMITS_MS, run_round, start_side
 from benchmarks.kit.sides import RELAY
 from tests.support.scenario import Length
 
@@ -15,9 +15,9 @@ MOST_TIMES_ONE = {3: 1.3, 6: 1.6}
 
 async def statements(replicas: int, commit_ms: int, seconds: float) -> dict[int, float]:
     """For each rate, the statements for one job beyond those of idle replicas."""
-    async with started(RELAY, commit_ms, replicas) as side:
-        idle_per_s = (await rest(side, seconds)).statements / 60
-        turns = {per_s: await turn(side, per_s, seconds) for per_s in RATES_PER_S}
+    async with start_side(RELAY, commit_ms, replicas) as side:
+        idle_per_s = (await measure_idle_cost(side, seconds)).statements / 60
+        turns = {per_s: await run_round(side, per_s, seconds) for per_s in RATES_PER_S}
     return {per_s: each.statements - idle_per_s / each.per_s for per_s, each in turns.items()}
 
 

@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping
 
 import pytest
 
-from benchmarks.storage import flat, kept, recurring
+from benchmarks.storage import claim_pages, kept, recurring
 from relay.local.sandbox import Sandbox
-from tests.support.engine.claim_cost import MOST_RATIO
+from tests.support.engine.claim_cost import MAX_RATIO
 from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 
@@ -14,17 +14,17 @@ from tests.support.scenario import Length
 @pytest.mark.parametrize(
     "sizes",
     [
-        pytest.param(flat.QUICK, id="160,000 jobs in trouble"),
-        pytest.param(flat.FULL, id="millions in trouble", marks=pytest.mark.long),
-        pytest.param({**flat.QUICK, "broken": 10_000_000}, id="10 million due", marks=pytest.mark.long),
+        pytest.param(claim_pages.QUICK, id="160,000 jobs in trouble"),
+        pytest.param(claim_pages.FULL, id="millions in trouble", marks=pytest.mark.long),
+        pytest.param({**claim_pages.QUICK, "broken": 10_000_000}, id="10 million due", marks=pytest.mark.long),
     ],
 )
 async def test_a_claim_costs_at_most_1_5_times_its_cost_when_small(sizes: Mapping[str, int], report: Callable) -> None:
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=flat.OPTIONS) as postgres:
-        pages = await flat.flatness(postgres, sizes)
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=claim_pages.OPTIONS) as postgres:
+        pages = await claim_pages.measure_claim_pages(postgres, sizes)
     ratios = {situation: large / small for situation, (small, large) in pages.items()}
     report(f"at most {max(ratios.values()):.2f} times the pages")
-    assert {situation: ratio for situation, ratio in ratios.items() if ratio > MOST_RATIO} == {}
+    assert {situation: ratio for situation, ratio in ratios.items() if ratio > MAX_RATIO} == {}
 
 
 async def test_delivered_jobs_and_their_deletion_add_few_pages_to_a_claim(length: Length, report: Callable) -> None:

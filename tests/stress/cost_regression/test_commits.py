@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from benchmarks.produce.commits import CASES, Case, compared
+from benchmarks.produce.commits import CASES, Case, compare_notify
 from tests.support.scenario import Length
 
 
@@ -18,6 +18,6 @@ def _param(case: Case) -> object:
 @pytest.mark.timed
 @pytest.mark.parametrize("case", [_param(case) for case in CASES])
 async def test_producers_keep_their_rate(case: Case, length: Length, report: Callable) -> None:
-    figures = await compared(case, turns=length(1, 3))
+    figures = await compare_notify(case, turns=length(1, 3))
     report(figures)
     assert figures["share"] >= 0.8

@@ -5,13 +5,13 @@ from collections.abc import AsyncIterator, Callable, Iterator
 
 import pytest
 
-from benchmarks.compare.rest import rest
-from benchmarks.compare.trickle import trickle
-from benchmarks.kit.counter import receiver
-from benchmarks.kit.drains import Drains
-from benchmarks.kit.running import Running, running
-from benchmarks.kit.sides import ONE_A_LANE, RELAY
-from benchmarks.kit.stage import watched
+from benchmarks.compare.rest import measure_idle_cost
+from benchmarks.compare.trickle import measure_trickle
+from benchmarks.kit.counting_receiver import receiver
+from benchmarks.kit.drains import DrainRunner
+from benchmarks.kit.running import RunningSide, running_side
+from benchmarks.kit.side_runner import instrumented_postgres
+from benchmarks.kit.sides import ONE_JOB_PER_LANE, RELAY
 from relay.local.sandbox import Sandbox
 from tests.support.baseline import BASELINE
 from tests.support.postgres import Postgres
@@ -21,13 +21,13 @@ from tests.support.scenario import Length
 @pytest.fixture(scope="module")
 def counting() -> Iterator[tuple[Sandbox, Postgres]]:
     """A server that waits for the disk, and counts statements."""
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         yield sandbox, postgres
 
 
 @pytest.fixture
-async def relay(counting: tuple[Sandbox, Postgres]) -> AsyncIterator[Running]:
-    async with running(*counting, RELAY) as started:
+async def relay(counting: tuple[Sandbox, Postgres]) -> AsyncIterator[RunningSide]:
+    async with running_side(*counting, RELAY) as started:
         yield started
 
 
@@ -36,7 +36,9 @@ def test_a_job_of_a_backlog_costs_little_more_than_its_baseline(
 ) -> None:
     jobs = length(3_000, 20_000)
     with receiver(0) as url:
-        unordered, ordered = (Drains(*counting, url).deliveries(side, jobs, 500) for side in (RELAY, ONE_A_LANE))
+        unordered, ordered = (
+            DrainRunner(*counting, url).deliveries(side, jobs, 500) for side in (RELAY, ONE_JOB_PER_LANE)
+        )
     counts = {
         "wal_bytes.unordered": unordered.wal_bytes / jobs,
         "wal_bytes.ordered": ordered.wal_bytes / jobs,
@@ -49,20 +51,20 @@ def test_a_job_of_a_backlog_costs_little_more_than_its_baseline(
     assert [name for name, (usual, times) in BASELINE.items() if not 0 < counts[name] <= times * usual] == []
 
 
-async def test_a_job_of_a_trickle_takes_few_statements(relay: Running, length: Length, report: Callable) -> None:
-    each = await trickle(relay, length(5, 20))
+async def test_a_job_of_a_trickle_takes_few_statements(relay: RunningSide, length: Length, report: Callable) -> None:
+    each = await measure_trickle(relay, length(5, 20))
     report(each)
     # Usually 2.4 and 1.0.
     assert each.statements <= 4
     assert each.claims <= 2.5
 
 
-async def test_an_idle_replica_sends_at_most_70_statements_a_minute(relay: Running, report: Callable) -> None:
-    await trickle(relay, 5)  # the statements of its start are not meant
+async def test_an_idle_replica_sends_at_most_70_statements_a_minute(relay: RunningSide, report: Callable) -> None:
+    await measure_trickle(relay, 5)  # the statements of its start are not meant
     # The last jobs trigger up to two more samples of the gauges, at most 12 s apart. Those are not idle work.
     await asyncio.sleep(25)
     # Several loops run about once per minute with jitter, so a single minute can contain two runs or none.
-    minute = await rest(relay, 120)
+    minute = await measure_idle_cost(relay, 120)
     report(minute)
     # Usually about 57. One more sample of the gauges is 15 statements.
     assert 0 < minute.statements <= 70

@@ -9,8 +9,8 @@ import pytest
 from benchmarks.catalog import Figures
 from benchmarks.https.costs import NEW
 from benchmarks.https.run import LONG, SHORT, costs_and_storms
-from benchmarks.kit.stage import watched
-from benchmarks.kit.tls import Chain
+from benchmarks.kit.side_runner import instrumented_postgres
+from benchmarks.kit.tls import CertChain
 from relay.local.sandbox import Sandbox
 from tests.support.scenario import Length
 
@@ -20,9 +20,9 @@ pytestmark = [pytest.mark.timed, pytest.mark.parametrize("storm", ["destination"
 @pytest.fixture(scope="module")
 async def figures(length: Length) -> Figures:
     plan = replace(length(SHORT, LONG), kinds=(NEW,), undici=False)
-    with Sandbox() as sandbox, watched(sandbox) as postgres:
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         # It runs an event loop of its own.
-        found = await asyncio.to_thread(costs_and_storms, sandbox, postgres, Chain.issue(sandbox.path), plan)
+        found = await asyncio.to_thread(costs_and_storms, sandbox, postgres, CertChain.issue(sandbox.path), plan)
     assert found["faults"] == []
     return found
 

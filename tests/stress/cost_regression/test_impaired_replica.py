@@ -9,13 +9,13 @@ import pytest
 from aiohttp import web
 
 from relay.database.schema.migrate import migrate
-from tests.support.answers import never
 from tests.support.databases import connected
+from tests.support.environment import new_sandbox
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.receiver import Answer, Arrival, Receiver, accept, status
-from tests.support.surroundings import new_sandbox
-from tests.support.table import Connection, rows, until
+from tests.support.queries import Connection, rows, until
+from tests.support.receiver import Arrival, Receiver, Responder, accept, status
+from tests.support.responders import never_respond
 from tests.support.waiting import eventually
 
 NAMES = ("one", "two", "three")
@@ -64,17 +64,17 @@ async def first_attempts(receiver: Receiver, ids: set[int]) -> Counter[str]:
 # A destination of a hundred gets too few jobs to open its circuit breaker.
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("impairment", "count"), [(status(401), 100), (never, 1), (slow, 1)], ids=["stale", "hangs", "slow"]
+    ("impairment", "count"), [(status(401), 100), (never_respond, 1), (slow, 1)], ids=["stale", "hangs", "slow"]
 )
 async def test_an_impaired_replica_gets_at_most_half_of_the_first_attempts(
-    installation: Installation, impairment: Answer, count: int, report: Callable, *, notifies: bool
+    installation: Installation, impairment: Responder, count: int, report: Callable, *, notifies: bool
 ) -> None:
     destinations, rng = [f"shop{number}" for number in range(count)], random.Random(1)
-    installation.usual = {}
+    installation.base_settings = {}
     async with Receiver(cancels=True) as receiver, connected(installation.dsn) as connection:
         for name in NAMES:
             # With the usual slots, a replica whose requests hang would soon be full, which also limits its share.
-            settings = {"url": receiver.url(f"/{name}"), "max_in_flight": 512 if impairment is never else 64}
+            settings = {"url": receiver.url(f"/{name}"), "max_in_flight": 512 if impairment is never_respond else 64}
             installation.configure_one(name, dict.fromkeys(destinations, settings))
             await installation.start(name)
         await until(connection, KNOW_EACH_OTHER)

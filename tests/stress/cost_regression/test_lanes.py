@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from benchmarks.kit.installed import installed
+from benchmarks.kit.installations import temp_installation
 from benchmarks.order import lanes, latest
 from benchmarks.order.latency import DELIVERIES_BOUND
 from tests.support.installation import Installation
@@ -14,12 +14,12 @@ from tests.support.scenario import Length
 @pytest.fixture
 async def durable() -> AsyncIterator[Installation]:
     """An installation with default settings, on a server that waits for the disk."""
-    async with installed() as installation:
+    async with temp_installation() as installation:
         yield installation
 
 
 async def test_a_burst_is_put_aside_in_few_claims(durable: Installation, length: Length, report: Callable) -> None:
-    figures = await lanes.put_aside(durable, length)
+    figures = await lanes.burst_claims(durable, length)
     report(figures)
     assert figures["burst_others_undelivered"] == 0
     # The last claim may see that nothing is left.

@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from benchmarks.catalog import Figures
-from benchmarks.databases.plan import IDLE_CONNECTIONS, SLOTS
-from benchmarks.databases.run import measure
+from benchmarks.multidb.plan import IDLE_CONNECTIONS, SLOTS
+from benchmarks.multidb.run import measure
 from tests.support.scenario import Length
 
 

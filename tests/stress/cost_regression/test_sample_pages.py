@@ -9,8 +9,8 @@ import pytest
 
 from relay.maintenance import gauges
 from relay.operator.status.snapshot import per_destination
-from tests.support.engine.backlog import fill, freeze
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, scanned
+from tests.support.engine.backlog import disable_autovacuum, fill
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, seq_scanned_tables
 from tests.support.postgres import Postgres
 
 TWO_MILLION = 143_000  # the backlog has 14 jobs for each of these
@@ -66,7 +66,7 @@ def wide(postgres: Postgres, template: str) -> Iterator[Planner]:
     """Half a million due jobs of 400 registered destinations, and jobs of 20,000 unregistered ones."""
     dsn = postgres.create_database("wide", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
-        freeze(connection)
+        disable_autovacuum(connection)
         connection.execute(_FILL_MANY.encode())
         connection.execute("VACUUM (ANALYZE) outbox.job, outbox.destination")
     with closing(Planner(dsn)) as planner:
@@ -78,14 +78,14 @@ def wide(postgres: Postgres, template: str) -> Iterator[Planner]:
 def test_a_sample_reads_fewer_than_20_000_pages(full: Planner, mode: Mode, statistics: Statistics) -> None:
     [[jobs]] = full.fetch("SELECT count(*) FROM outbox.job")
     assert jobs > 2_000_000
-    with full.knowing(statistics):
+    with full.use_statistics(statistics):
         plans = {
             name: full.explain(name, parameters, mode, analyze=True)
             for name, parameters in statements(DESTINATIONS).items()
         }
     pages = {name: buffers(plan) for name, plan in plans.items()}
     assert sum(pages.values()) < 20_000, pages
-    assert not {table for plan in plans.values() for table in scanned(plan)} & {"job", "attempt"}
+    assert not {table for plan in plans.values() for table in seq_scanned_tables(plan)} & {"job", "attempt"}
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))

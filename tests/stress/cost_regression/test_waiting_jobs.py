@@ -7,9 +7,9 @@ import time
 import psycopg
 
 from tests.support.installation import Installation
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
-from tests.support.waiting_jobs import add_waiting, buffers, deliver
+from tests.support.waiting_jobs import add_waiting, buffers_read, deliver
 
 JOBS_PER_S = 50
 _ADD = """
@@ -25,7 +25,7 @@ async def installed(sandbox, folder, dsn, destinations):
         Installation(sandbox, folder, dsn) as installation,
         await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
     ):
-        installation.usual = {}
+        installation.base_settings = {}
         installation.configure(destinations)
         await installation.succeed("sync")
         yield installation, connection
@@ -46,9 +46,9 @@ async def test_idle_reads_at_most_double_from_1_000_to_100_000_scheduled_jobs(
             renewed = "SELECT FROM outbox.backlog WHERE complete AND took_s = 0"
             await eventually(lambda: rows(connection, renewed), "a renewed count", within_s=600, every_s=1)
             await asyncio.sleep(25)  # every replica has read that count, and reported its buffers
-            before = await buffers(connection)
+            before = await buffers_read(connection)
             await asyncio.sleep(seconds)
-            return await buffers(connection) - before
+            return await buffers_read(connection) - before
 
     few, many, of_three = await asyncio.gather(read(1_000, 1), read(100_000, 1), read(100_000, 3))
     report(f"buffers in {seconds} s: {few:,} beside 1,000, {many:,} beside 100,000, {of_three:,} of three replicas")
@@ -84,12 +84,12 @@ async def test_a_backlog_at_most_doubles_the_cost_of_a_healthy_job_under_a_snaps
 
             await eventually(has_a_mark, within_s=600, every_s=1)
             await asyncio.sleep(25)  # the sessions have reported the buffers so far
-            before, jobs, began_s = await buffers(connection), 0, time.monotonic()
+            before, jobs, began_s = await buffers_read(connection), 0, time.monotonic()
             while (passed_s := time.monotonic() - began_s) < seconds:
                 added = await connection.execute(_ADD, [int(passed_s * JOBS_PER_S) - jobs])
                 jobs += added.rowcount
                 await asyncio.sleep(0.1)
-            return (await buffers(connection) - before) / jobs
+            return (await buffers_read(connection) - before) / jobs
 
     alone, beside = await asyncio.gather(of_a_job(0), of_a_job(backlog))
     report(f"buffers of a job: {alone:.0f} alone, {beside:.0f} beside {backlog:,} waiting jobs")

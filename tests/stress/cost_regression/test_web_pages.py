@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from benchmarks.storage import pages, portal_pages
 from tests.support.scenario import Length
-from tests.support.web.portal_buffers import MOST
+from tests.support.web.portal_buffers import MAX_BUFFERS
 
 
 async def test_a_page_of_the_dashboard_reads_at_most_20_000_buffers(length: Length, report: Callable) -> None:
@@ -16,4 +16,4 @@ async def test_a_page_of_the_dashboard_reads_at_most_20_000_buffers(length: Leng
 async def test_a_page_of_the_portal_reads_at_most_20_000_buffers(length: Length, report: Callable) -> None:
     figures = await portal_pages.measure(endpoints=length(10_000, 100_000), jobs=length(500_000, 10_000_000))
     report(f"at most {max(figures['buffers'].values()):,} buffers")
-    assert {path: count for path, count in figures["buffers"].items() if count > MOST} == {}
+    assert {path: count for path, count in figures["buffers"].items() if count > MAX_BUFFERS} == {}

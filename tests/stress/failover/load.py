@@ -21,7 +21,9 @@ VALUES ('order.paid', 'shop', %s, %s, '{}')
 
 
 @asynccontextmanager
-async def running(sandbox: Sandbox, folder: Path, dsn: str, receiver: Receiver) -> AsyncIterator[Sequence[Replica]]:
+async def start_replicas(
+    sandbox: Sandbox, folder: Path, dsn: str, receiver: Receiver
+) -> AsyncIterator[Sequence[Replica]]:
     """Two replicas on the empty database at `dsn`, which names both servers. They must run until the end."""
     await migrate(dsn)
     async with Installation(sandbox, folder, dsn, fresh=True) as installation:
@@ -53,7 +55,7 @@ async def produce(dsn: str, keys: Sequence[str]) -> list[str]:
     return acknowledged
 
 
-async def delivered(receiver: Receiver, keys: Sequence[str]) -> None:
+async def wait_for_delivery(receiver: Receiver, keys: Sequence[str]) -> None:
     """Returns when each of `keys` has been answered."""
     wanted = set(keys)
     await receiver.wait_until(lambda arrivals: wanted <= {arrival.key for arrival in arrivals}, timeout_s=60)
@@ -61,6 +63,6 @@ async def delivered(receiver: Receiver, keys: Sequence[str]) -> None:
 
 def check_order_and_duplicates(receiver: Receiver) -> None:
     """A claim or an outcome may not have reached the standby: what was in flight, and what was being written."""
-    requests = oracle.seen(receiver.arrivals)
-    assert oracle.faults(requests) == []
+    requests = oracle.from_arrivals(receiver.arrivals)
+    assert oracle.find_violations(requests) == []
     assert len(oracle.duplicates(requests)) <= 2 * 2 * SLOTS * 5

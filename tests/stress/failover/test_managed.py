@@ -8,14 +8,14 @@ import pytest
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.failover.load import check_order_and_duplicates, delivered, produce, running
+from tests.stress.failover.load import check_order_and_duplicates, produce, start_replicas, wait_for_delivery
 from tests.stress.failover.patroni import TTL_S, Cluster, patroni
-from tests.stress.rollout.load import load
+from tests.stress.rollout.load import start_load
 from tests.support import oracle
 from tests.support.databases import run
 from tests.support.installation import Installation
+from tests.support.password_rotation import rotating_password
 from tests.support.receiver import Receiver
-from tests.support.rotation import rotating
 from tests.support.scenario import Length
 
 pytestmark = pytest.mark.timed
@@ -35,7 +35,7 @@ async def test_patroni_changes_the_primary_under_load(
     with patroni() as cluster:
         before, dsn = cluster.leader(), cluster.dsn("relay")
         await run(cluster.dsn(), "CREATE DATABASE relay")
-        async with running(sandbox, tmp_path, dsn, receiver) as replicas:
+        async with start_replicas(sandbox, tmp_path, dsn, receiver) as replicas:
             producing = asyncio.create_task(produce(dsn, [f"key-{n}" for n in range(JOBS)]))
             await receiver.wait_for(200)
             async with asyncio.timeout(most_s):
@@ -45,7 +45,7 @@ async def test_patroni_changes_the_primary_under_load(
             acknowledged = await producing
             # At most one commit was under way.
             assert len(acknowledged) >= JOBS - 1
-            await delivered(receiver, acknowledged)
+            await wait_for_delivery(receiver, acknowledged)
         assert cluster.leader() is not before
     check_order_and_duplicates(receiver)
 
@@ -54,12 +54,12 @@ async def test_a_password_changes_every_20_s_under_load(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver, length: Length
 ) -> None:
     await migrate(new_database)
-    with rotating(new_database, tmp_path / "password") as rotation:
+    with rotating_password(new_database, tmp_path / "password") as rotation:
         installation = Installation(sandbox, tmp_path, rotation.dsn(new_database), fresh=True)
         database = {"dsn": installation.dsn, "password": {"file": str(rotation.file)}}
         installation.configure({"shop": {"url": receiver.url()}}, database=database)
         replicas = await installation.start_two()
-        async with load(new_database, receiver) as producing:
+        async with start_load(new_database, receiver) as producing:
             for _ in range(length(2, 3)):
                 await asyncio.sleep(PERIOD_S)
                 password = await asyncio.to_thread(rotation.change)
@@ -71,6 +71,6 @@ async def test_a_password_changes_every_20_s_under_load(
         assert all(replica.is_alive for replica in replicas)
         assert [await replica.stop() for replica in replicas] == [0, 0]
         await installation.close()
-    requests = oracle.seen(receiver.arrivals)
-    assert oracle.faults(requests) == []
+    requests = oracle.from_arrivals(receiver.arrivals)
+    assert oracle.find_violations(requests) == []
     assert oracle.duplicates(requests) == []

@@ -6,12 +6,12 @@ from pathlib import Path
 from aiohttp import web
 
 from relay.local.sandbox import Sandbox
-from tests.stress.failover.load import check_order_and_duplicates, delivered, produce, running
+from tests.stress.failover.load import check_order_and_duplicates, produce, start_replicas, wait_for_delivery
 from tests.support.databases import connected, run
 from tests.support.postgres import Postgres
+from tests.support.queries import until
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.standby import fail_over, pair
-from tests.support.table import until
+from tests.support.standby import fail_over, replication_pair
 
 
 async def has_one_job(server: Postgres, status: str) -> None:
@@ -22,9 +22,9 @@ async def has_one_job(server: Postgres, status: str) -> None:
 async def test_a_synchronous_standby_loses_no_acknowledged_job(
     sandbox: Sandbox, tmp_path: Path, receiver: Receiver
 ) -> None:
-    with pair(synchronous=True) as servers:
+    with replication_pair(synchronous=True) as servers:
         servers.primary.create_database("relay")
-        async with running(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
+        async with start_replicas(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
             producing = asyncio.create_task(produce(servers.dsn("relay"), [f"key-{n}" for n in range(2000)]))
             await receiver.wait_for(200)
             await fail_over(servers)
@@ -33,28 +33,28 @@ async def test_a_synchronous_standby_loses_no_acknowledged_job(
             acknowledged = await producing
             # At most one commit was under way.
             assert len(acknowledged) >= 1999
-            await delivered(receiver, acknowledged)
+            await wait_for_delivery(receiver, acknowledged)
     check_order_and_duplicates(receiver)
 
 
 async def test_an_asynchronous_standby_loses_the_last_commits(
     sandbox: Sandbox, tmp_path: Path, receiver: Receiver
 ) -> None:
-    with pair(synchronous=False) as servers:
+    with replication_pair(synchronous=False) as servers:
         servers.primary.create_database("relay")
-        async with running(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
+        async with start_replicas(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
             await produce(servers.dsn("relay"), ["before"])
-            await delivered(receiver, ["before"])
+            await wait_for_delivery(receiver, ["before"])
             await has_one_job(servers.standby, "done")
             await asyncio.to_thread(servers.cut)
             # Committed, acknowledged and delivered; the standby never hears of it.
             await produce(servers.dsn("relay"), ["forgotten"])
-            await delivered(receiver, ["forgotten"])
+            await wait_for_delivery(receiver, ["forgotten"])
             await fail_over(servers)
             for replica in replicas:
                 await replica.event("database_back")
             await produce(servers.dsn("relay"), ["after"])
-            await delivered(receiver, ["after"])
+            await wait_for_delivery(receiver, ["after"])
             kept = await run(servers.standby.dsn("relay"), "SELECT idempotency_key FROM outbox.job ORDER BY id")
         assert kept == [("before",), ("after",)]
 
@@ -62,11 +62,11 @@ async def test_an_asynchronous_standby_loses_the_last_commits(
 async def test_a_job_whose_outcome_was_not_replicated_is_sent_again(
     sandbox: Sandbox, tmp_path: Path, receiver: Receiver
 ) -> None:
-    with pair(synchronous=False) as servers:
+    with replication_pair(synchronous=False) as servers:
         servers.primary.create_database("relay")
         holds = asyncio.Event()
 
-        async with running(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
+        async with start_replicas(sandbox, tmp_path, servers.dsn("relay"), receiver) as replicas:
 
             async def hold(arrival: Arrival) -> web.StreamResponse:
                 await holds.wait()

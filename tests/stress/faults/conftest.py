@@ -8,13 +8,13 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.faults import namespace
 from tests.stress.faults.jobs import SETTINGS, Jobs
-from tests.stress.faults.traffic import Traffic, flowing
+from tests.stress.faults.traffic import Traffic, start_traffic
 from tests.support.databases import connected
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.installation import SECRET, Installation
-from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import binaries
 from tests.support.receiver import Receiver
-from tests.support.surroundings import MAJOR, OPTIONS
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def server(sandbox: Sandbox) -> Iterator[Postgres]:
 @pytest.fixture
 async def traffic(sandbox: Sandbox, server: Postgres) -> AsyncIterator[Traffic]:
     """Its replicas reach the database at 127.0.0.2."""
-    async with flowing(sandbox, server, server.create_database("faults"), host="127.0.0.2") as traffic:
+    async with start_traffic(sandbox, server, server.create_database("faults"), host="127.0.0.2") as traffic:
         yield traffic
 
 
@@ -54,9 +54,9 @@ async def jobs(server: Postgres) -> AsyncIterator[Jobs]:
 async def installation(sandbox: Sandbox, server: Postgres, jobs: Jobs) -> AsyncIterator[Installation]:
     """It is configured for `jobs`, and the test starts its replicas. None may log a crash or the secret."""
     installation = Installation(sandbox, sandbox.path, server.dsn("faults"), fresh=True)
-    installation.usual = SETTINGS
+    installation.base_settings = SETTINGS
     installation.configure(jobs.destinations)
     yield installation
     await installation.kill_all()
-    print(installation.last_words())  # pytest shows it for a failed test
+    print(installation.log_tails())  # pytest shows it for a failed test
     assert not [text for text in ("_crashed", SECRET.removeprefix("whsec_")) if text in installation.log]

@@ -10,8 +10,8 @@ from tests.stress.chaos.oracle import overlapping_work
 from tests.support import oracle
 from tests.support.configuration import Groups
 from tests.support.installation import Replica
+from tests.support.queries import Connection, column, value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, column, value
 from tests.support.waiting import eventually
 
 LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
@@ -32,13 +32,13 @@ _UNDONE = "SELECT count(*) FROM outbox.job WHERE destination = 'shop' AND status
 _UNANSWERED = "SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
 
 
-async def slow(_: Arrival) -> web.StreamResponse:
+async def respond_slowly(_: Arrival) -> web.StreamResponse:
     """Accepts after a moment, so that many requests are out at once."""
     await asyncio.sleep(0.3)
     return web.Response(status=204)
 
 
-async def stopped(replica: Replica) -> int:
+async def stop_replica(replica: Replica) -> int:
     """Sends SIGTERM; the exit code, which must come within 30 s."""
     return await asyncio.wait_for(replica.stop(), 30)
 
@@ -83,7 +83,7 @@ class Jobs:
         Each duplicate needs an attempt without an answer that accounts for it.
         """
         jobs = {*await column(self.connection, "SELECT id FROM outbox.job WHERE destination = 'shop'")}
-        requests = oracle.seen(self.receiver.arrivals)
+        requests = oracle.from_arrivals(self.receiver.arrivals)
         assert oracle.lost(requests, jobs) == []
         assert {each.job for each in requests} <= jobs
         assert oracle.inversions(requests) == []

@@ -15,7 +15,7 @@ BOTH: tuple[Way, ...] = ("there", "back")
 
 
 @dataclass(frozen=True)
-class Wire:
+class NetworkLink:
     """TCP to `port` on `address`, in this process's network namespace. A fault lasts as long as its context."""
 
     address: str

@@ -9,7 +9,7 @@ import pytest
 
 from relay.local.sandbox import NOBODY, Sandbox
 from tests.stress.faults.namespace import run
-from tests.stress.faults.traffic import DATABASE_BACK_S, Traffic
+from tests.stress.faults.traffic import DATABASE_RECOVERY_S, Traffic
 from tests.support.databases import connected
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
@@ -38,7 +38,7 @@ async def test_nothing_is_lost_when_the_disk_of_the_jobs_is_full(disk: Path, tra
         fill(disk / "ballast")
         await traffic.says("database_away")
         (disk / "ballast").unlink()
-    report(await traffic.recovers(within_s=DATABASE_BACK_S))
+    report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
     report(await traffic.judged())
     await asyncio.to_thread(traffic.server.stop)
     run("umount", str(disk))
@@ -70,7 +70,7 @@ async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traf
     (disk / "ballast").unlink()
     await asyncio.to_thread(server.kill)
     await asyncio.to_thread(server.start)
-    report(await traffic.recovers(within_s=DATABASE_BACK_S))
+    report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
     report(await traffic.judged())
     await asyncio.to_thread(server.stop)
     run("umount", str(disk))

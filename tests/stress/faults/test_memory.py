@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.stress.faults.jobs import Jobs, slow, stopped
+from tests.stress.faults.jobs import Jobs, respond_slowly, stop_replica
 from tests.support.installation import Installation, Replica
+from tests.support.queries import value
 from tests.support.sink import Counter, listening
-from tests.support.table import value
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(180)]
@@ -44,14 +44,14 @@ async def kill_at_the_limit(replica: Replica) -> None:
 
 
 async def test_payloads_of_1_mib_stay_within_the_payload_budget(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     installation.configure(jobs.destinations, replica={"payload_budget_bytes": BUDGET_MIB * MIB})
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     replica = await installation.spawn()
     await jobs.all_done(replica)
     report(await jobs.recovers())
     assert replica.peak_mib() < LIMIT_MIB
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
@@ -74,7 +74,7 @@ async def test_1_mib_payloads_of_20_destinations_take_at_most_100_mib_beside_the
 
 
 async def test_the_default_budget_fits_a_container_of_128_mib(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     # A private mount shows the limit to the replica only, and changes no cgroup.
     limit = f"mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && echo {128 * MIB}"
@@ -108,7 +108,7 @@ async def test_a_claim_whose_result_does_not_fit_into_memory_costs_no_attempt(
 async def test_kills_at_the_memory_limit_cost_attempts_but_no_job(
     installation: Installation, jobs: Jobs, report
 ) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     for _ in range(KILLS):
         # The usual budget is 256 MiB, more than the limit leaves room for.
@@ -121,5 +121,5 @@ async def test_kills_at_the_memory_limit_cost_attempts_but_no_job(
     # The same limit is enough for one whose budget fits into it.
     assert replica.peak_mib() < LIMIT_MIB
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") <= KILLS + 1
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())

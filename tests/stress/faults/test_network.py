@@ -7,23 +7,23 @@ from contextlib import AbstractContextManager
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.stress.faults.traffic import DATABASE_BACK_S, LEASE_S, REPLICAS, Traffic, flowing
-from tests.stress.faults.wire import Wire
+from tests.stress.faults.network_link import NetworkLink
+from tests.stress.faults.traffic import DATABASE_RECOVERY_S, LEASE_S, REPLICAS, Traffic, start_traffic
+from tests.support.environment import MAJOR
 from tests.support.postgres import Postgres
+from tests.support.proxies.dropping import DroppingProxy as Commits
 from tests.support.proxies.dropping import Loss
-from tests.support.proxies.dropping import Proxy as Commits
-from tests.support.proxies.silencing import Proxy
-from tests.support.surroundings import MAJOR
+from tests.support.proxies.silencing import SilencingProxy
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
-Fault = Callable[[Wire], AbstractContextManager[None]]
+Fault = Callable[[NetworkLink], AbstractContextManager[None]]
 LONGER_THAN_A_LEASE_S = LEASE_S + 3
 FAULTS: list[tuple[str, float, Fault]] = [
-    ("dropped", 3.0, Wire.drops),
-    ("partition_longer_than_a_lease", LONGER_THAN_A_LEASE_S, Wire.drops),
+    ("dropped", 3.0, NetworkLink.drops),
+    ("partition_longer_than_a_lease", LONGER_THAN_A_LEASE_S, NetworkLink.drops),
     ("answers_dropped", LONGER_THAN_A_LEASE_S, lambda wire: wire.drops(ways=("back",))),
-    ("reset", 3.0, Wire.resets),
+    ("reset", 3.0, NetworkLink.resets),
     ("loss_of_30_percent", 8.0, lambda wire: wire.drops(share=0.3)),
     ("slow_link", 8.0, lambda wire: wire.slow("512kbit")),
 ]
@@ -59,24 +59,24 @@ async def survives(
 async def test_nothing_is_lost_between_the_relay_and_postgresql(
     lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
-    await survives(fault(Wire("127.0.0.2", traffic.server.port)), lasts_s, traffic, report, DATABASE_BACK_S)
+    await survives(fault(NetworkLink("127.0.0.2", traffic.server.port)), lasts_s, traffic, report, DATABASE_RECOVERY_S)
 
 
 @faults(short="reset")
 async def test_nothing_is_lost_between_the_relay_and_its_receivers(
     lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
-    wire = Wire("127.0.0.1", traffic.receiver.port)
+    wire = NetworkLink("127.0.0.1", traffic.receiver.port)
     await survives(fault(wire), lasts_s, traffic, report, RECEIVER_BACK_S, closes_lost=True)
 
 
 async def test_nothing_is_lost_when_database_connections_go_silent(sandbox: Sandbox, server: Postgres, report) -> None:
     dsn = server.create_database("faults")
-    async with Proxy(server.port) as proxy, flowing(sandbox, server, dsn, port=proxy.port) as traffic:
+    async with SilencingProxy(server.port) as proxy, start_traffic(sandbox, server, dsn, port=proxy.port) as traffic:
         await traffic.flows()
         proxy.silence()
         assert proxy.silenced >= len(REPLICAS)
-        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         if MAJOR in BEFORE_TRANSACTION_TIMEOUT:
             # The rows that a silent session has locked stay locked until its connection is closed.
             proxy.cut()
@@ -85,7 +85,7 @@ async def test_nothing_is_lost_when_database_connections_go_silent(sandbox: Sand
 
 async def test_nothing_is_lost_when_receiver_connections_go_silent(sandbox: Sandbox, server: Postgres, report) -> None:
     dsn = server.create_database("faults")
-    async with Proxy(to=0) as proxy, flowing(sandbox, server, dsn, receivers=proxy) as traffic:
+    async with SilencingProxy(to=0) as proxy, start_traffic(sandbox, server, dsn, receivers=proxy) as traffic:
         for _ in range(5):
             await traffic.flows(20)
             proxy.silence()
@@ -101,11 +101,11 @@ async def test_nothing_is_lost_when_connections_break_at_commits(
     lost: Loss, sandbox: Sandbox, server: Postgres, report
 ) -> None:
     dsn = server.create_database("faults")
-    async with Commits(server.port) as proxy, flowing(sandbox, server, dsn, port=proxy.port) as traffic:
+    async with Commits(server.port) as proxy, start_traffic(sandbox, server, dsn, port=proxy.port) as traffic:
         for _ in range(30):
             await traffic.flows(10)
             proxy.lose = lost
         proxy.lose = None
         assert proxy.lost >= 20
-        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         report(await traffic.judged())

@@ -11,7 +11,7 @@ import pytest
 from psycopg import AsyncConnection
 
 from tests.stress.chaos import crash, outages
-from tests.stress.faults.traffic import DATABASE_BACK_S, LEASE_S, PATIENCE_S, Traffic
+from tests.stress.faults.traffic import DATABASE_RECOVERY_S, LEASE_S, TIMEOUT_S, Traffic
 from tests.support.databases import connected
 from tests.support.waiting import eventually
 
@@ -37,7 +37,7 @@ async def backend_killed(traffic: Traffic) -> None:
         os.kill(pid, signal.SIGKILL)
         with contextlib.suppress(psycopg.OperationalError):
             await connection.execute(b"SELECT pg_sleep(60)")
-    await eventually(lambda: answers(traffic), "the database", within_s=PATIENCE_S, every_s=0.1)
+    await eventually(lambda: answers(traffic), "the database", within_s=TIMEOUT_S, every_s=0.1)
 
 
 async def answers(traffic: Traffic) -> bool:
@@ -114,5 +114,5 @@ LONG = [backend_killed, vacuumed_full, reindexed, locked_for_five_seconds, dumpe
 async def test_nothing_is_lost_when_postgresql_is(trouble: Trouble, traffic: Traffic, report) -> None:
     await traffic.flows()
     await trouble(traffic)
-    report(await traffic.recovers(within_s=DATABASE_BACK_S))
+    report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
     report(await traffic.judged())

@@ -16,10 +16,10 @@ import pytest
 from aiohttp import web
 
 from relay.local.sandbox import Sandbox
-from tests.stress.faults.jobs import LEASE_S, Jobs, slow, stopped
+from tests.stress.faults.jobs import LEASE_S, Jobs, respond_slowly, stop_replica
 from tests.support.installation import Installation
+from tests.support.queries import column, value
 from tests.support.receiver import Arrival, accept
-from tests.support.table import column, value
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(180)]
@@ -33,13 +33,13 @@ _BLOCKS = f"import signal, time; signal.signal(signal.SIGUSR1, lambda *_: time.s
 
 
 async def test_no_attempt_fails_for_lack_of_descriptors(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     await jobs.insert(200)
     replica = await installation.spawn(shell="ulimit -n 48; exec")  # noqa: S604 - our own command
     await jobs.all_done(replica)
     assert await column(jobs.connection, _NOT_SENT) == []
     report(await jobs.recovers())
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
@@ -56,7 +56,7 @@ def few_ports() -> Iterator[None]:
 
 
 async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     replica = await installation.spawn()
     await jobs.recovers(within_s=60)
     with few_ports():
@@ -65,21 +65,21 @@ async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installati
         report(await jobs.recovers())
     assert await column(jobs.connection, _NOT_SENT) == []
     assert installation.log.count('"resources_exhausted", "resource": "local ports"') == 1
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
 async def test_a_process_stopped_for_longer_than_a_lease_loses_nothing(
     installation: Installation, jobs: Jobs, report
 ) -> None:
-    jobs.receiver.answer = slow
+    jobs.receiver.answer = respond_slowly
     await jobs.insert(300)
     replica = await installation.spawn()
     await jobs.receiver.wait_for(50)
     await replica.freeze(LEASE_S + 2)
     report(await jobs.recovers())
     await jobs.all_done(replica)
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
@@ -110,7 +110,7 @@ async def test_another_replica_delivers_the_jobs_of_a_blocked_one(
     unblocked.set()
     await eventually(lambda: installation.logged("lease_lost"), "a lost lease", within_s=30)
     await jobs.recovers()
-    assert [await stopped(each) for each in (blocked, other)] == [0, 0]
+    assert [await stop_replica(each) for each in (blocked, other)] == [0, 0]
     report(await jobs.judged())
 
 
@@ -134,7 +134,7 @@ async def test_a_hanging_resolver_delays_only_the_names_it_serves(
     faults = await column(jobs.connection, "SELECT DISTINCT error_class FROM outbox.attempt")
     assert {*faults} <= {"connect", "deadline", "dns"}
     assert await value(jobs.connection, "SELECT count(*) FROM outbox.job WHERE status = 'dead'") == 0
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
@@ -166,7 +166,7 @@ async def test_a_clock_that_jumps_a_day_changes_nothing(
     assert all(abs(int(each.headers["webhook-timestamp"]) - time.time()) < 300 for each in jobs.receiver.answered)
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
     assert len(jobs.receiver.answered) == 201
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     report(await jobs.judged())
 
 
@@ -187,7 +187,7 @@ async def test_a_log_that_cannot_be_written_holds_up_no_delivery(
     await jobs.insert(100)
     await jobs.all_done(replica)
     report(await jobs.recovers())
-    assert await stopped(replica) == 0
+    assert await stop_replica(replica) == 0
     assert '"event"' not in installation.log
     report(await jobs.judged())
 
@@ -221,6 +221,6 @@ async def test_a_collector_in_trouble_holds_up_no_delivery_and_no_end(
             listener.accept()[0].close()  # it was asked
         else:
             await eventually(lambda: replica.logged("traces_not_exported"), "a complaint", within_s=30)
-        assert await stopped(replica) == 0
+        assert await stop_replica(replica) == 0
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
     report(await jobs.judged())

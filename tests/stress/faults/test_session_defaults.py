@@ -8,10 +8,10 @@ from psycopg import AsyncConnection
 from relay.database.schema.migrate import migrate
 from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
-from tests.stress.faults.traffic import DATABASE_BACK_S, Traffic, flowing
+from tests.stress.faults.traffic import DATABASE_RECOVERY_S, Traffic, start_traffic
 from tests.support.databases import connected
-from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import ONLY_STANDARD_STRINGS
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
@@ -38,12 +38,12 @@ OLD_STRINGS = {"standard_conforming_strings": "off", "escape_string_warning": "o
 async def test_everything_works_with_hostile_defaults_of_the_role(sandbox: Sandbox, server: Postgres, report) -> None:
     async with connected(server.dsn()) as connection:
         defaults = HOSTILE | (OLD_STRINGS if connection.info.server_version < ONLY_STANDARD_STRINGS else {})
-    async with flowing(sandbox, server, server.create_database("faults"), defaults=defaults) as traffic:
+    async with start_traffic(sandbox, server, server.create_database("faults"), defaults=defaults) as traffic:
         await traffic.flows(300)
         await locked_for_a_second(traffic)
         # By the role's own limits, each statement that met the lock would have failed for want of time.
         assert traffic.installation.logged("database_away") == []
-        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         report(await traffic.judged())
 
 
@@ -56,9 +56,9 @@ async def locked_for_a_second(traffic: Traffic) -> None:
 
 @pytest.mark.long
 async def test_everything_works_in_a_database_in_latin1(sandbox: Sandbox, server: Postgres, report) -> None:
-    async with flowing(sandbox, server, await encoded(server, "LATIN1")) as traffic:
+    async with start_traffic(sandbox, server, await encoded(server, "LATIN1")) as traffic:
         await traffic.flows(300)
-        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         report(await traffic.judged())
 
 

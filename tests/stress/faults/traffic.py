@@ -12,26 +12,26 @@ from psycopg.conninfo import make_conninfo
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import oracle
-from tests.stress.chaos.answers import Answers
-from tests.stress.chaos.drain import drained
-from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
-from tests.stress.chaos.settings import NOISY, RETRY
+from tests.stress.chaos.drain import wait_until_drained
+from tests.stress.chaos.producers import LOCKED_ENTITIES, UNLOCKED_ENTITIES, Producer
+from tests.stress.chaos.responder import Responder
+from tests.stress.chaos.settings import FLAKY_DESTINATIONS, RETRY
 from tests.support.configuration import Groups
 from tests.support.databases import connected, run
-from tests.support.history import RECORD
+from tests.support.history import INSTALL_HISTORY
 from tests.support.installation import SECRET, Installation
 from tests.support.postgres import Postgres
-from tests.support.proxies.silencing import Proxy
+from tests.support.proxies.silencing import SilencingProxy
 from tests.support.receiver import Receiver
 from tests.support.waiting import eventually
 
 REPLICAS = ["replica-a", "replica-b"]
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 DEADLINE_S, LEASE_S = 0.5, 6.0
 STATEMENT_S = 4.0
 # A statement without an answer is given up 2 s after its limit, and once more after 10 s in which it was asked to stop.
 # Then loops look again every 5 s, with jitter upward of a half, and wait up to 2 s for a connection.
-DATABASE_BACK_S = STATEMENT_S + 2.0 + 10.0 + 7.5 + 2.0
+DATABASE_RECOVERY_S = STATEMENT_S + 2.0 + 10.0 + 7.5 + 2.0
 # The times are short, so that much happens during a fault.
 _SETTINGS: Groups = {
     "database": {"connect_timeout_s": 2, "statement_timeout_s": STATEMENT_S},
@@ -53,18 +53,18 @@ class Traffic:
     server: Postgres
     installation: Installation
     receiver: Receiver
-    answers: Answers
+    answers: Responder
     producers: list[Producer]
     probes: int = 0
 
     async def flows(self, number: int = 100) -> None:
         """Returns when so many more requests have arrived."""
         wanted = len(self.answers.arrivals) + number
-        await eventually(lambda: len(self.answers.arrivals) >= wanted, "more requests", within_s=PATIENCE_S)
+        await eventually(lambda: len(self.answers.arrivals) >= wanted, "more requests", within_s=TIMEOUT_S)
 
     async def says(self, event: str) -> None:
         """Returns when a replica has logged this event."""
-        await eventually(lambda: self.installation.logged(event), event, within_s=PATIENCE_S)
+        await eventually(lambda: self.installation.logged(event), event, within_s=TIMEOUT_S)
 
     async def recovers(self, within_s: float) -> str:
         """Inserts a job, which both destinations must accept within so many seconds. Returns a line for the report."""
@@ -72,7 +72,9 @@ class Traffic:
         since_s, key = time.monotonic(), f"probe-{self.probes}"
 
         def is_delivered() -> bool:
-            return {a.destination for a in self.answers.arrivals if a.key == key and a.status == 204} == set(NOISY)
+            return {a.destination for a in self.answers.arrivals if a.key == key and a.status == 204} == set(
+                FLAKY_DESTINATIONS
+            )
 
         await run(self.dsn, _PROBE, key, key)
         await eventually(is_delivered, "a new job to arrive", within_s=round(since_s + within_s - time.monotonic(), 2))
@@ -87,14 +89,14 @@ class Traffic:
         for producer in self.producers:
             producer.stopping = True
         self.answers.calm = True
-        await drained(self.dsn, redrives=True)
+        await wait_until_drained(self.dsn, redrives=True)
         unanswered = await run(self.dsn, _UNANSWERED)
         if closes_lost:
             self._close_given_up(unanswered)
         healed = len(self.installation.logged("lane_healed"))
-        verdict = oracle.Verdict(seed=0, healed=healed, in_flight_at_kills=len(unanswered))
+        verdict = oracle.RunResult(seed=0, healed=healed, in_flight_at_kills=len(unanswered))
         async with connected(self.dsn) as connection:
-            await oracle.judge(connection, self.answers.arrivals, verdict)
+            await oracle.check(connection, self.answers.arrivals, verdict)
         assert not verdict.faults, "\n".join(verdict.faults[:20])
         said = [line for line in self.installation.log.splitlines() if any(text in line for text in _NEVER_LOGGED)]
         assert not said, "\n".join(said)
@@ -115,14 +117,14 @@ class Traffic:
 
 
 @asynccontextmanager
-async def flowing(
+async def start_traffic(
     sandbox: Sandbox,
     server: Postgres,
     dsn: str,
     *,
     host: str = "127.0.0.1",
     port: int | None = None,
-    receivers: Proxy | None = None,
+    receivers: SilencingProxy | None = None,
     defaults: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Traffic]:
     """Yields the traffic of the empty database at `dsn`.
@@ -133,7 +135,7 @@ async def flowing(
     await _prepare(dsn, defaults or {})
     of_relay = make_conninfo(dsn, user="relay_faults", host=host, port=port or server.port)
     installation = Installation(sandbox, sandbox.path, of_relay, fresh=True)
-    answers = Answers(seed=1, hang_s=2 * DEADLINE_S)
+    answers = Responder(seed=1, hang_s=2 * DEADLINE_S)
     producers = [Producer(dsn, f"{n}") for n in range(2)]
     async with Receiver(answers, cancels=True) as receiver, asyncio.TaskGroup() as group:
         if receivers is not None:
@@ -146,25 +148,28 @@ async def flowing(
         finally:
             for producer in producers:
                 producer.stopping = True
-            print(installation.last_words())  # pytest shows it for a failed test
+            print(installation.log_tails())  # pytest shows it for a failed test
             await installation.kill_all()
 
 
 async def _prepare(dsn: str, defaults: Mapping[str, str]) -> None:
     await migrate(dsn)
     async with connected(dsn) as connection:
-        await connection.execute(RECORD)
+        await connection.execute(INSTALL_HISTORY)
         await connection.execute(b"CREATE ROLE relay_faults LOGIN IN ROLE outbox_relay")
         for name, value in defaults.items():
             await connection.execute(f"ALTER ROLE relay_faults SET {name} = '{value}'".encode())
-        await connection.execute(b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", [LOCKED + LOOSE])
+        await connection.execute(
+            b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", [LOCKED_ENTITIES + UNLOCKED_ENTITIES]
+        )
 
 
 async def _start(installation: Installation, port: int) -> None:
     destinations = {
-        name: {"url": f"http://127.0.0.1:{port}/{name}", "topics": ["event"], "on_dead": name} for name in NOISY
+        name: {"url": f"http://127.0.0.1:{port}/{name}", "topics": ["event"], "on_dead": name}
+        for name in FLAKY_DESTINATIONS
     }
-    installation.usual, installation.groups = {}, _SETTINGS
+    installation.base_settings, installation.groups = {}, _SETTINGS
     installation.configure(destinations)
     await installation.succeed("sync")
     for name in REPLICAS:

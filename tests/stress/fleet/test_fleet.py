@@ -14,13 +14,13 @@ import pytest
 from aiohttp import web
 
 from relay.model.fleet import HEARTBEAT_S, HEARTBEAT_TTL_S
-from tests.stress.fleet.figures import in_flight, ratio, worst_window
+from tests.stress.fleet.stats import max_in_window, peak_in_flight, rate_ratio
 from tests.support import oracle
-from tests.support.databases import connected, copy_of
+from tests.support.databases import connected, temporary_database
 from tests.support.installation import Installation, Replica
+from tests.support.queries import rows, until
 from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.scenario import Length
-from tests.support.table import rows, until
 
 pytestmark = pytest.mark.timed
 
@@ -121,7 +121,7 @@ async def scale(installation: Installation, length: Length) -> tuple[Replica, Ph
 @pytest.fixture(scope="module")
 async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     async with (
-        copy_of(postgres, template, "fleet") as dsn,
+        temporary_database(postgres, template, "fleet") as dsn,
         connected(dsn) as connection,
         Receiver(answer) as receiver,
         Installation(sandbox, tmp_path_factory.mktemp("fleet"), dsn, fresh=True) as installation,
@@ -140,14 +140,14 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
 
 
 def test_no_ten_seconds_exceed_the_total_rate_by_more_than_a_tenth(seen, report):
-    worst = worst_window([each.started for each in seen.limited("rated")], 10.0) / (10 * RATE_PER_S)
+    worst = max_in_window([each.started for each in seen.limited("rated")], 10.0) / (10 * RATE_PER_S)
     report(f"the fullest 10 s had {worst:.3f} of the limit")
     assert worst <= 1.1
 
 
 def test_a_stable_fleet_uses_nine_tenths_of_the_total_rate(seen, report):
     starts_s = [each.started for each in seen.limited("rated")]
-    least = min(ratio(starts_s, phase, RATE_PER_S) for phase in seen.phases.stable_s)
+    least = min(rate_ratio(starts_s, phase, RATE_PER_S) for phase in seen.phases.stable_s)
     report(f"the emptiest stable phase had {least:.3f} of the limit")
     assert least >= 0.9
 
@@ -155,12 +155,12 @@ def test_a_stable_fleet_uses_nine_tenths_of_the_total_rate(seen, report):
 @pytest.mark.parametrize("destination", ["narrow", "serial"])
 def test_no_more_requests_are_open_than_the_total_allows(destination, seen, report):
     counted = [each for each in seen.limited(destination) if not seen.is_late(each)]
-    most = in_flight(counted)
+    most = peak_in_flight(counted)
     report(f"at most {most} of {len(counted)} requests were open")
     assert 0 < most <= DESTINATIONS[destination]["max_in_flight_total"]
 
 
 def test_every_job_arrives_in_the_order_of_its_entity(seen):
-    requests = oracle.seen(seen.arrivals)
+    requests = oracle.from_arrivals(seen.arrivals)
     excused = {each for each in oracle.duplicates(requests) if seen.is_late(each.source)}
-    assert oracle.faults((each for each in requests if each not in excused), seen.committed) == []
+    assert oracle.find_violations((each for each in requests if each not in excused), seen.committed) == []

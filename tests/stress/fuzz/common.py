@@ -16,18 +16,18 @@ class Fuzz(Protocol):
         """Gives a function with `@given` its `share` of all cases. One drawn value makes `each` cases."""
 
 
-SEEN: Counter[str] = Counter()
+OUTCOME_COUNTS: Counter[str] = Counter()
 # Stands for every secret; no error, no log and no page may show it.
 SECRET = "hunter2-0123456789-0123456789"
 
 
-def came_to(what: str) -> None:
+def count_outcome(what: str) -> None:
     """Counts a case."""
-    SEEN[what] += 1
+    OUTCOME_COUNTS[what] += 1
 
 
 @contextmanager
-def own_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
+def private_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
     """A loop that a synchronous check can run, and a stack that is closed in it. The session's loop stays current."""
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
         stack = AsyncExitStack()
@@ -39,7 +39,7 @@ def own_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
 
 # Each has broken some program: controls, text of other directions, half characters, what SQL, HTML, shells, YAML,
 # paths and headers take for their own, and numbers beyond every type.
-NASTY = [
+NASTY_STRINGS = [
     "", " ", "\0", "a\0b", "\r\n", "a\r\nX-Injected: 1", "\n", "\x1b[2J", "\x7f", "\x85", "\u2028", "\u202e", "\ufeff",
     "\ud800", "\udcff", "é", "ß", "İ", "👩🏽‍🚀", "𝔘", "\U0010ffff", "a" * 300, "é" * 300, "%", "%s", "%(x)s", "%00",
     "%%", "{}", "{other}", "{0.__class__}", "${PATH}", "$(id)", "`id`", "; rm -rf /", "'", '"', "''", "' OR 1=1 --",
@@ -51,4 +51,4 @@ NASTY = [
 ]  # fmt: skip
 
 # Texts as PostgreSQL and files can have them, and those that they cannot.
-texts = st.one_of(st.sampled_from(NASTY), st.text(max_size=40), st.text("abcXYZ019._-/: \t", max_size=20))
+texts = st.one_of(st.sampled_from(NASTY_STRINGS), st.text(max_size=40), st.text("abcXYZ019._-/: \t", max_size=20))

@@ -7,7 +7,7 @@ import hypothesis
 import pytest
 from hypothesis import HealthCheck, Phase
 
-from tests.stress.fuzz.case import SEEN, Fuzz
+from tests.stress.fuzz.common import OUTCOME_COUNTS, Fuzz
 from tests.support.scenario import Length
 
 
@@ -23,10 +23,12 @@ def fuzz(length: Length, seed: int, report: Callable[[object], None]) -> Fuzz:
             suppress_health_check=list(HealthCheck),
             report_multiple_bugs=False,
         )
-        SEEN.clear()
+        OUTCOME_COUNTS.clear()
         try:
             limits(hypothesis.seed(seed)(check))()
         finally:
-            report(f"{SEEN.total()} cases: {', '.join(f'{count} {what}' for what, count in sorted(SEEN.items()))}")
+            report(
+                f"{OUTCOME_COUNTS.total()} cases: {', '.join(f'{count} {what}' for what, count in sorted(OUTCOME_COUNTS.items()))}"
+            )
 
     return run

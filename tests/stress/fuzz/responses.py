@@ -56,7 +56,7 @@ def answer(draw: st.DrawFn) -> bytes:
 
 
 @st.composite
-def noise(draw: st.DrawFn) -> bytes:
+def fuzzed_responses(draw: st.DrawFn) -> bytes:
     """Answers in a row, with some bytes of them changed."""
     text = b"".join(draw(st.lists(answer(), min_size=1, max_size=3)))
     text = b"HTTP/1.1 102 X\r\nX: y\r\n\r\n" * draw(st.sampled_from([0] * 20 + [1, 16, 17, 3000])) + text
@@ -66,7 +66,7 @@ def noise(draw: st.DrawFn) -> bytes:
     return text
 
 
-def pieces(text: bytes, cuts: int) -> list[bytes]:
+def split_randomly(text: bytes, cuts: int) -> list[bytes]:
     """The text cut at places that `cuts` decides: up to 8 of them."""
     dice = random.Random(cuts)
     places = sorted(dice.randrange(len(text) + 1) for _ in range(cuts % 9))

@@ -15,10 +15,10 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints.catalog import sync_catalog
 from relay.web.admin.openapi import document
-from tests.stress.fuzz.case import Fuzz, came_to, own_loop, texts
+from tests.stress.fuzz.common import Fuzz, count_outcome, private_loop, texts
 from tests.support.databases import connected
 from tests.support.endpoints.policy import policy
-from tests.support.endpoints.rows import URL, added
+from tests.support.endpoints.rows import URL, create_endpoint
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.seed import seed
 
@@ -87,7 +87,7 @@ _places = st.one_of(_numbers.map(str), st.sampled_from(["billing", "search", "no
 
 
 def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
-    with own_loop() as (runner, stack):
+    with private_loop() as (runner, stack):
         runner.run(migrate(new_database, endpoints=True))
         endpoint = runner.run(_endpoint_of_acme(new_database))
         program, browser, token = runner.run(_clients(stack, new_database))
@@ -110,7 +110,7 @@ def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
                 content = urlencode({**asked, "ids": place, "form_token": token}, errors="replace").encode()
             request = client.build_request(method, f"{path}?{query}", content=content, headers=headers)  # type: ignore[arg-type]
             answer = runner.run(client.send(request))
-            came_to(f"answered {answer.status_code // 100}xx")
+            count_outcome(f"answered {answer.status_code // 100}xx")
             _well(answer)
 
         fuzz(check, share=0.02)
@@ -119,7 +119,7 @@ def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
 async def _endpoint_of_acme(dsn: str) -> str:
     async with Database(dsn, name="fuzz") as database:
         await sync_catalog(database, _POLICY, generation=0, actor="fuzz")
-        return await added(TenantScope(database, _POLICY, "acme", "fuzz"))
+        return await create_endpoint(TenantScope(database, _POLICY, "acme", "fuzz"))
 
 
 async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
@@ -127,7 +127,7 @@ async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, 
     found = await stack.enter_async_context(site(dsn, endpoints=_POLICY))
     async with connected(dsn) as connection:
         await seed(connection)
-    program = await stack.enter_async_context(found.program(TOKENS["admin"]))
+    program = await stack.enter_async_context(found.api_client(TOKENS["admin"]))
     browser = await stack.enter_async_context(found.browser())
     await log_in(browser, TOKENS["admin"], name="Ada")
     return program, browser, form_token(await browser.get("/admin/"))

@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.cli.main import main
-from tests.stress.fuzz.case import SECRET, Fuzz, came_to, texts
+from tests.stress.fuzz.common import SECRET, Fuzz, count_outcome, texts
 from tests.support.configuration import write
 
 # They do not end by themselves.
@@ -77,7 +77,7 @@ def test_a_command_line_ends_in_a_sentence_and_a_documented_code(
     @given(_line(), _environment)
     def check(words: list[str], environment: Mapping[str, str]) -> None:
         done = runner.invoke(main, words, env={**usual, **environment})
-        came_to(f"code {done.exit_code}")
+        count_outcome(f"code {done.exit_code}")
         assert done.exception is None or isinstance(done.exception, SystemExit), done.exc_info
         assert 0 <= done.exit_code <= 5
         assert SECRET not in done.output

@@ -19,7 +19,7 @@ from relay.http.connections import dial
 from relay.model.delivery import Job
 from relay.rules.access import egress
 from relay.rules.requests.headers import build_headers
-from tests.stress.fuzz.case import NASTY, SECRET, Fuzz, came_to, texts
+from tests.stress.fuzz.common import NASTY_STRINGS, SECRET, Fuzz, count_outcome, texts
 from tests.support.repository import ROOT
 
 _EXAMPLE = (ROOT / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
@@ -37,7 +37,7 @@ _PLACE = re.compile(r"(/\S+/relay\.yaml(:\d+)?|RELAY_\w*|configuration)(: .+)")
 _numbers = st.one_of(st.sampled_from([0, -1, 1, 0.5, 1e400, -1e400, 10**30, float("nan")]), st.integers(), st.floats())
 _reference = st.one_of(
     st.sampled_from([{"env": "S"}, {"env": "H"}, {"env": "NOPE"}, {"file": "/etc/hostname"}, {"file": "/dev/zero"}]),
-    st.fixed_dictionaries({"env": texts}), st.fixed_dictionaries({"file": st.sampled_from(NASTY)}),
+    st.fixed_dictionaries({"env": texts}), st.fixed_dictionaries({"file": st.sampled_from(NASTY_STRINGS)}),
 )  # fmt: skip
 _scalar = st.one_of(st.none(), st.booleans(), _numbers, texts, _reference)
 _any = st.recursive(
@@ -145,10 +145,10 @@ def test_a_configuration_works_or_is_refused_with_its_place(fuzz: Fuzz, tmp_path
             try:
                 _use(load(file, {**_ENVIRONMENT, **environment}))
             except ConfigError as error:
-                came_to("refused")
+                count_outcome("refused")
                 _explained(str(error))
             else:
-                came_to("loaded")
+                count_outcome("loaded")
         assert not printed, "a library printed a warning, which may quote a line"
 
     fuzz(check, share=0.05)

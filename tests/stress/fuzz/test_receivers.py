@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
-from tests.stress.fuzz.case import Fuzz, came_to, own_loop
-from tests.stress.fuzz.noise import noise, pieces
-from tests.support.receiver import Connection, receiving
+from tests.stress.fuzz.common import Fuzz, count_outcome, private_loop
+from tests.stress.fuzz.responses import fuzzed_responses, split_randomly
+from tests.support.receiver import Connection, raw_receiver
 
 End = Literal["close", "reset", "stay"]
 _BODY = b'{"order": 42}'
@@ -57,9 +57,9 @@ class Player:
 
 def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
     # All cases share the sender, with its kept connections.
-    with own_loop() as (runner, stack):
+    with private_loop() as (runner, stack):
         player, names = Player(), itertools.count()
-        receiver = runner.run(stack.enter_async_context(receiving(player.serve)))
+        receiver = runner.run(stack.enter_async_context(raw_receiver(player.serve)))
         sender = runner.run(stack.enter_async_context(Sender()))
         origin = receiver.url("")
 
@@ -70,7 +70,7 @@ def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
             result = await sender.send(noisy, [], _BODY)
             assert isinstance(result, Response | RequestError)
             assert isinstance(result, Response) or result.error_class is not ErrorClass.INTERNAL
-            came_to("answers" if isinstance(result, Response) else f"{result.error_class} faults")
+            count_outcome("answers" if isinstance(result, Response) else f"{result.error_class} faults")
             await player.played.wait()
             # What is under way arrives: the loop looks at its sockets once a turn.
             for _ in range(3):
@@ -83,8 +83,8 @@ def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
             # A long run must not keep every connection.
             receiver.connections = [each for each in receiver.connections if not each.writer.is_closing()]
 
-        @given(noise(), st.integers(0, 8), st.sampled_from(["close", "close", "close", "reset", "stay"]))
+        @given(fuzzed_responses(), st.integers(0, 8), st.sampled_from(["close", "close", "close", "reset", "stay"]))
         def check(text: bytes, cuts: int, end: End) -> None:
-            runner.run(case(pieces(text, cuts), end))
+            runner.run(case(split_randomly(text, cuts), end))
 
         fuzz(check, share=0.03)

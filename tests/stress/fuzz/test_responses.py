@@ -14,8 +14,8 @@ from relay.http.connections.response_parser import (
 )
 from relay.model.delivery import ErrorClass, Job, RequestError, RequestResult, Response
 from relay.model.destination import Destination
-from tests.stress.fuzz.case import Fuzz, came_to
-from tests.stress.fuzz.noise import noise, pieces
+from tests.stress.fuzz.common import Fuzz, count_outcome
+from tests.stress.fuzz.responses import fuzzed_responses, split_randomly
 
 # In how many ways each text is cut; a parser that stops in the middle is another one at each place.
 WAYS = 24
@@ -42,7 +42,7 @@ def _bounded(answer: Response, text: bytes) -> None:
 
 
 def test_the_same_bytes_are_the_same_answer_in_any_pieces(fuzz: Fuzz) -> None:
-    @given(noise(), st.lists(st.integers(1, 2**32), min_size=WAYS - 1, max_size=WAYS - 1))
+    @given(fuzzed_responses(), st.lists(st.integers(1, 2**32), min_size=WAYS - 1, max_size=WAYS - 1))
     def check(text: bytes, cuts: list[int]) -> None:
         assert len({_judge(text, each) for each in (0, *cuts)}) == 1
 
@@ -50,8 +50,8 @@ def test_the_same_bytes_are_the_same_answer_in_any_pieces(fuzz: Fuzz) -> None:
 
 
 def _judge(text: bytes, cuts: int) -> int | None:
-    result = _read(ResponseReader(), pieces(text, cuts))
-    came_to("unfinished" if result is None else "answers" if isinstance(result, Response) else "faults")
+    result = _read(ResponseReader(), split_randomly(text, cuts))
+    count_outcome("unfinished" if result is None else "answers" if isinstance(result, Response) else "faults")
     if result is None:
         return None
     if isinstance(result, Response):

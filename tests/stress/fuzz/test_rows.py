@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from psycopg import errors, sql
 from psycopg.types.json import Jsonb
 
-from tests.stress.fuzz.case import NASTY, Fuzz, came_to, texts
+from tests.stress.fuzz.common import NASTY_STRINGS, Fuzz, count_outcome, texts
 from tests.support.installation import Installation
-from tests.support.raw_requests import Request, Wire, differences, sequence
+from tests.support.queries import Connection, value
+from tests.support.raw_requests import RawRecorder, Request, differences, sequence
 from tests.support.sink import listening
-from tests.support.table import Connection, value
 from tests.support.waiting import eventually
 
 MIB = 1_048_576
@@ -74,7 +74,9 @@ _content = st.one_of(
 )
 _columns = st.builds(
     lambda first, content, more: {**first, **content, **more},
-    st.fixed_dictionaries({"topic": _topics, "destination": st.sampled_from(["fuzz"] * 30 + [None] * 3 + NASTY[:9])}),
+    st.fixed_dictionaries(
+        {"topic": _topics, "destination": st.sampled_from(["fuzz"] * 30 + [None] * 3 + NASTY_STRINGS[:9])}
+    ),
     _content,
     st.fixed_dictionaries({}, optional=_OPTIONAL),
 )
@@ -112,25 +114,25 @@ def _insert(producer: psycopg.Connection[Any], columns: dict[str, Any], let_in: 
         named = refused.diag.constraint_name or ""
         if not named.startswith("job_"):
             raise
-        came_to("refused by name")
+        count_outcome("refused by name")
     except _BY_TYPE:
-        came_to("refused by type")
+        count_outcome("refused by type")
     except (psycopg.DataError, UnicodeEncodeError) as error:  # NUL, half a character: the driver's own
         if getattr(error, "sqlstate", None):
             raise
-        came_to("refused by the driver")
+        count_outcome("refused by the driver")
     else:
         assert row is not None
-        came_to("let in")
+        count_outcome("let in")
         if columns["destination"] in ("fuzz", None):
             let_in[row[0]] = columns
 
 
 async def _deliver(installation: Installation, jobs: Collection[int]) -> list[Request]:
-    wire = Wire()
+    wire = RawRecorder()
     async with listening(wire.take) as port:
         fuzzed = {"url": f"http://127.0.0.1:{port}/", "topics": ["*"], "secrets": [], "signed": False}
-        installation.usual = {}
+        installation.base_settings = {}
         installation.configure({"fuzz": fuzzed})
         replica = await installation.start()
 

@@ -14,7 +14,7 @@ from relay.rules.outcomes.classify import classify, parse_retry_after, requested
 from relay.rules.requests.headers import header_error, valid_traceparent, valid_tracestate
 from relay.rules.requests.signing import secret_bytes
 from relay.text.times import parse_time
-from tests.stress.fuzz.case import Fuzz, came_to, texts
+from tests.stress.fuzz.common import Fuzz, count_outcome, texts
 
 _DIGITS = st.from_regex(r"[0-9]{1,12}", fullmatch=True)
 _DATES = st.from_regex(
@@ -98,7 +98,7 @@ def test_each_rule_gives_a_value_or_its_own_error(fuzz: Fuzz) -> None:
         half = len(text) // 2
         for each in (text, text + text, text[:half], text[half:]):
             for name, rule in RULES.items():
-                came_to(name)
+                count_outcome(name)
                 rule(each, now_epoch_s)
 
     fuzz(check, share=0.44, each=4 * len(RULES))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.stress.days.alerts import Alert
-from tests.stress.days.causes import FAILING, OLD, Cause, cause_of, missed, stall
-from tests.stress.days.script import DAY, HOUR, MINUTE
+from tests.stress.accelerated_soak.alerts import Alert
+from tests.stress.accelerated_soak.causes import FAILING, OLD, Cause, find_cause, find_missing_alerts, stall_cause
+from tests.stress.accelerated_soak.script import DAY, HOUR, MINUTE
 
 OUTAGE = Cause("an outage", "shop", HOUR, 5 * HOUR, {FAILING: 20})
 ALERT = Alert(HOUR + 6 * MINUTE, 5 * HOUR + MINUTE, FAILING, "shop", "critical")
@@ -12,22 +12,22 @@ BROKEN = [ALERT._replace(until_s=2 * HOUR), ALERT._replace(from_s=2 * HOUR + 6 *
 
 
 def test_an_alert_that_lasts_as_long_as_its_cause_passes() -> None:
-    assert (cause_of(ALERT, [OUTAGE]), list(missed([ALERT], [OUTAGE], DAY))) == (OUTAGE, [])
+    assert (find_cause(ALERT, [OUTAGE]), list(find_missing_alerts([ALERT], [OUTAGE], DAY))) == (OUTAGE, [])
 
 
 @pytest.mark.parametrize("change", [{"from_s": 0}, {"until_s": 6 * HOUR}, {"name": OLD}, {"destination": "crm"}])
 def test_any_other_alert_has_no_cause(change: dict[str, object]) -> None:
-    assert cause_of(ALERT._replace(**change), [OUTAGE]) is None
+    assert find_cause(ALERT._replace(**change), [OUTAGE]) is None
 
 
 @pytest.mark.parametrize("alerts", [[], BROKEN[:1], BROKEN[1:], BROKEN], ids=["none", "brief", "late", "broken"])
 def test_an_alert_must_fire_without_a_break(alerts: list[Alert]) -> None:
-    assert len(list(missed(alerts, [OUTAGE], DAY))) == 1
+    assert len(list(find_missing_alerts(alerts, [OUTAGE], DAY))) == 1
 
 
 @pytest.mark.parametrize(("minutes", "excuses"), [(1, False), (5, True)])
 def test_only_a_long_stall_excuses_the_alerts_of_a_destination(minutes: int, *, excuses: bool) -> None:
-    stalled = stall(2 * HOUR, 2 * HOUR + minutes * MINUTE)
+    stalled = stall_cause(2 * HOUR, 2 * HOUR + minutes * MINUTE)
     needless = Alert(2 * HOUR, 2 * HOUR + MINUTE, OLD, "crm", "critical")
-    assert (cause_of(needless, [stalled]) is stalled) == excuses
-    assert (not list(missed(BROKEN, [OUTAGE, stalled], DAY))) == excuses
+    assert (find_cause(needless, [stalled]) is stalled) == excuses
+    assert (not list(find_missing_alerts(BROKEN, [OUTAGE, stalled], DAY))) == excuses

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.stress.capture.copy import OMITTED, Copy
+from tests.stress.capture.table_copy import OMITTED, TableCopy
 
 NAME = "orders id=1"
 
@@ -16,7 +16,7 @@ FIRST, SECOND = event("updated", 1, old={"state": 0}), event("updated", 2, old={
 
 
 def after(*events, existing=()):
-    copy = Copy(existing)
+    copy = TableCopy(existing)
     for number, each in enumerate(events):
         copy.apply(str(number), each)
     return copy

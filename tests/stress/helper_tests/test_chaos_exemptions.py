@@ -5,48 +5,50 @@ from dataclasses import replace
 import pytest
 
 from tests.stress.chaos import oracle
-from tests.stress.chaos.answers import Received
-from tests.stress.chaos.oracle import Freeze, Verdict
+from tests.stress.chaos.oracle import Freeze, RunResult
+from tests.stress.chaos.responder import ReceivedRequest
 
 FROZEN = [Freeze("one", 0.5, 2.0)]
 
 
-def request(job: int, began_s: float, ended_s: float, **more: object) -> Received:
-    usual = Received("shop", job, "order", "", b"", "one", redrive=False, attempt=1, began_s=began_s, status=204)
+def request(job: int, began_s: float, ended_s: float, **more: object) -> ReceivedRequest:
+    usual = ReceivedRequest("shop", job, "order", "", b"", "one", redrive=False, attempt=1, began_s=began_s, status=204)
     return replace(usual, **{"ended_s": ended_s, "closed_s": ended_s, **more})
 
 
 @pytest.mark.parametrize(("began_s", "inversions"), [(2.1, 0), (3.0, 1)])
 def test_only_a_replica_that_was_just_let_go_may_send_an_earlier_job(began_s, inversions):
-    verdict = Verdict(0)
-    oracle._order([request(2, 1.0, 1.1, replica="two"), request(1, began_s, 4.0)], verdict, FROZEN)
+    verdict = RunResult(0)
+    oracle._check_order([request(2, 1.0, 1.1, replica="two"), request(1, began_s, 4.0)], verdict, FROZEN)
     assert (verdict.inversions, verdict.late_sends) == (inversions, 1 - inversions)
 
 
 @pytest.mark.parametrize(("repeats", "overlaps"), [([], 1), ([request(1, 1.0, 1.1)], 0)])
 def test_the_receiver_may_still_work_on_an_earlier_job_if_that_was_repeated(repeats, overlaps):
-    verdict = Verdict(0)
-    oracle._order([request(1, 0.0, 3.0, closed_s=0.5), *repeats, request(2, 2.0, 2.1)], verdict, freezes=[])
+    verdict = RunResult(0)
+    oracle._check_order([request(1, 0.0, 3.0, closed_s=0.5), *repeats, request(2, 2.0, 2.1)], verdict, freezes=[])
     assert verdict.overlaps == overlaps
 
 
 @pytest.mark.parametrize(("abandoned", "overlaps"), [({(1, 6)}, 0), ({(1, 5), (2, 1)}, 1)])
 def test_a_stalled_receiver_may_still_work_on_a_timed_out_attempt_of_a_job_that_has_ended(abandoned, overlaps):
-    verdict = Verdict(0)
-    oracle._order([request(1, 0.0, 3.0, closed_s=0.0, attempt=6), request(2, 0.1, 0.2)], verdict, [], abandoned)
+    verdict = RunResult(0)
+    oracle._check_order([request(1, 0.0, 3.0, closed_s=0.0, attempt=6), request(2, 0.1, 0.2)], verdict, [], abandoned)
     assert verdict.overlaps == overlaps
 
 
 @pytest.mark.parametrize(("closed_s", "freezes", "overlaps"), [(None, [], 1), (None, FROZEN, 0), (0.9, [], 0)])
 def test_a_job_may_begin_only_while_no_live_replica_waits_for_another_of_its_lane(closed_s, freezes, overlaps):
-    verdict = Verdict(0)
-    oracle._one_open([request(1, 0.0, 3.0, closed_s=closed_s), request(2, 1.0, 1.1, replica="two")], verdict, freezes)
+    verdict = RunResult(0)
+    oracle._check_lane_overlaps(
+        [request(1, 0.0, 3.0, closed_s=closed_s), request(2, 1.0, 1.1, replica="two")], verdict, freezes
+    )
     assert verdict.lane_overlaps == overlaps
 
 
 @pytest.mark.parametrize(("given_up", "duplicates"), [(set(), 1), ({(1, 1)}, 0)])
 def test_a_repeat_with_its_retries_is_one_duplicate_unless_the_relay_had_given_up(given_up, duplicates):
-    verdict = Verdict(0, repeatable=set())
+    verdict = RunResult(0, repeatable=set())
     arrivals = [request(1, 0.0, 0.1), request(1, 1.0, 1.1, attempt=2, status=500), request(1, 2.0, 2.1, attempt=3)]
-    oracle._repeats(arrivals, given_up, verdict)
+    oracle._check_duplicates(arrivals, given_up, verdict)
     assert (verdict.duplicates, len(verdict.faults)) == (duplicates, duplicates)

@@ -9,8 +9,8 @@ from contextlib import ExitStack
 import pytest
 import trustme
 
-from tests.stress.chaos.answers import Answers
 from tests.stress.chaos.incidents import INCIDENTS
+from tests.stress.chaos.responder import Responder
 from tests.support.receiver import Receiver
 from tests.support.waiting import eventually
 
@@ -20,14 +20,14 @@ Connect = Callable[[], Awaitable[socket.socket]]
 
 
 @pytest.fixture
-def hanging() -> Answers:
-    answers = Answers(seed=1, hang_s=3_600)
+def hanging() -> Responder:
+    answers = Responder(seed=1, hang_s=3_600)
     answers.broken["hanging"] = INCIDENTS["hanging"], None
     return answers
 
 
 @pytest.fixture
-async def connect(hanging: Answers) -> AsyncIterator[Connect]:
+async def connect(hanging: Responder) -> AsyncIterator[Connect]:
     """The sockets block, so the receiver stands still while the test uses them. Over TLS it notices a close latest."""
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     authority.issue_cert("127.0.0.1").configure_cert(server)
@@ -51,7 +51,7 @@ def request(job: int) -> bytes:
 
 @pytest.mark.parametrize("gives_up", [True, False], ids=["given up", "still awaited"])
 async def test_a_request_is_open_when_the_next_one_begins_unless_its_sender_has_closed_the_connection(
-    hanging: Answers, connect: Connect, *, gives_up: bool
+    hanging: Responder, connect: Connect, *, gives_up: bool
 ) -> None:
     first, second = await connect(), await connect()
     first.sendall(request(1))

@@ -1,6 +1,6 @@
 """The figures of the fleet's scenario show a limit that does not hold."""
 
-from tests.stress.fleet.figures import in_flight, ratio, worst_window
+from tests.stress.fleet.stats import max_in_window, peak_in_flight, rate_ratio
 from tests.support.receiver import Arrival
 
 
@@ -9,15 +9,15 @@ def arrival(started_s: float, ended_s: float) -> Arrival:
 
 
 def test_the_worst_window_begins_anywhere() -> None:
-    assert worst_window([0, 6, 9, 12, 15.9, 16, 30], 10) == 4
-    assert worst_window([], 10) == 0
+    assert max_in_window([0, 6, 9, 12, 15.9, 16, 30], 10) == 4
+    assert max_in_window([], 10) == 0
 
 
 def test_the_ratio_counts_only_the_phase() -> None:
-    assert ratio([0, 1, 2, 3, 4], (1, 4), rate_per_s=2) == 0.5
+    assert rate_ratio([0, 1, 2, 3, 4], (1, 4), rate_per_s=2) == 0.5
 
 
 def test_requests_that_touch_are_not_open_together() -> None:
     serial = [arrival(0, 1), arrival(1, 2), arrival(2, 3)]
-    assert in_flight(serial) == 1
-    assert in_flight([*serial, arrival(0.5, 2.5)]) == 2
+    assert peak_in_flight(serial) == 1
+    assert peak_in_flight([*serial, arrival(0.5, 2.5)]) == 2

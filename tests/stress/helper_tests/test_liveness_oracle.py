@@ -4,22 +4,22 @@ import math
 
 import pytest
 
-from tests.stress.chaos.answers import Received
-from tests.stress.chaos.liveness import Excuse, Expected, Inspection, Journal, Pause, judge, judge_reloads
-from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.liveness import Exemption, ExpectedJob, Journal, Pause, StatusSnapshot, check, check_reloads
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.responder import ReceivedRequest
 
 BOUND_S, END_S = 10.0, 200.0
-JOB = Expected("north", "steady", 1, 0.0, BOUND_S)
+JOB = ExpectedJob("north", "steady", 1, 0.0, BOUND_S)
 
 
 def arrival(job, at_s, status=204, **more):
     request = {"redrive": False, "attempt": 1, "began_s": at_s, "status": status, "database": job.database, **more}
-    return Received(job.destination, job.job, None, "", b"", "a", **request)
+    return ReceivedRequest(job.destination, job.job, None, "", b"", "a", **request)
 
 
 def verdict_on(journal, *arrivals):
-    verdict = Verdict(0)
-    judge(journal, arrivals, END_S, verdict)
+    verdict = RunResult(0)
+    check(journal, arrivals, END_S, verdict)
     return verdict
 
 
@@ -32,13 +32,13 @@ def test_a_job_is_late_after_its_bound(at_s, late):
 @pytest.mark.parametrize(
     ("excuse", "late"),
     [
-        (Excuse(2, 8), 0),
-        (Excuse(2, 8, "north", "steady", frozenset({1})), 0),
-        (Excuse(2, 6), 1),
-        (Excuse(2, 8, database="south"), 1),
-        (Excuse(2, 8, destination="down"), 1),
-        (Excuse(2, 8, jobs=frozenset({2})), 1),
-        (Excuse(16, 30), 1),
+        (Exemption(2, 8), 0),
+        (Exemption(2, 8, "north", "steady", frozenset({1})), 0),
+        (Exemption(2, 6), 1),
+        (Exemption(2, 8, database="south"), 1),
+        (Exemption(2, 8, destination="down"), 1),
+        (Exemption(2, 8, jobs=frozenset({2})), 1),
+        (Exemption(16, 30), 1),
     ],
 )
 def test_an_excuse_covers_only_its_own_jobs_and_time(excuse, late):
@@ -46,7 +46,7 @@ def test_an_excuse_covers_only_its_own_jobs_and_time(excuse, late):
 
 
 def test_a_stall_and_an_excuse_at_the_same_time_count_once():
-    assert Journal(stalls=[(1, 4), (6, 7)]).running_s(0, 10, [Excuse(3, 5)]) == 5
+    assert Journal(stalls=[(1, 4), (6, 7)]).running_s(0, 10, [Exemption(3, 5)]) == 5
 
 
 @pytest.mark.parametrize("wrong", [{"status": 500}, {"job": JOB._replace(database="south")}])
@@ -56,7 +56,7 @@ def test_a_refused_request_or_that_of_another_database_is_no_arrival(wrong):
 
 
 def test_the_job_of_a_database_that_has_left_need_not_arrive():
-    verdict = verdict_on(Journal([JOB], [Excuse(1, database="north")]))
+    verdict = verdict_on(Journal([JOB], [Exemption(1, database="north")]))
     assert (verdict.late, verdict.faults) == (0, [])
 
 
@@ -81,7 +81,7 @@ def healthy(destination):
 )
 def test_a_healthy_job_has_no_excuse_from_the_incident_of_its_destination(incident, is_spared, late):
     job = healthy("bad_topic")._replace(is_spared=is_spared)
-    assert verdict_on(Journal([job], [Excuse(0, 100, incident=incident)]), arrival(job, 101)).late == late
+    assert verdict_on(Journal([job], [Exemption(0, 100, incident=incident)]), arrival(job, 101)).late == late
 
 
 @pytest.mark.parametrize(
@@ -90,8 +90,8 @@ def test_a_healthy_job_has_no_excuse_from_the_incident_of_its_destination(incide
 )
 def test_only_untried_jobs_ahead_of_a_healthy_one_add_to_its_bound(inserted_s, tried_s, waited_s, late):
     job = healthy("bad_topic")
-    bad = [Expected("south", "bad_topic", id_, inserted_s, BOUND_S) for id_ in range(50)]
-    journal = Journal([*bad, job], [Excuse(0, destination="bad_topic", incident="bad_topic")])
+    bad = [ExpectedJob("south", "bad_topic", id_, inserted_s, BOUND_S) for id_ in range(50)]
+    journal = Journal([*bad, job], [Exemption(0, destination="bad_topic", incident="bad_topic")])
     refused = (arrival(each, tried_s, status=500) for each in bad)
     assert verdict_on(journal, *refused, arrival(job, job.since_s + waited_s)).late == late
 
@@ -117,17 +117,17 @@ def test_a_pause_keeps_later_jobs_back_until_the_resume(job, at_s, ineffective):
     ("at_s", "freezes", "late"), [(8, [], 1), (6, [], 0), (8, [("a", 2, 5)], 0), (8, [("b", 2, 5)], 1)]
 )
 def test_a_replaced_url_is_used_only_until_a_replica_can_have_reloaded(at_s, freezes, late):
-    verdict = Verdict(0)
-    judge_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
+    verdict = RunResult(0)
+    check_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
     assert verdict.late == late
 
 
 def inspected(findings, *, jobs=3, at_s=30, tried=True):
     """The verdict on jobs that wait for a receiver that is down, and arrive after its repair."""
-    waiting = [Expected("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
-    incident = Excuse(0, 100, destination="down", incident="down")
+    waiting = [ExpectedJob("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
+    incident = Exemption(0, 100, destination="down", incident="down")
     by_database = {} if findings is None else {"north": findings}
-    journal = Journal(waiting, [incident], inspections=[Inspection(at_s, at_s + 1, by_database)])
+    journal = Journal(waiting, [incident], inspections=[StatusSnapshot(at_s, at_s + 1, by_database)])
     failures = [arrival(waiting[0], 1, status=503)] if tried else []
     return verdict_on(journal, *failures, *(arrival(each, 101) for each in waiting))
 

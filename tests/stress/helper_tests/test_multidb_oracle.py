@@ -6,27 +6,33 @@ from dataclasses import replace
 import pytest
 
 from tests.stress.chaos import oracle
-from tests.stress.chaos.answers import Received, success_of
-from tests.stress.chaos.database_oracle import KINDS, Page, Record, judge, judge_slots, unseen
-from tests.stress.chaos.marks import mark, marked
+from tests.stress.chaos.database_tags import database_tag, find_tags
+from tests.stress.chaos.multidb_oracle import PAGE_KINDS, Page, Record, check, check_page_coverage, check_slots
+from tests.stress.chaos.responder import ReceivedRequest, success_status
 
 # The same id and key in both.
-RECORDS = {name: Record({(1, "a", mark(name).encode())}) for name in ("db1", "db2")}
-TO_DESTINATION = Received("block", 1, None, "a", mark("db1").encode(), "r", redrive=False, attempt=1, began_s=0.0)
+RECORDS = {name: Record({(1, "a", database_tag(name).encode())}) for name in ("db1", "db2")}
+TO_DESTINATION = ReceivedRequest(
+    "block", 1, None, "a", database_tag("db1").encode(), "r", redrive=False, attempt=1, began_s=0.0
+)
 TO_ENDPOINT = replace(TO_DESTINATION, destination="endpoint-1", database="db1")
 
 
-def found(*arrivals: Received, records: dict[str, Record] = RECORDS, pages: Sequence[Page] = ()) -> dict[str, int]:
-    verdict = oracle.Verdict(0)
-    judge(records, arrivals, pages, verdict)
+def found(
+    *arrivals: ReceivedRequest, records: dict[str, Record] = RECORDS, pages: Sequence[Page] = ()
+) -> dict[str, int]:
+    verdict = oracle.RunResult(0)
+    check(records, arrivals, pages, verdict)
     figures = {name: number for name in ("misnamed", "misplaced", "crossed") if (number := getattr(verdict, name))}
     assert len(verdict.faults) == sum(figures.values())
     return figures
 
 
 def test_requests_outcomes_and_pages_of_the_right_database_are_no_fault() -> None:
-    settled = replace(RECORDS["db1"], successes=[(1, success_of("db1"))], failures=[(1, mark("db1")), (1, "")])
-    page = Page("portal", "db1", "/", 200, marked(f"<p>{mark('db1')}</p>"))
+    settled = replace(
+        RECORDS["db1"], successes=[(1, success_status("db1"))], failures=[(1, database_tag("db1")), (1, "")]
+    )
+    page = Page("portal", "db1", "/", 200, find_tags(f"<p>{database_tag('db1')}</p>"))
     named = replace(TO_DESTINATION, relay_database="db1")
     assert found(named, TO_ENDPOINT, records=RECORDS | {"db1": settled}, pages=[page]) == {}
 
@@ -49,20 +55,22 @@ def test_an_event_at_the_same_endpoint_of_another_database_has_crossed() -> None
     assert found(replace(TO_ENDPOINT, database="db2")) == {"crossed": 1}
 
 
-@pytest.mark.parametrize("outcome", [{"successes": [(1, success_of("db2"))]}, {"failures": [(1, mark("db2"))]}])
+@pytest.mark.parametrize(
+    "outcome", [{"successes": [(1, success_status("db2"))]}, {"failures": [(1, database_tag("db2"))]}]
+)
 def test_the_outcome_of_the_same_id_in_another_database_is_misplaced(outcome: dict[str, list]) -> None:
     assert found(records=RECORDS | {"db1": replace(RECORDS["db1"], **outcome)}) == {"misplaced": 1}
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", PAGE_KINDS)
 def test_a_page_with_something_of_another_database_has_crossed(kind: str) -> None:
-    page = Page(kind, "db1", "/", 200, marked(f"{mark('db1')} {mark('db10')}"))
+    page = Page(kind, "db1", "/", 200, find_tags(f"{database_tag('db1')} {database_tag('db10')}"))
     assert found(pages=[page]) == {"crossed": 1}
 
 
 def test_a_kind_of_page_that_never_shows_a_database_is_a_fault() -> None:
-    pages = [Page(kind, "db1", "/", 200, set() if kind == "portal" else {"db1"}) for kind in KINDS]
-    assert unseen(["db1"], pages) == ["the portal shows nothing of db1, and answers [200]"]
+    pages = [Page(kind, "db1", "/", 200, set() if kind == "portal" else {"db1"}) for kind in PAGE_KINDS]
+    assert check_page_coverage(["db1"], pages) == ["the portal shows nothing of db1, and answers [200]"]
 
 
 @pytest.mark.parametrize(
@@ -77,20 +85,20 @@ def test_a_kind_of_page_that_never_shows_a_database_is_a_fault() -> None:
 )
 def test_the_slots_of_a_replica_count_over_all_databases(third: dict[str, object], most: int) -> None:
     first = replace(TO_DESTINATION, database="db1", closed_s=2.0)
-    verdict = oracle.Verdict(0)
-    judge_slots([first, first, replace(first, database="db2", **third)], 2, verdict)
+    verdict = oracle.RunResult(0)
+    check_slots([first, first, replace(first, database="db2", **third)], 2, verdict)
     assert (verdict.most_in_flight, len(verdict.faults)) == (most, most - 2)
 
 
 @pytest.mark.parametrize(("status", "left", "lost"), [("pending", False, 1), ("pending", True, 0), ("done", True, 1)])
 def test_only_a_database_that_has_left_may_keep_unsent_jobs(status: str, lost: int, *, left: bool) -> None:
-    verdict = oracle.Verdict(0, left=left)
-    oracle._fates([(1, "block", None, status, True, None)], [], verdict, freezes=[])
+    verdict = oracle.RunResult(0, left=left)
+    oracle._check_final_states([(1, "block", None, status, True, None)], [], verdict, freezes=[])
     assert (verdict.lost, verdict.left_behind) == (lost, 1 - lost)
 
 
 def test_a_fault_in_one_database_fails_the_run_and_names_it() -> None:
-    verdict = oracle.Verdict(7)
-    verdict.add("db1", oracle.Verdict(7, jobs=2, inversions=1, faults=["out of order"]))
-    verdict.add("db2", oracle.Verdict(7, jobs=3, left=True))
-    assert verdict == oracle.Verdict(7, databases=2, jobs=5, inversions=1, faults=["db1: out of order"])
+    verdict = oracle.RunResult(7)
+    verdict.add("db1", oracle.RunResult(7, jobs=2, inversions=1, faults=["out of order"]))
+    verdict.add("db2", oracle.RunResult(7, jobs=3, left=True))
+    assert verdict == oracle.RunResult(7, databases=2, jobs=5, inversions=1, faults=["db1: out of order"])

@@ -2,29 +2,29 @@
 
 import pytest
 
-from tests.stress.planted import planting
-from tests.stress.planted.faults import Fault, Replacement, faults, named_tests, switched_off
+from tests.stress.mutation import runner
+from tests.stress.mutation.mutations import Mutation, Replacement, load_mutations, mechanism_mutations, mechanism_tests
 from tests.support.git import git
-from tests.support.pages import ROOT, text
+from tests.support.markdown import ROOT, text
 
-each_fault = pytest.mark.parametrize("fault", [*faults(), *switched_off()], ids=lambda fault: fault.name)
+each_fault = pytest.mark.parametrize("fault", [*load_mutations(), *mechanism_mutations()], ids=lambda fault: fault.name)
 
 
 @each_fault
-def test_each_old_text_occurs_exactly_once(fault: Fault) -> None:
+def test_each_old_text_occurs_exactly_once(fault: Mutation) -> None:
     assert fault.replace
     for each in fault.replace:
         assert each.applied(ROOT) != text(each.file)
 
 
 @each_fault
-def test_the_test_of_a_fault_exists(fault: Fault) -> None:
+def test_the_test_of_a_fault_exists(fault: Mutation) -> None:
     for file, _, name in (word.partition("::") for word in fault.check if word.startswith("tests/")):
         assert f"def {name.partition('[')[0]}" in text(file)
 
 
 def test_each_mechanism_of_the_table_can_be_switched_off() -> None:
-    assert [each.check[-1] for each in switched_off()] == list(named_tests().values())
+    assert [each.check[-1] for each in mechanism_mutations()] == list(mechanism_tests().values())
 
 
 @pytest.mark.parametrize(
@@ -42,5 +42,7 @@ def test_each_mechanism_of_the_table_can_be_switched_off() -> None:
 def test_a_fault_is_caught_only_by_a_failure_with_its_text(old: str, program: str, verdict: str) -> None:
     git(ROOT, "rev-parse", "HEAD")  # the copy needs a checkout
     edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")
-    assert planting.verdict(Fault("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(verdict)
+    assert runner.run_mutation(Mutation("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(
+        verdict
+    )
     assert "it is planted" not in text(edit.file)

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from tests.stress.harmless.bounds import Observed, Wait, broken
-from tests.stress.harmless.watch import read_log
+from tests.stress.producer_impact.bounds import LockWait, Observations, find_violations
+from tests.stress.producer_impact.monitor import read_log
 
 
 def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
@@ -21,8 +21,8 @@ def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
         },
         {**own, "message": f"process 2 acquired ShareLock on {lock} after {ms} ms"},
     ]
-    read_log(entries, observed := Observed(samples=1))
-    return broken(observed, commit_ms=10)
+    read_log(entries, observed := Observations(samples=1))
+    return find_violations(observed, commit_ms=10)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_a_logged_wait_needs_a_stated_bound(
 @pytest.mark.parametrize(
     "seen",
     [
-        {"sampled": Counter([Wait("shop topic", "tuple", "relay one")])},
+        {"sampled": Counter([LockWait("shop topic", "tuple", "relay one")])},
         {"notify_in_change": 1},
         {"notify_in_trigger": 26},
         {"connections": 9},
@@ -56,4 +56,4 @@ def test_a_logged_wait_needs_a_stated_bound(
     ],
 )
 def test_each_observation_beyond_its_bound_is_reported(seen: dict[str, Any]) -> None:
-    assert len(broken(Observed(samples=100, **seen), commit_ms=10)) == 1
+    assert len(find_violations(Observations(samples=100, **seen), commit_ms=10)) == 1

@@ -1,7 +1,7 @@
 """The scenario of replays notices one that is out of order, or repeats an attempt."""
 
-from tests.stress.replay.figures import doubled, in_turn
-from tests.support.oracle import Request, inversions, seen
+from tests.stress.replay.oracle import as_ordered_requests, duplicate_attempts
+from tests.support.oracle import Request, from_arrivals, inversions
 from tests.support.percentile import p99
 from tests.support.receiver import Arrival
 
@@ -12,21 +12,21 @@ def requests(*numbers: int, attempt: int = 1) -> list[Request]:
     """Requests of one entity, in this order; numbers from LIVE on are not replayed."""
     usual = {"Relay-Entity-Key": "e", "Relay-Attempt": str(attempt)}
     replayed = {**usual, "Relay-Redrive": "true"}
-    return seen(
+    return from_arrivals(
         Arrival("/", {**(replayed if number < LIVE else usual), "Relay-Sequence": str(number)}, b"", at, at, 204)
         for at, number in enumerate(numbers)
     )
 
 
 def test_a_live_job_does_not_come_between_replayed_ones() -> None:
-    assert inversions(in_turn(requests(100, 1, 2, 2, 3, 101))) == []
-    assert len(inversions(in_turn(requests(1, 100, 2)))) == 1
-    assert len(inversions(in_turn(requests(2, 1)))) == 1
+    assert inversions(as_ordered_requests(requests(100, 1, 2, 2, 3, 101))) == []
+    assert len(inversions(as_ordered_requests(requests(1, 100, 2)))) == 1
+    assert len(inversions(as_ordered_requests(requests(2, 1)))) == 1
 
 
 def test_an_attempt_that_arrives_twice_is_doubled() -> None:
-    assert doubled(requests(1, 2) + requests(2, attempt=2)) == []
-    assert len(doubled(requests(1, 2, 1))) == 1
+    assert duplicate_attempts(requests(1, 2) + requests(2, attempt=2)) == []
+    assert len(duplicate_attempts(requests(1, 2, 1))) == 1
 
 
 def test_the_99th_percentile_of_few_values_is_the_largest() -> None:

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from tests.stress.soak import gauges
-from tests.stress.soak.day import Period, Phase
 from tests.stress.soak.gauges import Gauges
-from tests.stress.soak.promises import Job, Request, judge
+from tests.stress.soak.guarantees import Job, Request, check
+from tests.stress.soak.phases import Phase, PhaseRun
 from tests.support.telemetry.collector import Link, Span
 
 ONE = Job(1, "billing", "order.changed", "order-1", "key-1", "body-1", "00-producer-span-01", 0.0)
@@ -25,7 +25,7 @@ def sent(job, at_s, takes_s=0.5, status=204):
 
 
 def broken(requests, spans=(SPAN,), waiting=()):
-    verdict = judge([ONE, TWO], requests, spans, [Period(Phase("any", 0, 0, "", waiting=waiting), 0, 100)])
+    verdict = check([ONE, TWO], requests, spans, [PhaseRun(Phase("any", 0, 0, "", waiting=waiting), 0, 100)])
     found = {name for name, some in verdict.broken.items() if some}
     assert len(verdict.faults) == len(found)
     return found
@@ -80,5 +80,7 @@ def test_only_a_gauge_that_rises_has_a_trend():
 
 
 def test_one_reading_above_its_bound_is_a_fault():
-    assert gauges.excesses([STEADY]) == []
-    assert gauges.excesses([STEADY, replace(STEADY, connections=7), STEADY]) == ["connections reached 7, and may be 6"]
+    assert gauges.check_limits([STEADY]) == []
+    assert gauges.check_limits([STEADY, replace(STEADY, connections=7), STEADY]) == [
+        "connections reached 7, and may be 6"
+    ]

@@ -6,24 +6,24 @@ import pytest
 import yaml
 
 from relay.model.finding import LEVELS
-from tests.stress.soak import day
-from tests.stress.soak.day import DAY, Period, Phase, planned
-from tests.stress.soak.signs import Look, demanded, is_alert, judge
+from tests.stress.soak import phases
+from tests.stress.soak.phases import PHASES, Phase, PhaseRun, plan_phases
+from tests.stress.soak.symptoms import Observation, check, is_alert, required_symptoms
 from tests.support.program import ROOT
 from tests.support.scenario import Length
 
 FINDING, ALERT = "destination_failing billing", "RelayBreakerOpen billing"
 PERIODS = [
-    Period(Phase("night", 0, 0, ""), 0, 100),
-    Period(Phase("outage", 0, 0, "", must={FINDING: 30, ALERT: 60}, may=["jobs_overdue billing"]), 100, 200),
-    Period(Phase("evening", 0, 0, ""), 200, 400),
+    PhaseRun(Phase("night", 0, 0, ""), 0, 100),
+    PhaseRun(Phase("outage", 0, 0, "", must={FINDING: 30, ALERT: 60}, may=["jobs_overdue billing"]), 100, 200),
+    PhaseRun(Phase("evening", 0, 0, ""), 200, 400),
 ]
 RIGHT = {FINDING: range(110, 205), ALERT: range(150, 250)}
 
 
 def faults(shown, periods=PERIODS, *, alerts=True):
-    looks = [Look(at_s, frozenset(sign for sign in shown if at_s in shown[sign])) for at_s in range(0, 400, 5)]
-    return judge(periods, looks, alerts=alerts)
+    looks = [Observation(at_s, frozenset(sign for sign in shown if at_s in shown[sign])) for at_s in range(0, 400, 5)]
+    return check(periods, looks, alerts=alerts)
 
 
 def test_signs_at_their_times_are_no_fault():
@@ -61,7 +61,7 @@ def test_a_sign_may_linger_for_as_long_as_its_phase_says():
 
 
 def test_a_phase_without_a_look_shows_no_sign():
-    assert len(judge(PERIODS, [], alerts=True)) == 2
+    assert len(check(PERIODS, [], alerts=True)) == 2
 
 
 def test_alerts_are_demanded_only_with_prometheus():
@@ -71,13 +71,13 @@ def test_alerts_are_demanded_only_with_prometheus():
 
 @pytest.mark.parametrize(("name", "alerts"), [("short", False), ("full", True)])
 def test_the_phases_are_long_enough_for_their_signs(name, alerts):
-    for phase in planned(Length(name)):
+    for phase in plan_phases(Length(name)):
         wanted = {sign for sign in phase.must if alerts or not is_alert(sign)}
-        assert set(demanded(Period(phase, 0, phase.seconds), alerts=alerts)) == wanted
+        assert set(required_symptoms(PhaseRun(phase, 0, phase.seconds), alerts=alerts)) == wanted
 
 
 def test_the_table_names_only_findings_and_alerts_that_exist():
     [group] = yaml.safe_load((ROOT / "charts/relay/rules/relay.yaml").read_text())["groups"]
-    signs = {sign for each in DAY for sign in (*each.must, *each.may)}
-    signs -= {day.STATUS_UNREAD, day.TARGET_DOWN, day.COMMIT_FAILED}
+    signs = {sign for each in PHASES for sign in (*each.must, *each.may)}
+    signs -= {phases.STATUS_UNAVAILABLE, phases.TARGET_DOWN, phases.COMMIT_FAILED}
     assert {each.split()[0] for each in signs} <= {*LEVELS, *(each["alert"] for each in group["rules"])}

@@ -7,30 +7,32 @@ import pytest
 from standardwebhooks import Webhook
 
 from tests.stress.chaos import oracle
-from tests.stress.chaos.answers import Received
-from tests.stress.chaos.tenant_oracle import Copy, Endpoint, Event, Record, Seen, judge
-from tests.stress.chaos.tenants import secret_of
+from tests.stress.chaos.responder import ReceivedRequest
+from tests.stress.chaos.tenant_oracle import Endpoint, EndpointJob, EndpointSnapshot, Event, Record, check
+from tests.stress.chaos.tenants import endpoint_secret
 
 OURS, THEIRS = (
     Endpoint("ep.1", "endpoint-1", "acme", deleted=False),
     Endpoint("ep.2", "endpoint-2", "Acme", deleted=False),
 )
-SEEN = Seen("ep.1", "active", ["order.*"], revision=1)
+SEEN = EndpointSnapshot("ep.1", "active", ["order.*"], revision=1)
 EVENT = Event("acme", "order.paid", [SEEN])
-RECORD = Record([OURS, THEIRS], {"a": EVENT}, [Copy("a", "ep.1")], changes=2)
+RECORD = Record([OURS, THEIRS], {"a": EVENT}, [EndpointJob("a", "ep.1")], changes=2)
 
 
-def arrival(path: str = OURS.path, *, signer: str | None = None, sequence: int = 1, at_s: float = 0.0) -> Received:
-    signature = Webhook(secret_of(signer or path)).sign("a", dt.datetime.fromtimestamp(7, dt.UTC), "{}")
+def arrival(
+    path: str = OURS.path, *, signer: str | None = None, sequence: int = 1, at_s: float = 0.0
+) -> ReceivedRequest:
+    signature = Webhook(endpoint_secret(signer or path)).sign("a", dt.datetime.fromtimestamp(7, dt.UTC), "{}")
     headers = {"webhook-timestamp": "7", "webhook-signature": signature}
     times = {"began_s": at_s, "ended_s": at_s, "closed_s": at_s}
     request = {"replica": "r", "redrive": False, "attempt": 1, "status": 204, "revision": 1, "headers": headers}
-    return Received(path, sequence, "order-0", "a", b"{}", **times, **request)
+    return ReceivedRequest(path, sequence, "order-0", "a", b"{}", **times, **request)
 
 
-def found(record: Record, *arrivals: Received) -> dict[str, int]:
-    verdict = oracle.Verdict(0)
-    judge(record, arrivals or [arrival()], verdict)
+def found(record: Record, *arrivals: ReceivedRequest) -> dict[str, int]:
+    verdict = oracle.RunResult(0)
+    check(record, arrivals or [arrival()], verdict)
     figures = {name: number for name in ("leaked", "lost", "stale") if (number := getattr(verdict, name))}
     assert len(verdict.faults) == sum(figures.values())
     return figures
@@ -73,7 +75,7 @@ def test_a_request_to_a_replaced_url_is_stale() -> None:
 @pytest.mark.parametrize("state", ["active", "paused"])
 def test_an_event_without_a_job_for_a_subscriber_is_lost(state: str) -> None:
     events = {"a": EVENT, "b": EVENT._replace(endpoints=[SEEN._replace(state=state)])}
-    copies = [*RECORD.copies, Copy("b", None, "no subscriber")]
+    copies = [*RECORD.copies, EndpointJob("b", None, "no subscriber")]
     assert found(replace(RECORD, events=events, copies=copies)) == {"lost": 1}
 
 
@@ -82,18 +84,18 @@ def test_an_event_without_a_job_for_a_subscriber_is_lost(state: str) -> None:
     [("endpoint deleted", True, 0), ("endpoint deleted", False, 1), ("forbidden", True, 1)],
 )
 def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, deleted: bool) -> None:
-    record = replace(RECORD, endpoints=[OURS._replace(deleted=deleted)], copies=[Copy("a", "ep.1", reason)])
+    record = replace(RECORD, endpoints=[OURS._replace(deleted=deleted)], copies=[EndpointJob("a", "ep.1", reason)])
     assert found(record).get("lost", 0) == lost
 
 
 def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
-    verdict = oracle.Verdict(0)
-    judge(RECORD, [], verdict)
+    verdict = oracle.RunResult(0)
+    check(RECORD, [], verdict)
     assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])
 
 
 def test_an_endpoint_keeps_its_lanes_when_its_url_changes() -> None:
-    verdict = oracle.Verdict(0)
+    verdict = oracle.RunResult(0)
     overtaken = [arrival(sequence=2), replace(arrival(sequence=1, at_s=1.0), revision=2)]
-    oracle._order(overtaken, verdict, freezes=[])
+    oracle._check_order(overtaken, verdict, freezes=[])
     assert verdict.inversions == 1

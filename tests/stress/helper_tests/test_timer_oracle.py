@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.timers import Call, Job, judge
+from tests.stress.chaos.oracle import RunResult
+from tests.stress.chaos.timers import Call, Job, check
 
 AT = datetime(2030, 1, 1, tzinfo=UTC)
 SET, MOVED = Call("e", "timer", run_at=AT), Call("e", "moved", run_at=AT)
@@ -32,8 +32,8 @@ FIRED, PAID = Job(1, "shop", "timer", AT), Job(2, "shop", "paid", AT)
     ],
 )
 def test_a_history_has_this_fault_or_none(calls, jobs, waiting, fault):
-    verdict = Verdict(0)
+    verdict = RunResult(0)
 
-    judge(calls, jobs, waiting, verdict)
+    check(calls, jobs, waiting, verdict)
 
     assert [each.endswith(fault) for each in verdict.faults] == [True] if fault else verdict.faults == []

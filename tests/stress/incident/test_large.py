@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from tests.support.incident import LARGE, fill
-from tests.support.incident_story import Incident, billing_in, incident
+from tests.support.incident_scenario import Incident, billing_status, incident
 from tests.support.installation import Installation
 
 Report = Callable[[object], None]
@@ -19,7 +19,7 @@ _END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
 async def show(it: Incident, report: Report) -> datetime:
     """Reports what an operator sees, and the true values. Returns the expected end."""
     text, status = await it.relay("status"), json.loads(await it.relay("status --json"))
-    at, outlook = datetime.fromisoformat(status["counted_at"]), billing_in(status)["outlook"]
+    at, outlook = datetime.fromisoformat(status["counted_at"]), billing_status(status)["outlook"]
     jobs, late_s = await it.then(at)
     end = at + timedelta(seconds=outlook["ends_in_s"])
     report(f"{text}\n\n{outlook}\nplain SQL at {at:%X}: {jobs} jobs, {late_s:.0f} s late; expected end {end:%X}\n")

@@ -11,8 +11,8 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from tests.stress.histories.stop_points import GATE, STOP_POINTS
-from tests.support.history import RECORD
+from tests.stress.interleavings.stop_points import BARRIER_SQL, STOP_POINTS
+from tests.support.history import INSTALL_HISTORY
 from tests.support.waiting import eventually
 
 REPLICAS = 2
@@ -50,8 +50,8 @@ class Actors:
 
     async def __aenter__(self) -> Self:
         async with await AsyncConnection.connect(self._dsn, autocommit=True) as connection:
-            await connection.execute(GATE)
-            await connection.execute(RECORD)
+            await connection.execute(BARRIER_SQL)
+            await connection.execute(INSTALL_HISTORY)
         self.control = await self._stack.enter_async_context(
             await AsyncConnection.connect(self._dsn, autocommit=True, prepare_threshold=1)
         )

@@ -8,11 +8,11 @@ from psycopg import AsyncConnection
 
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
-from tests.stress.histories import rules
-from tests.stress.histories.actors import REPLICAS, Actor, Actors
-from tests.stress.histories.operator import Operator
-from tests.stress.histories.replica import LOST_RACES, Record, Replica
-from tests.stress.histories.stop_points import STOP_POINTS, stop_points
+from tests.stress.interleavings import rules
+from tests.stress.interleavings.actors import REPLICAS, Actor, Actors
+from tests.stress.interleavings.operator import Operator
+from tests.stress.interleavings.replica import RACE_ERRORS, HistoryLog, Replica
+from tests.stress.interleavings.stop_points import STOP_POINTS, stop_points
 from tests.support.engine.jobs import reclaim
 from tests.support.engine.store import Store
 
@@ -42,7 +42,7 @@ class History:
         self.scenario = number % 4 == 0
         self.ruled = number % 8 in (1, 2, 3)
         self.name = f"h{number}"
-        self.record = Record()
+        self.record = HistoryLog()
         self._actors = actors
         self._lanes = [f"e{n}" for n in range(self.rng.choice([1, 1, 1, 2, 3]))]
         self._sweep = self._store(actors.sweeper, REPLICAS)
@@ -121,7 +121,7 @@ class History:
         async def guarded() -> None:
             try:
                 await work()
-            except LOST_RACES as conflict:
+            except RACE_ERRORS as conflict:
                 self.record.moves.append(f"{what}: {type(conflict).__name__}")
                 self.record.tally["conflicts"] += 1
 

@@ -11,8 +11,8 @@ from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.stress.histories.replica import Record
-from tests.support.retention import retain_dead
+from tests.stress.interleavings.replica import HistoryLog
+from tests.support.retention import prune_dead
 
 # A job that a rule has discarded can be redriven too.
 _DEAD = b"SELECT id FROM outbox.job WHERE destination = %s AND (status = 'dead' OR discard_reason <> '') ORDER BY id"
@@ -31,7 +31,7 @@ class Operator:
         destination: str,
         database: Database,
         control: AsyncConnection,
-        record: Record,
+        record: HistoryLog,
         rng: random.Random,
     ) -> None:
         self._destination = destination
@@ -98,7 +98,7 @@ class Operator:
 
     def _retain(self) -> Action:
         async def work() -> None:
-            deleted = await retain_dead(self._database, 0.0, limit=100)
+            deleted = await prune_dead(self._database, 0.0, limit=100)
             self._record.tally["dead deleted"] += deleted.total()
 
         return "deletes dead jobs", work, ("lock_lanes", "prune_dead", "settle_lanes")

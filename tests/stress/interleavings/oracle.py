@@ -34,7 +34,7 @@ SELECT job_id, entity_key, other
 """
 
 
-async def judge(connection: AsyncConnection, name: str) -> list[str]:
+async def find_violations(connection: AsyncConnection, name: str) -> list[str]:
     """Returns the faults of a finished history, by its name."""
     unfinished = await (await connection.execute(_UNFINISHED, {"name": name})).fetchall()
     vanished = await (await connection.execute(_VANISHED, {"name": name})).fetchall()
@@ -46,7 +46,7 @@ async def judge(connection: AsyncConnection, name: str) -> list[str]:
     ]
 
 
-async def overtaken(connection: AsyncConnection) -> dict[str, list[str]]:
+async def find_order_violations(connection: AsyncConnection) -> dict[str, list[str]]:
     """Returns the claims that overtook a visible lower id, by the name of the history."""
     found: dict[str, list[str]] = {}
     for id_, name, lane, lower, _ in await (await connection.execute(OVERTAKEN)).fetchall():

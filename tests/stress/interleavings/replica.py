@@ -12,16 +12,16 @@ from relay.engine.retries.scheduler import expedite_parameters
 from relay.model.claim import ClaimRange
 from relay.model.delivery import Job, RetryPlan, Settlement
 from relay.model.destination import Destination
-from tests.stress.histories.rules import Rules
+from tests.stress.interleavings.rules import Rules
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
 
 # With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
-LOST_RACES = (*CONFLICT_ERRORS, errors.SerializationFailure)
+RACE_ERRORS = (*CONFLICT_ERRORS, errors.SerializationFailure)
 
 
 @dataclass
-class Record:
+class HistoryLog:
     """The moves of a history and its faults. `expired` has the (id, claims) of expired leases."""
 
     moves: list[str] = field(default_factory=list)
@@ -39,7 +39,7 @@ class Replica:
     """
 
     def __init__(
-        self, number: int, claims: Store, settles: Store, policy: Destination, record: Record, rng: random.Random
+        self, number: int, claims: Store, settles: Store, policy: Destination, record: HistoryLog, rng: random.Random
     ) -> None:
         self.number = number
         self.held: list[Job] = []
@@ -110,7 +110,7 @@ class Replica:
             while left:
                 await self._write([s for s in left if s.discard] or left)
                 left = [s for s in left if not s.discard] if any(s.discard for s in left) else []
-        except LOST_RACES:
+        except RACE_ERRORS:
             self.held += [s.job for s in left]
             raise
 

@@ -6,7 +6,7 @@ A gate is an advisory lock of (actor, stop point). An actor waits at a closed ga
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-GATE = b"""
+BARRIER_SQL = b"""
 CREATE SCHEMA histories;
 -- The function has its own lock timeout, since a paused claim would give up after 100 ms.
 CREATE FUNCTION histories.gate(point integer) RETURNS boolean LANGUAGE plpgsql VOLATILE SET lock_timeout = 0 AS $$
@@ -78,7 +78,7 @@ def stop_points(*statements: str) -> list[int]:
     return [number for number, point in enumerate(STOP_POINTS) if point.statement in statements]
 
 
-def gated(statements: Mapping[str, bytes]) -> dict[str, bytes]:
+def insert_barriers(statements: Mapping[str, bytes]) -> dict[str, bytes]:
     """Returns the statements that have stop points, with their gates.
 
     Raises ValueError if an anchor is not in its file exactly once. Then the file has changed, and needs another anchor.

@@ -14,14 +14,14 @@ import pytest
 
 from relay.database.connection import pool
 from relay.model.discard import RULE_REASONS
-from tests.stress.histories import verdict
-from tests.stress.histories.actors import Actors
-from tests.stress.histories.history import History
-from tests.stress.histories.rules import MAX_AGE_S
-from tests.stress.histories.stop_points import STOP_POINTS, gated
+from tests.stress.interleavings import oracle
+from tests.stress.interleavings.actors import Actors
+from tests.stress.interleavings.history import History
+from tests.stress.interleavings.rules import MAX_AGE_S
+from tests.stress.interleavings.stop_points import STOP_POINTS, insert_barriers
 from tests.support.history.rules import wrongly_unsent
+from tests.support.queries import value
 from tests.support.scenario import Length
-from tests.support.table import value
 
 WORKERS = 4
 
@@ -53,13 +53,15 @@ class Histories:
                 ruled += [history.name] if history.ruled else []
                 try:
                     await history.run()
-                    self._note(history.name, history.record.faults + await verdict.judge(actors.control, history.name))
+                    self._note(
+                        history.name, history.record.faults + await oracle.find_violations(actors.control, history.name)
+                    )
                 except Exception as error:  # noqa: BLE001 - the moves that led to it say more than a traceback
                     self.errors[history.name] = f"{type(error).__name__}: {error}"
                     await actors.abandon()
                 self.moves[history.name] = history.record.moves
                 self.tally += history.record.tally + Counter(histories=1)
-            for name, faults in (await verdict.overtaken(actors.control)).items():
+            for name, faults in (await oracle.find_order_violations(actors.control)).items():
                 self._note(name, faults)
             for name, fault in await wrongly_unsent(actors.control, ruled, MAX_AGE_S):
                 self._note(name, [fault])
@@ -85,7 +87,7 @@ class Histories:
 @pytest.fixture
 def dsns(several: Callable[..., dict[str, str]], monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """A database for each worker. The statements of this process have gates meanwhile."""
-    for name, text in gated(pool.SQL).items():
+    for name, text in insert_barriers(pool.SQL).items():
         monkeypatch.setitem(pool.SQL, name, text)
     return [*several(*(f"histories_{number}" for number in range(WORKERS))).values()]
 

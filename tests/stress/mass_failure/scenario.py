@@ -10,16 +10,16 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from relay.local.sandbox import Sandbox
-from tests.stress.crowd.traffic import Destinations, Traffic, running
+from tests.stress.mass_failure.traffic import Destinations, Traffic, start_traffic
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
-from tests.support.table import until, value
+from tests.support.queries import until, value
 from tests.support.waiting import eventually
 
 _ALL_FAIL_WITHIN_S = 90.0
 _NAMES = [f"d-{number:04}" for number in range(5_000)]
 _HEALTHY = [name for number, name in enumerate(_NAMES) if number % 5 > 1]
-CROWD = Destinations(_HEALTHY, hanging=_NAMES[0::5], refusing=_NAMES[1::5])
+WITH_FAILURES = Destinations(_HEALTHY, hanging=_NAMES[0::5], refusing=_NAMES[1::5])
 CONTROL = Destinations(_HEALTHY)
 _JOINED = "SELECT count(*) > 0 FROM outbox.replica"
 _FAILED = """
@@ -49,7 +49,7 @@ class Plan:
 
 
 @dataclass(frozen=True)
-class Measured:
+class Measurement:
     """One replica. The times are those of healthy jobs; the `first` ones were committed before the turns."""
 
     first_p50_s: float
@@ -65,12 +65,12 @@ class Measured:
     hanging_at_the_end: int
 
 
-async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Destinations) -> list[Measured]:
+async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Destinations) -> list[Measurement]:
     """Runs a replica for each side, all at the same time and with the same healthy jobs."""
     async with contextlib.AsyncExitStack() as stack:
         limits = {"backlog": plan.backlog, "hard_limit": plan.hard_limit}
         groups = {"defaults": {"deadline_s": plan.deadline_s}, "replica": {"notify": plan.notify}}
-        runs = [await stack.enter_async_context(running(sandbox, postgres, s, **limits, **groups)) for s in sides]
+        runs = [await stack.enter_async_context(start_traffic(sandbox, postgres, s, **limits, **groups)) for s in sides]
         for run in runs:
             await until(run.connection, _JOINED)
         names = itertools.cycle(random.Random(1).sample(_HEALTHY, len(_HEALTHY)))
@@ -132,7 +132,7 @@ async def _measured(
     turns: Sequence[Sequence[int]],
     postgres_s: float,
     hanging_at_the_end: int,
-) -> Measured:
+) -> Measurement:
     jobs = [id_ for turn in turns for id_ in turn]
     waits_s = dict(zip([*first, *jobs], await run.waits_s([*first, *jobs], plan.deadline_s), strict=True))
     run.count_files()
@@ -140,7 +140,7 @@ async def _measured(
     def p99_ms(ids: Sequence[int]) -> float:
         return round(1000 * p99([waits_s[id_] for id_ in ids]), 1)
 
-    return Measured(
+    return Measurement(
         first_p50_s=round(statistics.median(waits_s[id_] for id_ in first), 2),
         first_longest_s=round(max(waits_s[id_] for id_ in first), 2),
         p50_ms=round(1000 * statistics.median(waits_s[id_] for id_ in jobs), 1),
@@ -155,7 +155,7 @@ async def _measured(
     )
 
 
-def faults(plan: Plan, crowd: Measured, control: Measured, *, noisy: bool) -> list[str]:
+def find_violations(plan: Plan, crowd: Measurement, control: Measurement, *, noisy: bool) -> list[str]:
     """What does not hold.
 
     A `noisy` machine can make any job late, but not most of them, and can spoil any turn, but not most. There, the

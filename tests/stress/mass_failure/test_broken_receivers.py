@@ -7,12 +7,12 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
-from tests.stress.crowd.thousands import CONTROL, CROWD, Plan, faults, measure
-from tests.stress.crowd.traffic import Destinations, running
-from tests.support import outside
+from tests.stress.mass_failure.scenario import CONTROL, WITH_FAILURES, Plan, find_violations, measure
+from tests.stress.mass_failure.traffic import Destinations, start_traffic
+from tests.support import external_tools
 from tests.support.cases import long_except
 from tests.support.postgres import Postgres
-from tests.support.table import until
+from tests.support.queries import until
 
 pytestmark = [pytest.mark.timed, pytest.mark.linux, pytest.mark.usefixtures("_enough_files")]
 
@@ -27,7 +27,9 @@ def _enough_files():
     """The receivers in this process have the other end of every connection of two replicas."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * ENOUGH_FILES:
-        outside.unavailable(f"the hard limit of open files is {hard}; raise it with `ulimit -Hn {2 * ENOUGH_FILES}`")
+        external_tools.skip_or_fail(
+            f"the hard limit of open files is {hard}; raise it with `ulimit -Hn {2 * ENOUGH_FILES}`"
+        )
     resource.setrlimit(resource.RLIMIT_NOFILE, (2 * ENOUGH_FILES, hard))
     yield
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
@@ -43,7 +45,7 @@ def durable():
 async def test_healthy_jobs_wait_at_most_half_a_deadline_with_forty_hanging_and_few_files(sandbox, durable, report):
     # Each healthy one is new to the replica when it gets its jobs. A pause of the machine cannot delay most of them.
     names = Destinations([f"healthy-{n}" for n in range(5)], hanging=[f"hangs-{n}" for n in range(40)])
-    async with running(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:
+    async with start_traffic(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:
         await until(traffic.connection, ALL_TRIED, len(names.hanging))
         slowest_s = []
         for name in names.healthy:
@@ -62,22 +64,22 @@ async def test_two_thousand_broken_destinations_delay_no_healthy_one(files, sand
     if length.is_short:
         # Side by side, so that noise meets both.
         plan = Plan(files, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25)
-        crowd, control = await measure(sandbox, durable, plan, CROWD, CONTROL)
+        crowd, control = await measure(sandbox, durable, plan, WITH_FAILURES, CONTROL)
     else:
         # One after the other, so that the crowd cannot slow its control.
         plan = Plan(files, deadline_s=15, backlog=100, per_s=100, turns=6, turn_s=5)
-        [crowd] = await measure(sandbox, durable, plan, CROWD)
+        [crowd] = await measure(sandbox, durable, plan, WITH_FAILURES)
         [control] = await measure(sandbox, durable, plan, CONTROL)
     report(f"{plan}\ncrowd:   {crowd}\ncontrol: {control}")
     report(f"the p99 is {crowd.p99_ms / control.p99_ms:.2f} times the control's")
     report(f"PostgreSQL's CPU time is {crowd.postgres_ms_a_job / control.postgres_ms_a_job:.2f} times the control's")
 
-    assert faults(plan, crowd, control, noisy=length.is_short) == []
+    assert find_violations(plan, crowd, control, noisy=length.is_short) == []
 
 
 async def test_without_notify_most_healthy_jobs_do_not_wait_for_the_slow_poll_of_a_crowd(sandbox, durable, report):
     plan = Plan(ENOUGH_FILES, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25, notify=False)
-    crowd, control = await measure(sandbox, durable, plan, CROWD, CONTROL)
+    crowd, control = await measure(sandbox, durable, plan, WITH_FAILURES, CONTROL)
     report(f"crowd:   {crowd}\ncontrol: {control}")
 
     assert crowd.p50_ms <= 10 * control.p50_ms

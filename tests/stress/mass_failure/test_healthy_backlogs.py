@@ -14,8 +14,8 @@ import pytest
 from tests.support.databases import connected
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import SECRET
-from tests.support.sink import ANSWER, Sink, allow_all_files, header, listening
-from tests.support.table import Connection, rows, value
+from tests.support.queries import Connection, rows, value
+from tests.support.sink import RESPONSE, Sink, header, listening, raise_open_file_limit
 from tests.support.waiting import eventually
 
 # A claim brings a job for each slot, and at most four more ahead.
@@ -43,7 +43,7 @@ class Crowd:
     def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
         self.positions.setdefault(int(header(head, b"relay-sequence")), len(self.positions))
         self.paths[head.split(maxsplit=2)[1]] += 1
-        asyncio.get_running_loop().call_later(_ANSWER_S, sink.transport.write, ANSWER)
+        asyncio.get_running_loop().call_later(_ANSWER_S, sink.transport.write, RESPONSE)
 
     async def insert(self, column: str, names: Sequence[str], jobs: int = 1, *, priority: int = 1) -> set[int]:
         return {id_ for (id_,) in await rows(self.connection, _INSERT.format(column=column), priority, jobs, names)}
@@ -60,8 +60,8 @@ class Crowd:
 
 @pytest.fixture
 async def crowd(connection, installation) -> AsyncIterator[Crowd]:
-    allow_all_files()
-    installation.usual = {}
+    raise_open_file_limit()
+    installation.base_settings = {}
     made = Crowd(connection)
     async with listening(made.take, backlog=4096) as port:
         made.url = f"http://127.0.0.1:{port}/"

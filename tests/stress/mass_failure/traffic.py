@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from benchmarks.kit import cpu
-from benchmarks.kit.arrivals import HANGING, Arrivals
+from benchmarks.kit.arrivals import HANGING_PATH, Arrivals
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.databases import connected
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
-from tests.support.table import Connection, rows, value
+from tests.support.queries import Connection, rows, value
 from tests.support.waiting import eventually
 
 _REGISTER = "INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])"
@@ -68,7 +68,7 @@ class Traffic:
 
     async def postgres_s(self) -> float:
         """The CPU time of the replica's sessions."""
-        return sum(map(cpu.process_s, await value(self.connection, _BACKENDS)))
+        return sum(map(cpu.process_cpu_s, await value(self.connection, _BACKENDS)))
 
     def count_files(self) -> None:
         """Updates `most_files`."""
@@ -76,7 +76,7 @@ class Traffic:
 
 
 @contextlib.asynccontextmanager
-async def running(
+async def start_traffic(
     sandbox: Sandbox,
     postgres: Postgres,
     destinations: Destinations,
@@ -99,14 +99,14 @@ async def running(
             arrivals.hang = True
             urls = {
                 **dict.fromkeys(destinations.healthy, arrivals.url("/")),
-                **dict.fromkeys(destinations.hanging, arrivals.url(HANGING)),
+                **dict.fromkeys(destinations.hanging, arrivals.url(HANGING_PATH)),
                 **dict.fromkeys(destinations.refusing, f"http://127.0.0.1:{refuses.getsockname()[1]}/"),
             }
             await connection.execute(_REGISTER, (list(urls),))
             await connection.execute(_INSERT, ([*destinations.hanging, *destinations.refusing], backlog))
             await connection.execute("VACUUM ANALYZE")
             async with Installation(sandbox, folder, dsn) as installation:
-                installation.usual = {}
+                installation.base_settings = {}
                 installation.configure(_each(urls), **groups)
                 limited = f"ulimit -Sn 1024 && ulimit -Hn {hard_limit} && exec"
                 replica = await installation.spawn(shell=limited)

@@ -1,4 +1,4 @@
-"""The entries of faults.toml, and those of mechanisms.toml as faults."""
+"""The entries of mutations.toml, and those of mechanisms.toml as faults."""
 
 import re
 import shlex
@@ -6,7 +6,7 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.support.pages import table
+from tests.support.markdown import table
 
 _SCHEDULER = "docs/design/scheduler.md"
 
@@ -28,8 +28,8 @@ class Replacement:
 
 
 @dataclass(frozen=True)
-class Fault:
-    """A mistake in the product, and the check that must catch it. faults.toml explains the fields."""
+class Mutation:
+    """A mistake in the product, and the check that must catch it. mutations.toml explains the fields."""
 
     name: str
     mistake: str
@@ -39,18 +39,18 @@ class Fault:
     long: bool = False
 
 
-def faults() -> list[Fault]:
+def load_mutations() -> list[Mutation]:
     """Returns the entries in the order of the file."""
     entries = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())["fault"]
     return [
-        Fault(
+        Mutation(
             **each | {"replace": [Replacement(**one) for one in each["replace"]], "check": shlex.split(each["check"])}
         )
         for each in entries
     ]
 
 
-def named_tests() -> dict[str, str]:
+def mechanism_tests() -> dict[str, str]:
     """Returns each mechanism's test, of which the scheduler's table has the file and the words of the name."""
     found = {}
     for mechanism, *_, test in table(_SCHEDULER, "mechanism"):
@@ -60,11 +60,11 @@ def named_tests() -> dict[str, str]:
     return found
 
 
-def switched_off() -> list[Fault]:
+def mechanism_mutations() -> list[Mutation]:
     """Returns a fault for each mechanism that mechanisms.toml switches off. An assertion of its test has to fail."""
-    tests, edits = named_tests(), tomllib.loads(Path(__file__).with_name("mechanisms.toml").read_text())
+    tests, edits = mechanism_tests(), tomllib.loads(Path(__file__).with_name("mechanisms.toml").read_text())
     return [
-        Fault(
+        Mutation(
             f"without-{name.replace(' ', '-')}",
             f"The scheduler lacks the mechanism {name!r}.",
             [Replacement(**edit)],

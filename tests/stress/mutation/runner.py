@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.stress.planted.faults import Fault
+from tests.stress.mutation.mutations import Mutation
 from tests.support.repository import ROOT
 
 CAUGHT = "caught"
@@ -33,7 +33,7 @@ def _git(folder: Path, *arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
-def run_check(fault: Fault) -> tuple[int, str]:
+def run_check(fault: Mutation) -> tuple[int, str]:
     """Runs the check on a copy that has the fault. Returns its exit code and its output."""
     with Sandbox() as sandbox:
         copy, log = sandbox.path, sandbox.path / "check.log"
@@ -48,7 +48,7 @@ def run_check(fault: Fault) -> tuple[int, str]:
         return code, log.read_text(errors="replace")
 
 
-def verdict(fault: Fault) -> str:
+def run_mutation(fault: Mutation) -> str:
     """Returns CAUGHT if the check fails with the entry's text, or else why not. Prints its last lines."""
     try:
         code, output = run_check(fault)

@@ -1,18 +1,19 @@
-"""Each fault of faults.toml is caught by the check that its entry names, and each missing mechanism by its test."""
+"""Each fault of mutations.toml is caught by the check that its entry names, and each missing mechanism by its test."""
 
 import pytest
 
-from tests.stress.planted.faults import Fault, faults, switched_off
-from tests.stress.planted.planting import CAUGHT, verdict
+from tests.stress.mutation.mutations import Mutation, load_mutations, mechanism_mutations
+from tests.stress.mutation.runner import CAUGHT, run_mutation
 
 
 @pytest.mark.parametrize(
-    "fault", [pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.long else []) for each in faults()]
+    "fault",
+    [pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.long else []) for each in load_mutations()],
 )
-def test_the_fault_is_caught(fault: Fault) -> None:
-    assert verdict(fault) == CAUGHT, fault.mistake
+def test_the_fault_is_caught(fault: Mutation) -> None:
+    assert run_mutation(fault) == CAUGHT, fault.mistake
 
 
-@pytest.mark.parametrize("fault", switched_off(), ids=lambda fault: fault.name)
-def test_the_test_of_a_mechanism_fails_without_it(fault: Fault) -> None:
-    assert verdict(fault) == CAUGHT, fault.mistake
+@pytest.mark.parametrize("fault", mechanism_mutations(), ids=lambda fault: fault.name)
+def test_the_test_of_a_mechanism_fails_without_it(fault: Mutation) -> None:
+    assert run_mutation(fault) == CAUGHT, fault.mistake

@@ -8,9 +8,9 @@ from typing import Any, LiteralString, NamedTuple
 
 from psycopg import AsyncConnection
 
-from tests.stress.harmless.producers import ORDERS
+from tests.stress.producer_impact.producers import ORDERS
 from tests.support.installation import Installation
-from tests.support.table import Connection, value
+from tests.support.queries import Connection, value
 from tests.support.waiting import eventually
 
 _PATIENCE_S = 600
@@ -182,7 +182,7 @@ async def _planted(outbox: Outbox) -> None:
 
 
 #: The activity that must break the bounds.
-PLANTED = Activity(0, _nothing, _planted)
+NEGATIVE_CONTROL = Activity(0, _nothing, _planted)
 ACTIVITIES: Mapping[str, Activity] = {
     "quiet": Activity(0, _nothing, _quiet),
     "backlog": Activity(50_000, _waiting, _drain),

@@ -13,7 +13,7 @@ _OLDEST_S = 5.0
 _MOST_NOTIFY_SHARE = 0.25
 
 
-class Wait(NamedTuple):
+class LockWait(NamedTuple):
     """A session of the application waits for a type of lock that another session holds. Both go by their names."""
 
     waiter: str
@@ -22,7 +22,7 @@ class Wait(NamedTuple):
 
 
 @dataclass
-class Observed:
+class Observations:
     """What the samples and the log show of one activity.
 
     `notify_in_change` and `notify_in_trigger` count the samples in which the relay held the NOTIFY lock through a
@@ -30,8 +30,8 @@ class Observed:
     """
 
     samples: int = 0
-    sampled: Counter[Wait] = field(default_factory=Counter)
-    logged_ms: defaultdict[Wait, list[float]] = field(default_factory=lambda: defaultdict(list))
+    sampled: Counter[LockWait] = field(default_factory=Counter)
+    logged_ms: defaultdict[LockWait, list[float]] = field(default_factory=lambda: defaultdict(list))
     notify_in_change: int = 0
     notify_in_trigger: int = 0
     connections: int = 0
@@ -41,25 +41,25 @@ class Observed:
     temporary_bytes: int = 0
 
 
-def bound_of(wait: Wait) -> str | None:
+def bound_name(wait: LockWait) -> str | None:
     """Returns the name of the stated bound under which a wait falls, or None if no producer may wait like this."""
     match wait:
-        case Wait(_, "notify" | "extend" as lock, _):
+        case LockWait(_, "notify" | "extend" as lock, _):
             return lock
-        case Wait("shop captured", "transactionid", "relay capture"):
+        case LockWait("shop captured", "transactionid", "relay capture"):
             return "snapshot"
-        case Wait("shop endpoint", "transactionid", _):
+        case LockWait("shop endpoint", "transactionid", _):
             return "endpoint"
-        case Wait(_, "relation", "autovacuum worker"):
+        case LockWait(_, "relation", "autovacuum worker"):
             return "truncation"
     return None
 
 
-def broken(observed: Observed, *, commit_ms: float) -> list[str]:
+def find_violations(observed: Observations, *, commit_ms: float) -> list[str]:
     """Returns a sentence for each bound that the activity has broken, if its slowest commit took `commit_ms`."""
     found = []
     for wait in sorted({*observed.sampled, *observed.logged_ms}):
-        bound, longest_ms = bound_of(wait), max(observed.logged_ms.get(wait, ()), default=0.0)
+        bound, longest_ms = bound_name(wait), max(observed.logged_ms.get(wait, ()), default=0.0)
         # A wait for NOTIFY's lock also lasts while other producers have their turns, so the samples judge its holders.
         if bound is None or (bound != "notify" and longest_ms > _LONGEST_WAIT_MS + commit_ms):
             found.append(f"{wait.waiter} waited {longest_ms:.0f} ms for a lock ({wait.lock}) of {wait.holder}")

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.stress.harmless.bounds import Observed, Wait
-from tests.stress.harmless.producers import SHOP
-from tests.support.table import Connection, value
+from tests.stress.producer_impact.bounds import LockWait, Observations
+from tests.stress.producer_impact.producers import SHOP
+from tests.support.queries import Connection, value
 from tests.support.waiting import eventually
 
-#: The server's settings that `Watch` needs. It also needs a tiny deadlock_timeout in the application's sessions.
+#: The server's settings that `Monitor` needs. It also needs a tiny deadlock_timeout in the application's sessions.
 LOGGING = {
     "logging_collector": "on",
     "log_destination": "jsonlog",
@@ -35,11 +35,11 @@ _TEMPORARY = re.compile(r"temporary file: .* size (\d+)")
 _LOCKS = {"object 0 of class 1262": "notify", "extension": "extend", "transaction": "transactionid"}
 
 
-class Watch:
+class Monitor:
     """Fills `observed` between `run` and `stop`. `home` is the server's data directory."""
 
     def __init__(self, connection: Connection, home: Path) -> None:
-        self.observed = Observed()
+        self.observed = Observations()
         self._connection = connection
         self._log = home / "log/server.json"
         self._stopped = False
@@ -52,7 +52,7 @@ class Watch:
             cursor = await self._connection.execute(_SAMPLE)
             [(waits, slow_notify, connections, oldest_s, doing)] = await cursor.fetchall()
             observed.samples += 1
-            observed.sampled.update(Wait(*each) for each in waits)
+            observed.sampled.update(LockWait(*each) for each in waits)
             observed.notify_in_change += slow_notify == "change"
             observed.notify_in_trigger += slow_notify == "trigger"
             observed.connections = max(observed.connections, connections)
@@ -74,10 +74,10 @@ class Watch:
         return [json.loads(line) for line in written[: written.index(_END.encode())].splitlines()[:-1]]
 
 
-def read_log(entries: Iterable[Mapping[str, Any]], observed: Observed) -> None:
+def read_log(entries: Iterable[Mapping[str, Any]], observed: Observations) -> None:
     """Adds the application's waits for others, and the relay's temporary files. The log must have every login."""
     names: dict[int, str] = {}
-    waiting: dict[int, list[Wait]] = {}
+    waiting: dict[int, list[LockWait]] = {}
     for entry in entries:
         pid, name, message = entry["pid"], entry.get("application_name", ""), entry["message"]
         if found := _CONNECTED.match(message):
@@ -89,7 +89,7 @@ def read_log(entries: Iterable[Mapping[str, Any]], observed: Observed) -> None:
             [pids] = _HOLDERS.findall(entry["detail"])
             # Only the server's own processes have no login.
             holders = {names.get(int(each), "autovacuum worker") for each in re.findall(r"\d+", pids)}
-            waiting[pid] = [Wait(name, lock, holder) for holder in holders if not holder.startswith(SHOP)]
+            waiting[pid] = [LockWait(name, lock, holder) for holder in holders if not holder.startswith(SHOP)]
         elif found := _ACQUIRED.match(message):
             for wait in waiting.pop(pid, ()):
                 observed.logged_ms[wait].append(float(found[1]))

@@ -18,14 +18,14 @@ from typing import Any
 import pytest
 from psycopg import AsyncConnection
 
-from benchmarks.kit.counter import receiver
+from benchmarks.kit.counting_receiver import receiver
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.harmless.activities import ACTIVITIES, PLANTED, Activity, Outbox
-from tests.stress.harmless.bounds import Observed, bound_of, broken
-from tests.stress.harmless.producers import PRODUCERS, Producers
-from tests.stress.harmless.watch import LOGGING, Watch
-from tests.support.databases import copy_of, run
+from tests.stress.producer_impact.activities import ACTIVITIES, NEGATIVE_CONTROL, Activity, Outbox
+from tests.stress.producer_impact.bounds import Observations, bound_name, find_violations
+from tests.stress.producer_impact.monitor import LOGGING, Monitor
+from tests.stress.producer_impact.producers import PRODUCERS, Producers
+from tests.support.databases import run, temporary_database
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import Installation
 from tests.support.percentile import p99
@@ -59,8 +59,13 @@ def url():
 
 @pytest.fixture
 async def installation(sandbox, slow, tmp_path):
-    async with copy_of(slow, _TEMPLATE, "shop") as dsn, Installation(sandbox, tmp_path, dsn, fresh=True) as relay:
-        relay.usual = {"endpoints": {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}}
+    async with (
+        temporary_database(slow, _TEMPLATE, "shop") as dsn,
+        Installation(sandbox, tmp_path, dsn, fresh=True) as relay,
+    ):
+        relay.base_settings = {
+            "endpoints": {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
+        }
         relay.environment["ENDPOINT_KEY"] = KEY
         yield relay
 
@@ -78,20 +83,20 @@ def broken_by(slow, url, installation, length, report):
         ):
             outbox = Outbox(installation, connection, rows)
             await _prepare(outbox, activity, url, products)
-            watch, producers = Watch(sampling, slow.data_dir), Producers(installation.dsn, products)
+            watch, producers = Monitor(sampling, slow.data_dir), Producers(installation.dsn, products)
             took_s = await _run(outbox, activity, watch, producers)
         assert producers.took_ms.keys() == PRODUCERS.keys()
         took_ms = [ms for each in producers.took_ms.values() for ms in each]
         figures = {"rows": rows, "seconds": round(took_s, 1), "commits": len(took_ms), "p99_ms": round(p99(took_ms))}
         report(" ".join(f"{key}={value}" for key, value in (figures | _figures(watch.observed)).items()))
         # This producer may wait for no row of the relay, so its time is that of a commit.
-        return broken(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
+        return find_violations(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
 
     return broken_by
 
 
 async def test_a_planted_lock_and_a_planted_notify_are_both_found(broken_by):
-    sentences = "\n".join(await broken_by(PLANTED))
+    sentences = "\n".join(await broken_by(NEGATIVE_CONTROL))
     assert "of relay planted" in sentences
     assert "commit of a change" in sentences
 
@@ -114,7 +119,7 @@ async def _prepare(outbox: Outbox, activity: Activity, url: str, products: int) 
     await outbox.connection.execute("VACUUM ANALYZE outbox.job")
 
 
-async def _run(outbox: Outbox, activity: Activity, watch: Watch, producers: Producers) -> float:
+async def _run(outbox: Outbox, activity: Activity, watch: Monitor, producers: Producers) -> float:
     """Returns the seconds of the activity. The watch also sees the start of the replica."""
     async with asyncio.TaskGroup() as group:
         group.create_task(watch.run())
@@ -127,14 +132,14 @@ async def _run(outbox: Outbox, activity: Activity, watch: Watch, producers: Prod
         producers.stop()
         await producing
         watch.stop()
-    assert await replica.stop() == 0, outbox.installation.last_words()
+    assert await replica.stop() == 0, outbox.installation.log_tails()
     return took_s
 
 
-def _figures(observed: Observed) -> dict[str, Any]:
+def _figures(observed: Observations) -> dict[str, Any]:
     waits_ms: defaultdict[str, list[float]] = defaultdict(list)
     for wait, each in observed.logged_ms.items():
-        waits_ms[bound_of(wait) or "forbidden"] += each
+        waits_ms[bound_name(wait) or "forbidden"] += each
     return {
         "samples": observed.samples,
         "waits": {bound: [len(each), round(max(each))] for bound, each in sorted(waits_ms.items())},

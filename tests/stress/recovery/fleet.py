@@ -11,9 +11,9 @@ from aiohttp import web
 from tests.support import fast_clock
 from tests.support.databases import connected
 from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.failure_scenarios import HANGS, RESETS, FailureScenario, SimulatedReceiver
 from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.troubles import HANGS, RESETS, Trouble, Troubled
 
 _INSERT = """INSERT INTO outbox.job (topic, destination, tenant, entity_key, payload)
              SELECT 'order.paid', CASE WHEN NOT %(endpoints)s THEN name END, CASE WHEN %(endpoints)s THEN name END,
@@ -30,14 +30,16 @@ class Fleet:
     endpoints: bool = False
     speed: int = 40
 
-    async def lived(self, troubles: Mapping[str, Trouble], until_s: float, seed: int = 1) -> dict[str, Troubled]:
+    async def lived(
+        self, troubles: Mapping[str, FailureScenario], until_s: float, seed: int = 1
+    ) -> dict[str, SimulatedReceiver]:
         """Returns each receiver after so long on the fast clock."""
-        receivers = {name: Troubled(each, seed) for name, each in troubles.items()}
+        receivers = {name: SimulatedReceiver(each, seed) for name, each in troubles.items()}
         return await fast_clock.on_fast_clock(self.live, receivers, until_s, speed=self.speed, endpoints=self.endpoints)
 
     async def live(
-        self, installation: Installation, receivers: dict[str, Troubled], until_s: float
-    ) -> dict[str, Troubled]:
+        self, installation: Installation, receivers: dict[str, SimulatedReceiver], until_s: float
+    ) -> dict[str, SimulatedReceiver]:
         async def answer(arrival: Arrival) -> web.StreamResponse:
             reply = receivers[arrival.path[1:]].reply(int(arrival.body), time.monotonic() - began_s)
             if reply == RESETS and arrival.transport:
@@ -56,7 +58,9 @@ class Fleet:
             await installation.kill_all()
         return receivers
 
-    async def _configure(self, installation: Installation, receivers: Mapping[str, Troubled], at: Receiver) -> None:
+    async def _configure(
+        self, installation: Installation, receivers: Mapping[str, SimulatedReceiver], at: Receiver
+    ) -> None:
         retry = {} if self.early else {"early": False}
         if not self.endpoints:
             installation.configure(
@@ -76,7 +80,7 @@ class Fleet:
                 add = "SELECT outbox.add_endpoint(%s, %s, secret => %s)"
                 await connection.execute(add, (name, at.url(f"/{name}"), SECRET))
 
-    async def _produce(self, dsn: str, receivers: Mapping[str, Troubled], began_s: float) -> None:
+    async def _produce(self, dsn: str, receivers: Mapping[str, SimulatedReceiver], began_s: float) -> None:
         inserts = sorted(
             (round(job.at_s), name, number, job.entity)
             for name, each in receivers.items()

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from tests.stress.recovery.fleet import Fleet
-from tests.support.troubles import TWINS_END_S, for_twins, is_clearly_later
+from tests.support.failure_scenarios import COMPARISON_END_S, comparison_scenarios, is_clearly_later
 
 pytestmark = pytest.mark.timed
 
@@ -19,14 +19,14 @@ GAP_S = {"destinations": 40, "endpoints": 140}
 @pytest.mark.parametrize("receivers", ["destinations", "endpoints"])
 async def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(receivers, seed, length, report):
     """The short form draws some of the troubles, and the long one has all."""
-    troubles = for_twins(seed, every_s=20, gap_s=GAP_S[receivers])
+    troubles = comparison_scenarios(seed, every_s=20, gap_s=GAP_S[receivers])
     names, later = random.Random(seed).sample(sorted(troubles), length(SIDE_BY_SIDE, len(troubles))), []
     fleets = [Fleet(early=early, endpoints=receivers == "endpoints", speed=20) for early in (True, False)]
     for first in range(0, len(names), SIDE_BY_SIDE):
         some = {name: troubles[name] for name in names[first : first + SIDE_BY_SIDE]}
-        twins = await asyncio.gather(*(each.lived(some, TWINS_END_S, seed) for each in fleets))
+        twins = await asyncio.gather(*(each.lived(some, COMPARISON_END_S, seed) for each in fleets))
         for name in some:
-            with_s, without_s = (each[name].mean_wait_s(TWINS_END_S) for each in twins)
+            with_s, without_s = (each[name].mean_wait_s(COMPARISON_END_S) for each in twins)
             report(f"{name}: a healthy job has waited {with_s:.0f} s, and {without_s:.0f} s without early tries")
             later += [name] if is_clearly_later(with_s, without_s, slack_s=60) else []
     assert later == []

@@ -9,7 +9,7 @@ import math
 import pytest
 
 from tests.stress.recovery.fleet import Fleet
-from tests.support.troubles import HANGS, RESETS, Reply, Trouble, burst, steady
+from tests.support.failure_scenarios import HANGS, RESETS, FailureScenario, Reply, burst, steady
 
 pytestmark = pytest.mark.timed
 
@@ -23,7 +23,11 @@ def outages(length_s, every_s):
         "three-entities": steady(every_s, length_s, entities=3),
         "unordered": steady(every_s, length_s),
     }
-    return {f"{kind}-{down}": Trouble(jobs, down, ((0, length_s),)) for down in DOWN for kind, jobs in traffic.items()}
+    return {
+        f"{kind}-{down}": FailureScenario(jobs, down, ((0, length_s),))
+        for down in DOWN
+        for kind, jobs in traffic.items()
+    }
 
 
 def late(receivers, bound_s, report):
@@ -57,7 +61,9 @@ async def test_delivery_resumes_within_six_minutes_plus_slack_after_three_hours(
 @pytest.mark.parametrize("bad", [422, 500])
 async def test_delivery_resumes_within_90_s_plus_slack_beside_500_bad_jobs(bad, report):
     inserts = burst(0, 500, is_bad=True) + steady(5, 380) + burst(410, 10)
-    troubles = {f"down-{down}": Trouble(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)}
+    troubles = {
+        f"down-{down}": FailureScenario(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)
+    }
     receivers = await Fleet(speed=20).lived(troubles, 1_400)
     assert late(receivers, lambda _trouble: 90, report) == []
     assert missing(receivers) == []
@@ -66,7 +72,7 @@ async def test_delivery_resumes_within_90_s_plus_slack_beside_500_bad_jobs(bad, 
 async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
     healthy = steady(5, 800)
     troubles = {
-        f"{jobs}-jobs-{status}-{length_s}": Trouble(
+        f"{jobs}-jobs-{status}-{length_s}": FailureScenario(
             burst(1, jobs, is_bad=True) + healthy, bad=Reply(status), bad_until_s=length_s
         )
         for jobs, length_s in ((1, 150), (3, 600))
@@ -82,23 +88,26 @@ async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
 async def test_bad_jobs_get_few_requests_and_delivery_resumes_after_the_fix(report):
     one_bad = burst(3, is_bad=True) + steady(2, 1_200)
     troubles = {
-        "holds": Trouble(one_bad, bad=Reply(429, 30)),
-        "three-attempts": Trouble(one_bad[:150], bad=Reply(503), max_attempts=3),
-        "flaky": Trouble(burst(0, 5, is_bad=True) + steady(2, 1_200), bad=Reply(500), bad_until_s=900, flaky=0.1),
+        "holds": FailureScenario(one_bad, bad=Reply(429, 30)),
+        "three-attempts": FailureScenario(one_bad[:150], bad=Reply(503), max_attempts=3),
+        "flaky": FailureScenario(
+            burst(0, 5, is_bad=True) + steady(2, 1_200), bad=Reply(500), bad_until_s=900, flaky=0.1
+        ),
     }
     found = await Fleet(speed=20).lived(troubles, 1_300)
     for name, each in found.items():
-        report(f"{name}: a bad job had {each.most_requests_of_bad_job()} requests")
+        report(f"{name}: a bad job had {each.max_bad_job_requests()} requests")
         report(f"{name}: {each.accepted_s.count(math.inf)} of {len(each.accepted_s)} jobs have not arrived")
     assert found["holds"].accepted_s.count(math.inf) == 1
-    assert found["holds"].most_requests_of_bad_job() <= 6  # five attempts are planned in that time
-    assert found["three-attempts"].most_requests_of_bad_job() <= 6
+    assert found["holds"].max_bad_job_requests() <= 6  # five attempts are planned in that time
+    assert found["three-attempts"].max_bad_job_requests() <= 6
     assert late({"flaky": found["flaky"]}, lambda _trouble: 900 / 4 + 30, report) == []
 
 
 async def test_hardly_a_job_with_three_attempts_dies_of_the_refusals_of_a_full_receiver(report):
     troubles = {
-        f"full-{n}": Trouble(burst(0, 180), quota=1, period_s=1, tells_wait=n > 3, max_attempts=3) for n in range(6)
+        f"full-{n}": FailureScenario(burst(0, 180), quota=1, period_s=1, tells_wait=n > 3, max_attempts=3)
+        for n in range(6)
     }
     dead = [each.accepted_s.count(math.inf) for each in (await Fleet(speed=5).lived(troubles, 450)).values()]
     report(f"of 180 jobs for each receiver, these have not arrived: {dead}")

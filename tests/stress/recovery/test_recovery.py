@@ -19,10 +19,10 @@ from dataclasses import dataclass, field, replace
 import pytest
 from aiohttp import web
 
-from tests.support.databases import connected, copy_of, run
+from tests.support.databases import connected, run, temporary_database
 from tests.support.installation import Installation
+from tests.support.queries import value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import value
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timed
@@ -117,9 +117,9 @@ async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[st
         case = cases[arrival.path.removeprefix("/")]
         return web.Response(status=case.answer(json.loads(arrival.body), repaired=time.monotonic() >= repaired_s))
 
-    async with copy_of(postgres, template, "recovery") as dsn, Receiver(answer) as receiver:
+    async with temporary_database(postgres, template, "recovery") as dsn, Receiver(answer) as receiver:
         async with Installation(sandbox, folder, dsn, fresh=True) as installation:
-            installation.usual = {}
+            installation.base_settings = {}
             installation.configure(
                 {f"to-{name}": {"url": receiver.url(f"/{name}"), **case.settings} for name, case in cases.items()}
             )

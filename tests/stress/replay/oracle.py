@@ -6,7 +6,7 @@ from dataclasses import replace
 from tests.support.oracle import Request, duplicates
 
 
-def in_turn(requests: Iterable[Request]) -> list[Request]:
+def as_ordered_requests(requests: Iterable[Request]) -> list[Request]:
     """The requests of one replay as ordinary ones: those of each lane from its first replayed job on.
 
     So a live job may arrive before all replayed jobs of its entity, or after them. Between them it is an inversion,
@@ -21,6 +21,6 @@ def in_turn(requests: Iterable[Request]) -> list[Request]:
     return found
 
 
-def doubled(requests: Iterable[Request]) -> list[Request]:
+def duplicate_attempts(requests: Iterable[Request]) -> list[Request]:
     """The attempts of one replay that came again. What a killed replica had in flight arrives as another attempt."""
     return duplicates(replace(each, lane=each.source.headers["Relay-Attempt"], is_redrive=False) for each in requests)

@@ -21,13 +21,13 @@ from psycopg import AsyncConnection, IsolationLevel
 from relay.database.connection.pool import Database
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replays
-from tests.stress.replay.figures import doubled, in_turn
+from tests.stress.replay.oracle import as_ordered_requests, duplicate_attempts
 from tests.support import oracle
-from tests.support.databases import connected, copy_of
+from tests.support.databases import connected, temporary_database
 from tests.support.installation import Installation
 from tests.support.percentile import p99
+from tests.support.queries import rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.table import rows, until, value
 
 # The receiver takes this long, so that the latency of live jobs consists of more than scheduling on a busy machine.
 ANSWER_S = 0.02
@@ -174,7 +174,7 @@ def configure(installation: Installation, receiver: Receiver, *names: str) -> No
 @pytest.fixture(scope="module")
 async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     async with (
-        copy_of(postgres, template, "replay") as dsn,
+        temporary_database(postgres, template, "replay") as dsn,
         connected(dsn) as connection,
         Receiver(answer) as receiver,
         Installation(sandbox, tmp_path_factory.mktemp("replay"), dsn, fresh=True) as installation,
@@ -205,22 +205,24 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
         await until(connection, ALL_DONE)
         orders = await rows(connection, ORDERS)
         committed = {name: await value(connection, JOBS_OF, name) for name in ("shop", "archive")}
-    requests = {name: oracle.seen(each for each in receiver.answered if each.path == f"/{name}") for name in committed}
+    requests = {
+        name: oracle.from_arrivals(each for each in receiver.answered if each.path == f"/{name}") for name in committed
+    }
     return Seen(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
 
 
 def test_a_replay_sends_every_job_again_in_order_with_no_live_job_between(seen):
     for requests in seen.of_each_replay():
-        assert oracle.faults(in_turn(requests), seen.history) == []
+        assert oracle.find_violations(as_ordered_requests(requests), seen.history) == []
 
 
 def test_no_attempt_arrives_twice_during_a_replay(seen):
     for requests in seen.of_each_replay():
-        assert doubled(requests) == []
+        assert duplicate_attempts(requests) == []
 
 
 def test_live_jobs_arrive_in_order_beside_the_replays(seen, report):
-    assert oracle.faults(seen.requests["shop"], seen.committed["shop"]) == []
+    assert oracle.find_violations(seen.requests["shop"], seen.committed["shop"]) == []
     report(
         f"{len(seen.replays)} replays of {JOBS} jobs; live jobs had {seen.live_p99_ratio():.3f} times their usual p99"
     )
@@ -235,5 +237,5 @@ def test_a_backfill_gives_each_entity_the_same_events_in_the_same_order(seen, re
 def test_the_new_destination_gets_each_job_once_and_in_order(seen):
     requests = seen.requests["archive"]
     assert not any(each.is_redrive for each in requests)
-    assert oracle.faults(requests, seen.committed["archive"]) == []
+    assert oracle.find_violations(requests, seen.committed["archive"]) == []
     assert oracle.duplicates(requests) == []

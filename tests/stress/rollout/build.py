@@ -23,7 +23,7 @@ ALTER TABLE outbox.job ADD COLUMN next text;
 """
 
 
-def next_version(folder: Path, *, old_replicas: str) -> Path:
+def build_next_version(folder: Path, *, old_replicas: str) -> Path:
     """Builds it in `folder`; what PYTHONPATH has to say. `old_replicas` is what the migration's header says of them."""
     shutil.copytree(ROOT / "relay", folder / "relay", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copytree(ROOT / "schema", folder / "schema")

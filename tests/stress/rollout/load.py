@@ -52,7 +52,7 @@ class Load:
 
 
 @asynccontextmanager
-async def load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
+async def start_load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
     """Producers at work for as long as the context is open; at its end all that they committed is delivered."""
     load = Load(dsn, receiver)
     async with asyncio.TaskGroup() as group:
@@ -65,6 +65,6 @@ async def load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
     await load.delivered()
 
 
-def complaints(replicas: Iterable[Replica]) -> list[Event]:
+def logged_problems(replicas: Iterable[Replica]) -> list[Event]:
     """What replicas logged as warnings and errors, lapsed leases included."""
     return [event for replica in replicas for event in replica.events if event["level"] in {"warning", "error"}]

@@ -11,12 +11,12 @@ import pytest
 from relay import __version__
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.rollout.build import NAME, VERSION, next_version
-from tests.stress.rollout.load import complaints, load
+from tests.stress.rollout.build import NAME, VERSION, build_next_version
+from tests.stress.rollout.load import logged_problems, start_load
 from tests.support import oracle
 from tests.support.installation import Installation, Replica
+from tests.support.queries import counts
 from tests.support.receiver import Receiver
-from tests.support.table import counts
 
 MANY = 8
 
@@ -46,18 +46,18 @@ async def all_done_in_order(shop: Installation, receiver: Receiver, jobs: int) -
     async with await psycopg.AsyncConnection.connect(shop.dsn, autocommit=True) as connection:
         assert await counts(connection) == {"done": jobs}
     assert len(receiver.arrivals) == jobs
-    requests = oracle.seen(receiver.arrivals)
-    assert oracle.faults(requests) == []
+    requests = oracle.from_arrivals(receiver.arrivals)
+    assert oracle.find_violations(requests) == []
     assert oracle.duplicates(requests) == []
-    assert complaints(shop.replicas) == []
+    assert logged_problems(shop.replicas) == []
 
 
 async def test_the_next_version_takes_over_under_load(
     shop: Installation, receiver: Receiver, tmp_path: Path, report
 ) -> None:
     old = [await shop.start("old-one"), await shop.start("old-two")]
-    shop.environment["PYTHONPATH"] = str(next_version(tmp_path / "next", old_replicas="may run"))
-    async with load(shop.dsn, receiver) as producing:
+    shop.environment["PYTHONPATH"] = str(build_next_version(tmp_path / "next", old_replicas="may run"))
+    async with start_load(shop.dsn, receiver) as producing:
         await producing.goes_on()
         migrated = await shop.command("migrate")
         assert (migrated.code, migrated.output) == (0, f"applied {NAME}\n")
@@ -78,9 +78,9 @@ async def test_old_code_refuses_a_schema_that_is_not_for_it(
     shop: Installation, receiver: Receiver, tmp_path: Path
 ) -> None:
     old = dict(shop.environment)
-    shop.environment["PYTHONPATH"] = str(next_version(tmp_path / "next", old_replicas="must stop"))
+    shop.environment["PYTHONPATH"] = str(build_next_version(tmp_path / "next", old_replicas="must stop"))
     assert (await shop.command("migrate")).code == 0
-    async with load(shop.dsn, receiver) as producing:
+    async with start_load(shop.dsn, receiver) as producing:
         await shop.start("new")
         shop.environment = old
         for verb in ("run", "migrate"):
@@ -97,7 +97,7 @@ async def test_one_replica_becomes_eight_and_one_again_under_load(
     shop: Installation, receiver: Receiver, report
 ) -> None:
     first = await shop.start("first")
-    async with load(shop.dsn, receiver) as producing:
+    async with start_load(shop.dsn, receiver) as producing:
         more = await asyncio.gather(*(shop.start(f"more-{number}") for number in range(MANY - 1)))
         # So that none of them is without work when it is told to stop.
         await producing.goes_on(200)

@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import time
 
-from tests.stress.soak.day import BAD_TOPIC, BILLING, SEARCH, Phase
+from tests.stress.soak.phases import BAD_TOPIC, BILLING, SEARCH, Phase
 from tests.stress.soak.production import Production
 from tests.stress.soak.replicas import REPLICAS
 from tests.stress.soak.timeline import Timeline
@@ -33,7 +33,7 @@ SELECT count(*) FROM outbox.job
 """
 
 
-class Acts:
+class PhaseActions:
     """Each public method but `catch_up` is the `act` of a phase. It raises if it cannot do its part."""
 
     def __init__(self, production: Production, timeline: Timeline) -> None:

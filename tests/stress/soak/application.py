@@ -10,7 +10,7 @@ import psycopg
 from psycopg import AsyncConnection
 
 from tests.stress.chaos.producers import Producer
-from tests.stress.soak.day import BAD_TOPIC, PEAK, TENANTS
+from tests.stress.soak.phases import BAD_TOPIC, PEAK_LOAD, TENANTS
 
 _TOPICS = {"order.changed": 7, BAD_TOPIC: 1, "cart.viewed": 2}
 # An order gets its events within about a minute, and then makes room for a new one.
@@ -58,7 +58,7 @@ class Application:
 
     def __init__(self, dsn: str, seed: int) -> None:
         self.dsn = dsn
-        self._sessions = [_Session(dsn, f"{seed}-{number}") for number in range(PEAK)]
+        self._sessions = [_Session(dsn, f"{seed}-{number}") for number in range(PEAK_LOAD)]
 
     @property
     def failures(self) -> int:

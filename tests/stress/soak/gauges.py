@@ -80,7 +80,7 @@ def _rss_kib(pid: int) -> int:
     return next((int(line.split()[1]) for line in lines if line.startswith("VmRSS:")), 0)
 
 
-def excesses(readings: Sequence[Gauges]) -> list[str]:
+def check_limits(readings: Sequence[Gauges]) -> list[str]:
     """Returns a sentence for each gauge that was ever above its bound."""
     reached = {name: max((getattr(each, name) for each in readings), default=0) for name in _MOST}
     return [f"{name} reached {most}, and may be {_MOST[name]}" for name, most in reached.items() if most > _MOST[name]]

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from tests.stress.soak.day import TENANTS, Period
+from tests.stress.soak.phases import TENANTS, PhaseRun
 from tests.support import oracle
 from tests.support.telemetry.collector import Span
 
@@ -42,7 +42,7 @@ class Request:
 
 
 @dataclass
-class Verdict:
+class GuaranteeResult:
     """`broken` has the jobs or keys that broke a promise, by `SENTENCES`. `waits_s` is until each job was accepted."""
 
     broken: dict[str, list[object]] = field(default_factory=lambda: {name: [] for name in SENTENCES})
@@ -69,9 +69,11 @@ SENTENCES = {
 }
 
 
-def judge(jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span], day: Sequence[Period]) -> Verdict:
+def check(
+    jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span], day: Sequence[PhaseRun]
+) -> GuaranteeResult:
     """Returns what the day has shown of the promises. `spans` are those of attempts."""
-    verdict = Verdict()
+    verdict = GuaranteeResult()
     by_content = {(each.receiver, each.key, each.digest): each for each in jobs}
     accepted: dict[Job, Request] = {}
     seen: list[oracle.Request] = []
@@ -98,7 +100,7 @@ def _is_slow(request: Request) -> bool:
     return request.ended_s - request.queued_s > SLOW_S
 
 
-def _is_late(job: Job, wait_s: float, day: Sequence[Period]) -> bool:
+def _is_late(job: Job, wait_s: float, day: Sequence[PhaseRun]) -> bool:
     names = {job.receiver, f"{job.receiver} {job.topic}"}
     excused_s = sum(
         max(0.0, min(each.ended_s, job.inserted_s + wait_s) - max(each.began_s, job.inserted_s))
@@ -108,7 +110,7 @@ def _is_late(job: Job, wait_s: float, day: Sequence[Period]) -> bool:
     return wait_s - excused_s > LATE_S
 
 
-def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], verdict: Verdict) -> None:
+def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], verdict: GuaranteeResult) -> None:
     in_time = [replace(each, is_accepted=False) if _is_slow(each.source) else each for each in seen]
     verdict.duplicates = len(oracle.duplicates(seen))
     verdict.broken["lost"] = oracle.lost(seen, (each.id for each in jobs))
@@ -117,7 +119,7 @@ def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], verdict
     verdict.broken["overlaps"] = [later.job for _, later in oracle.overlaps(seen)]
 
 
-def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdict: Verdict) -> None:
+def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdict: GuaranteeResult) -> None:
     delivering = {
         int(each.attributes["messaging.message.id"]): each
         for each in spans

@@ -8,10 +8,10 @@ import aiohttp
 import psycopg
 
 from tests.stress.soak import gauges
-from tests.stress.soak.day import COMMIT_FAILED, STATUS_UNREAD
 from tests.stress.soak.gauges import Gauges
+from tests.stress.soak.phases import COMMIT_FAILED, STATUS_UNAVAILABLE
 from tests.stress.soak.production import Production
-from tests.stress.soak.signs import Look
+from tests.stress.soak.symptoms import Observation
 from tests.stress.soak.timeline import Timeline
 from tests.support.databases import connected
 from tests.support.telemetry.collector import Span
@@ -19,11 +19,11 @@ from tests.support.telemetry.collector import Span
 _EVERY_S = 3.0
 
 
-class Watch:
+class Monitor:
     """Collects the signs, the readings of the gauges, and the spans of attempts."""
 
     def __init__(self, production: Production, timeline: Timeline) -> None:
-        self.looks: list[Look] = []
+        self.looks: list[Observation] = []
         self.readings: list[tuple[float, Gauges]] = []
         self.spans: list[Span] = []
         self._production, self._timeline = production, timeline
@@ -52,14 +52,14 @@ class Watch:
         for sign in sorted(signs.keys() - before):
             self._timeline.say(f"{sign}: {signs[sign]}", "+")
         # The middle, so that a look during which a phase begins belongs to the phase that it has mostly seen.
-        self.looks.append(Look((began_s + time.time()) / 2, frozenset(signs)))
+        self.looks.append(Observation((began_s + time.time()) / 2, frozenset(signs)))
 
     async def _signs(self) -> dict[str, str]:
         production = self._production
         try:
             signs = await production.replicas.findings()
         except (aiohttp.ClientError, TimeoutError) as error:
-            signs = {STATUS_UNREAD: f"{type(error).__name__} {error}"}
+            signs = {STATUS_UNAVAILABLE: f"{type(error).__name__} {error}"}
         try:
             signs |= await production.prometheus.signs() if production.prometheus else {}
         except (aiohttp.ClientError, TimeoutError) as error:

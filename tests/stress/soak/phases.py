@@ -9,11 +9,11 @@ from dataclasses import dataclass, field, replace
 
 from tests.support.scenario import Length
 
-STATUS_UNREAD, TARGET_DOWN, COMMIT_FAILED = "status unread", "target down", "commit failed"
+STATUS_UNAVAILABLE, TARGET_DOWN, COMMIT_FAILED = "status unread", "target down", "commit failed"
 #: `billing` and `search` are destinations, and the others are tenants with one endpoint each.
 BILLING, SEARCH, TENANTS = "billing", "search", ("acme", "globex", "initech", "umbrella")
 BAD_TOPIC = "invoice.sent"
-USUAL, PEAK = 6, 30
+USUAL, PEAK_LOAD = 6, 30
 
 
 @dataclass(frozen=True)
@@ -52,13 +52,13 @@ _LAST_BREAKER = {"destination_failing billing": 75 + 15}
 _BURST = ("jobs_overdue search", "jobs_failing search", "destination_failing search")
 
 # The rollout comes early, so that the replicas whose growth is judged have lived through the rest of the day.
-DAY = (
+PHASES = (
     Phase("night", 30, 360, "a transaction a second", load=1),
     Phase(
         "rollout", 30, 180, "the next version migrates, and replaces one replica after the other", "roll_out",
         may=[TARGET_DOWN],
     ),
-    Phase("peak", 40, 480, "five times the usual load", load=PEAK),
+    Phase("peak", 40, 480, "five times the usual load", load=PEAK_LOAD),
     Phase(
         "import", 40, 360, "one transaction inserts a job for each product, for search", "import_products",
         may=_BURST, waiting=[SEARCH],
@@ -82,19 +82,19 @@ DAY = (
     Phase("dump", 25, 240, "pg_dump holds its snapshot", "dump"),
     Phase(
         "switchover", 30, 180, "primary and standby change their roles, and PgBouncer follows", "switch_over",
-        may=[STATUS_UNREAD, COMMIT_FAILED, "replica_failing replicas"],
+        may=[STATUS_UNAVAILABLE, COMMIT_FAILED, "replica_failing replicas"],
     ),
     Phase("evening", 30, 1980, "the usual load, under which nothing may grow"),
 )  # fmt: skip
 
 
-def planned(length: Length) -> list[Phase]:
+def plan_phases(length: Length) -> list[Phase]:
     """Returns the phases with their `seconds`."""
-    return [replace(each, seconds=length(each.short_s, each.long_s)) for each in DAY]
+    return [replace(each, seconds=length(each.short_s, each.long_s)) for each in PHASES]
 
 
 @dataclass(frozen=True)
-class Period:
+class PhaseRun:
     """When a phase took place, in seconds since 1970."""
 
     phase: Phase

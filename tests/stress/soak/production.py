@@ -11,9 +11,9 @@ import aiohttp
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.stress.rollout.build import next_version
+from tests.stress.rollout.build import build_next_version
 from tests.stress.soak.application import Application
-from tests.stress.soak.day import TENANTS
+from tests.stress.soak.phases import TENANTS
 from tests.stress.soak.prometheus import Prometheus
 from tests.stress.soak.receivers import SECRETS, Receivers
 from tests.stress.soak.replicas import REPLICAS, Replicas
@@ -21,7 +21,7 @@ from tests.support.databases import run
 from tests.support.installation import Installation
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
-from tests.support.standby import Pair, pair
+from tests.support.standby import ReplicationPair, replication_pair
 from tests.support.telemetry.collector import Collector
 
 _DATABASE = "shop"
@@ -34,7 +34,7 @@ class Pooler:
     def __init__(self, sandbox: Sandbox) -> None:
         self._sandbox, self._port, self._running = sandbox, free_port(), contextlib.ExitStack()
 
-    def lead_to(self, servers: Pair) -> str:
+    def lead_to(self, servers: ReplicationPair) -> str:
         """Starts it anew, for the present primary. Returns the application's connection string."""
         self.stop()
         started = pgbouncer(self._sandbox, servers.primary.dsn(_DATABASE), ["shop"], port=self._port)
@@ -50,7 +50,7 @@ class Production:
     """All programs of the day. `dsn` leads the superuser to whichever server is the primary."""
 
     dsn: str
-    servers: Pair
+    servers: ReplicationPair
     pooler: Pooler
     application: Application
     receivers: Receivers
@@ -66,10 +66,10 @@ class Production:
 
 
 @contextlib.asynccontextmanager
-async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Production]:
+async def start_production(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Production]:
     """Yields them with the replicas ready. All logs are in the folder `logs` afterwards."""
     async with contextlib.AsyncExitStack() as stack:
-        servers = stack.enter_context(pair(synchronous=True, round_trip_ms=_STANDBY_MS))
+        servers = stack.enter_context(replication_pair(synchronous=True, round_trip_ms=_STANDBY_MS))
         collector = await stack.enter_async_context(Collector())
         sandbox = stack.enter_context(Sandbox())
         homes = [servers.primary.data_dir.parent, servers.standby.data_dir.parent, sandbox.path]
@@ -95,7 +95,7 @@ async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Produ
         stack.callback(pooler.stop)
         application = Application(pooler.lead_to(servers), seed)
         prometheus = Prometheus(sandbox, logs, http) if alerts else None
-        later = next_version(sandbox.path / "next", old_replicas="may run")
+        later = build_next_version(sandbox.path / "next", old_replicas="may run")
         production = Production(dsn, servers, pooler, application, receivers, replicas, collector, prometheus, later)
         await production.announce_replicas()
         yield production

@@ -9,8 +9,8 @@ import aiohttp
 import yaml
 
 from relay.local.sandbox import Sandbox, log_tail
-from tests.stress.soak.day import TARGET_DOWN
-from tests.support import outside
+from tests.stress.soak.phases import TARGET_DOWN
+from tests.support import external_tools
 from tests.support.configuration import write
 from tests.support.ports import free_port
 from tests.support.program import ROOT
@@ -37,7 +37,7 @@ class Prometheus:
         }
         write(settings, content)
         options = (f"--web.listen-address=127.0.0.1:{self._port}", f"--storage.tsdb.path={logs / 'prometheus'}")
-        program = outside.program("prometheus")
+        program = external_tools.require("prometheus")
         self._process = sandbox.start([program, f"--config.file={settings}", *options], log=self._log)
 
     async def scrape(self, ports: Collection[int]) -> None:

@@ -11,9 +11,9 @@ from pathlib import Path
 import standardwebhooks
 import trustme
 
-from tests.stress.soak.day import BILLING, SEARCH, TENANTS
-from tests.stress.soak.promises import Request
-from tests.support.gunicorn import four_workers
+from tests.stress.soak.guarantees import Request
+from tests.stress.soak.phases import BILLING, SEARCH, TENANTS
+from tests.support.gunicorn import run_gunicorn
 from tests.support.nginx import nginx
 from tests.support.ports import free_port
 
@@ -52,7 +52,7 @@ class Receivers:
             await self.start_billing()
             ports = {BILLING: self._billing_port}
             for name in (SEARCH, _CUSTOMERS):
-                ports[name] = await stack.enter_async_context(four_workers(folder, "webhook"))
+                ports[name] = await stack.enter_async_context(run_gunicorn(folder, "webhook"))
             for name, port in ports.items():
                 (folder / name).mkdir()
                 location = f"proxy_set_header X-Queued $msec; proxy_pass http://127.0.0.1:{port};"
@@ -62,7 +62,7 @@ class Receivers:
 
     async def start_billing(self) -> None:
         """Starts its gunicorn."""
-        await self._billing.enter_async_context(four_workers(self._folder, "webhook", self._billing_port))
+        await self._billing.enter_async_context(run_gunicorn(self._folder, "webhook", self._billing_port))
 
     async def stop_billing(self) -> None:
         """Stops its gunicorn."""

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import aiohttp
 
-from tests.stress.soak.day import BAD_TOPIC, BILLING, SEARCH
+from tests.stress.soak.phases import BAD_TOPIC, BILLING, SEARCH
 from tests.stress.soak.receivers import SECRETS, Receivers
 from tests.support.endpoints.installation import KEY
 from tests.support.installation import Installation, Replica
@@ -37,7 +37,7 @@ class Replicas:
         """Writes the configuration, and sets the variables that go with it."""
         tls = {"ca_file": str(receivers.ca_file)}
         topics = {BILLING: ["order.*", "cart.*", BAD_TOPIC], SEARCH: ["order.*", "product.*"]}
-        self._installation.usual = {}
+        self._installation.base_settings = {}
         self._installation.environment |= {
             "ENDPOINT_KEY": KEY,
             "TOKEN": _TOKEN,

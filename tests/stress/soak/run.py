@@ -6,13 +6,13 @@ import time
 import traceback
 from collections.abc import Awaitable, Callable, Sequence
 
-from tests.stress.soak import gauges, promises, signs
-from tests.stress.soak.acts import Acts
-from tests.stress.soak.day import Period, Phase
+from tests.stress.soak import gauges, guarantees, symptoms
+from tests.stress.soak.actions import PhaseActions
+from tests.stress.soak.guarantees import GuaranteeResult, Job
+from tests.stress.soak.monitor import Monitor
+from tests.stress.soak.phases import Phase, PhaseRun
 from tests.stress.soak.production import Production
-from tests.stress.soak.promises import Job, Verdict
 from tests.stress.soak.timeline import Timeline
-from tests.stress.soak.watch import Watch
 from tests.support.databases import run
 from tests.support.percentile import p99
 
@@ -30,8 +30,8 @@ class Run:
     def __init__(self, production: Production, timeline: Timeline, report: Callable[[object], None]) -> None:
         self.faults: list[str] = []
         self._production, self._timeline, self._report = production, timeline, report
-        self._acts, self._watch = Acts(production, timeline), Watch(production, timeline)
-        self._periods: list[Period] = []
+        self._acts, self._watch = PhaseActions(production, timeline), Monitor(production, timeline)
+        self._periods: list[PhaseRun] = []
 
     async def live(self, phases: Sequence[Phase]) -> None:
         """Goes through the phases, and then stops the application and the replicas."""
@@ -59,7 +59,7 @@ class Run:
         if phase.act:
             await self._attempt(phase.name, getattr(self._acts, phase.act)(phase), phase.seconds + _OVERTIME_S)
         await asyncio.sleep(began_s + phase.seconds - time.time())
-        self._periods.append(Period(phase, began_s, time.time()))
+        self._periods.append(PhaseRun(phase, began_s, time.time()))
         if self._watch.readings:
             self._timeline.say(str(self._watch.readings[-1][1]))
 
@@ -81,8 +81,8 @@ class Run:
 
     def _judge_signs(self) -> None:
         alerts = self._production.prometheus is not None
-        self.faults += signs.judge(self._periods, self._watch.looks, alerts=alerts)
-        demanded = [sign for each in self._periods for sign in signs.demanded(each, alerts=alerts)]
+        self.faults += symptoms.check(self._periods, self._watch.looks, alerts=alerts)
+        demanded = [sign for each in self._periods for sign in symptoms.required_symptoms(each, alerts=alerts)]
         others = [sign for each in self._periods for sign in each.phase.must if sign not in demanded]
         self._report(f"demanded: {', '.join(demanded) or 'no sign'}")
         if others:
@@ -92,7 +92,7 @@ class Run:
     async def _judge_promises(self) -> None:
         jobs = [Job(*row) for row in await run(self._production.dsn, "SELECT * FROM shop.ledger ORDER BY job_id")]
         requests = self._production.receivers.requests()
-        verdict = promises.judge(jobs, requests, self._watch.spans, self._periods)
+        verdict = guarantees.check(jobs, requests, self._watch.spans, self._periods)
         self.faults += verdict.faults + ([] if verdict.traced else ["no delivery was followed in its trace"])
         figures = {
             "jobs": len(jobs), "requests": len(requests), "restarts": self._production.replicas.restarts,
@@ -102,7 +102,7 @@ class Run:
         self._report(", ".join(f"{name} {value}" for name, value in figures.items()))
         self._tell_waits(verdict)
 
-    def _tell_waits(self, verdict: Verdict) -> None:
+    def _tell_waits(self, verdict: GuaranteeResult) -> None:
         self._report(f"{'inserted in':12}{'jobs':>8}{'accepted after, p50':>21}{'p99':>10}{'most':>10}")
         for each in self._periods:
             waits_s = [s for job, s in verdict.waits_s.items() if each.began_s <= job.inserted_s < each.ended_s]
@@ -112,7 +112,7 @@ class Run:
 
     def _judge_gauges(self) -> None:
         readings, evening = self._watch.readings, self._periods[-1]
-        self.faults += gauges.excesses([each for _, each in readings])
+        self.faults += gauges.check_limits([each for _, each in readings])
         lasted_s = evening.ended_s - evening.began_s
         from_s = evening.began_s + _WARM_UP * lasted_s
         steady = [each for each in readings if each[0] >= from_s]

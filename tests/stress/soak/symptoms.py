@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from tests.stress.soak.day import Period
+from tests.stress.soak.phases import PhaseRun
 
 # For how long a sign may outlast the phase that allows it: a look, or the way of a gauge to an alert, or its range.
 _OUTLASTS_S, _ALERT_OUTLASTS_S = 10.0, 60.0
@@ -14,7 +14,7 @@ _LOOK_S = 10.0
 
 
 @dataclass(frozen=True)
-class Look:
+class Observation:
     """The signs that showed at one time."""
 
     at_s: float
@@ -26,7 +26,7 @@ def is_alert(sign: str) -> bool:
     return sign.startswith("Relay")
 
 
-def demanded(period: Period, *, alerts: bool) -> dict[str, float]:
+def required_symptoms(period: PhaseRun, *, alerts: bool) -> dict[str, float]:
     """Returns the signs for which the phase was long enough, each with the time from which it has to show."""
     from_s = {sign: period.began_s + after_s for sign, after_s in period.phase.must.items()}
     return {
@@ -36,7 +36,7 @@ def demanded(period: Period, *, alerts: bool) -> dict[str, float]:
     }
 
 
-def judge(periods: Sequence[Period], looks: Sequence[Look], *, alerts: bool) -> list[str]:
+def check(periods: Sequence[PhaseRun], looks: Sequence[Observation], *, alerts: bool) -> list[str]:
     """Returns a sentence for each sign that was missing in a phase, or had no place there."""
     return [
         sentence
@@ -45,8 +45,8 @@ def judge(periods: Sequence[Period], looks: Sequence[Look], *, alerts: bool) -> 
     ]
 
 
-def _missing(period: Period, looks: Sequence[Look], *, alerts: bool) -> Iterator[str]:
-    for sign, from_s in demanded(period, alerts=alerts).items():
+def _missing(period: PhaseRun, looks: Sequence[Observation], *, alerts: bool) -> Iterator[str]:
+    for sign, from_s in required_symptoms(period, alerts=alerts).items():
         due = [each for each in looks if from_s <= each.at_s < period.ended_s]
         without = [each for each in due if sign not in each.signs]
         if without or not due:
@@ -54,14 +54,14 @@ def _missing(period: Period, looks: Sequence[Look], *, alerts: bool) -> Iterator
             yield f"{period.phase.name}: {sign} must show {since}, and {len(without)} of {len(due)} looks lacked it"
 
 
-def _unexpected(period: Period, periods: Sequence[Period], looks: Sequence[Look]) -> Iterator[str]:
+def _unexpected(period: PhaseRun, periods: Sequence[PhaseRun], looks: Sequence[Observation]) -> Iterator[str]:
     own = (each for each in looks if period.began_s <= each.at_s < period.ended_s)
     found = Counter(sign for each in own for sign in each.signs if not _is_allowed(sign, each.at_s, periods))
     for sign, times in sorted(found.items()):
         yield f"{period.phase.name}: {sign} has no place here, and showed at {times} looks"
 
 
-def _is_allowed(sign: str, at_s: float, periods: Sequence[Period]) -> bool:
+def _is_allowed(sign: str, at_s: float, periods: Sequence[PhaseRun]) -> bool:
     outlasts_s = _ALERT_OUTLASTS_S + _RANGES_S.get(sign.split(maxsplit=1)[0], 0.0) if is_alert(sign) else _OUTLASTS_S
     return any(
         each.began_s <= at_s < each.ended_s + each.phase.lingers.get(sign, outlasts_s)

@@ -1,6 +1,6 @@
 """A day in production, made of real programs, with the relay's default settings but a short retention.
 
-day.py has the phases, and docs/design/faults.md the checks. The short day has no Prometheus. The timeline is also
+phases.py has the phases, and docs/design/faults.md the checks. The short day has no Prometheus. The timeline is also
 written to a folder in .cache/soak, which keeps the logs of a run that has failed.
 """
 
@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.stress.soak.day import planned
-from tests.stress.soak.production import running
+from tests.stress.soak.phases import plan_phases
+from tests.stress.soak.production import start_production
 from tests.stress.soak.run import Run
 from tests.stress.soak.timeline import Timeline
 from tests.support.program import ROOT
@@ -28,9 +28,9 @@ async def test_a_day_keeps_the_promises_shows_the_right_signs_and_lets_nothing_g
     logs = folder / "logs"
     logs.mkdir(parents=True)
     report(f"the timeline is in {folder}, and after a failure the logs")
-    async with running(logs, seed, alerts=not length.is_short) as production:
+    async with start_production(logs, seed, alerts=not length.is_short) as production:
         run = Run(production, Timeline(folder / "timeline.txt"), report)
-        await run.live(planned(length))
+        await run.live(plan_phases(length))
         await run.judge()
         assert not run.faults, "\n".join(run.faults)
     shutil.rmtree(logs)

@@ -15,10 +15,10 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.schema.migration import load_migrations
-from tests.support.majors import binaries
-from tests.support.pages import snippet
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
+from tests.support.postgres_versions import binaries
 
 PAGE = "docs/produce/django.md"
 LATEST = len(load_migrations())

@@ -4,7 +4,7 @@ import psycopg
 from psycopg.rows import TupleRow
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
-REFUSED = "order 13 is refused at COMMIT"
+COMMIT_ERROR = "order 13 is refused at COMMIT"
 CREATED = [1001, 1002, 1003]
 JOBS = b"SELECT destination, topic, entity_key, payload::text, traceparent FROM outbox.job ORDER BY id"
 

@@ -18,13 +18,13 @@ from relay.model.destination import Destination
 from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import secret_bytes
 from tests.support.databases import connected
+from tests.support.environment import OPTIONS
 from tests.support.installation import SECRET, Installation
-from tests.support.pages import snippet
-from tests.support.ports import free_port, listens
+from tests.support.markdown import snippet
+from tests.support.ports import free_port, wait_for_port
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows, until
 from tests.support.repository import ROOT
-from tests.support.surroundings import OPTIONS
-from tests.support.table import Connection, rows, until
 from tests.support.waiting import eventually
 
 INSERT = """
@@ -54,7 +54,7 @@ class Program:
     environment: Mapping[str, str]
 
 
-def page(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
+def write_page_code(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
     """Write the code of a page to files, each with the name of its block; locks are waited for only 0.3 s."""
     text = ROOT.joinpath(f"docs/receive/{name}.md").read_text()
     for file, block in files.items():
@@ -85,7 +85,7 @@ async def _running(programs: Mapping[str, Program], sandbox: Sandbox, dsn: str) 
         argv = ["env", "--chdir", str(each.folder), *command]
         processes[name] = sandbox.start(argv, log=each.folder / "log", env=environment)
     try:
-        await asyncio.gather(*map(listens, ports.values()))
+        await asyncio.gather(*map(wait_for_port, ports.values()))
         yield {name: f"http://127.0.0.1:{port}/hooks" for name, port in ports.items()}
     finally:
         ended = [name for name, process in processes.items() if process.poll() is not None]
@@ -118,7 +118,7 @@ async def check(
         assert await rows(connection, "SELECT order_id, total::text FROM payment ORDER BY order_id") == expected
 
 
-async def bad_day(program: Program, installation: Installation, connection: Connection) -> None:
+async def check_backlog_and_restart(program: Program, installation: Installation, connection: Connection) -> None:
     """Two replicas with default settings send the program a backlog, and another while its own database restarts."""
     with Sandbox() as sandbox, Postgres(sandbox, options={**OPTIONS, "max_connections": "40"}, tcp=True) as server:
         dsn = server.create_database("shop")
@@ -126,7 +126,7 @@ async def bad_day(program: Program, installation: Installation, connection: Conn
             await shop.execute(snippet("docs/receive/README.md", "tables").encode())
             await shop.execute(SLOW_PAYMENTS)
         async with _running({"shop": program}, sandbox, dsn) as urls:
-            installation.usual = {}
+            installation.base_settings = {}
             installation.configure({"shop": {"url": urls["shop"]}})
             await connection.execute(BACKLOG, [1, BACKLOG_JOBS])
             await installation.start_two()

@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import Sandbox
-from tests.support.pages import ROOT, snippet
+from tests.support.markdown import ROOT, snippet
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 

@@ -7,7 +7,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from tests.support.engine.standalone import new_deliverer
-from tests.support.sink import LAST_ANSWER, Sink, listening, parts
+from tests.support.sink import CLOSING_RESPONSE, Sink, listening, split_request
 
 JOB = Job(
     id=7,
@@ -24,7 +24,7 @@ JOB = Job(
 
 
 @dataclass(frozen=True)
-class Arrived:
+class RawRequest:
     """A request: its first line, its headers in order, its body."""
 
     line: str
@@ -37,20 +37,20 @@ class Arrived:
         return {name.lower(): value for name, value in self.headers}
 
 
-async def deliver(job: Job, destination: Destination) -> Arrived:
+async def deliver(job: Job, destination: Destination) -> RawRequest:
     """Delivers `job` to a raw socket in place of the destination's host, and returns what came out of it."""
     requests: list[bytes] = []
 
     def take(sink: Sink, _head: bytes, request: bytes) -> None:
         requests.append(request)
-        sink.transport.write(LAST_ANSWER)
+        sink.transport.write(CLOSING_RESPONSE)
         sink.transport.close()
 
     async with listening(take) as port, Sender() as sender:
         url = f"http://127.0.0.1:{port}{urlsplit(destination.url).path}"
         ended = await new_deliverer(sender.send).deliver(job, replace(destination, url=url))
         assert ended.settlement.status == "done", ended
-    [(line, headers, body)] = map(parts, requests)
+    [(line, headers, body)] = map(split_request, requests)
     assert all((name + value).isascii() for name, value in headers)
     assert dict(headers)["Content-Length"] == str(len(body))
-    return Arrived(line.decode("ascii"), headers, body)
+    return RawRequest(line.decode("ascii"), headers, body)

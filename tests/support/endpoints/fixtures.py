@@ -15,14 +15,14 @@ from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
 from tests.support.endpoints.policy import POLICY
 from tests.support.installation import Installation
-from tests.support.table import EMPTY
+from tests.support.queries import RESET_SQL
 
 
 @pytest.fixture
 async def database(with_indexes: str) -> str:
     """The database with the indexes for endpoints, emptied, with the catalogue."""
     async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
-        await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
+        await connection.execute(re.sub(rb"DROP INDEX.*", b"", RESET_SQL))
     async with Database(with_indexes, name="test", pool_size=1) as connections:
         await sync_catalog(connections, POLICY, generation=0, actor="test")
     return with_indexes

@@ -3,32 +3,34 @@
 from dataclasses import replace
 
 from relay.endpoints.scope import TenantScope
-from tests.support.endpoints.rows import DONE, added, failed, job
-from tests.support.table import Connection
+from tests.support.endpoints.rows import DONE, create_endpoint, job, record_failure
+from tests.support.queries import Connection
 
 STATES = "3 endpoints: 1 failing, 1 disabled"
-LINE = f"{STATES}, 5 jobs waiting"
-FAIL = "UPDATE outbox.endpoint SET failing_since = now() - interval '2 h', failing_why = %s WHERE tenant = %s"
+SUMMARY_LINE = f"{STATES}, 5 jobs waiting"
+SET_FAILING = "UPDATE outbox.endpoint SET failing_since = now() - interval '2 h', failing_why = %s WHERE tenant = %s"
 
 
-async def outage(acme: TenantScope, connection: Connection) -> dict[str, str]:
+async def seed_outage(acme: TenantScope, connection: Connection) -> dict[str, str]:
     """Returns the name of each tenant's endpoint."""
-    names = {each: await added(replace(acme, tenant=each)) for each in ("acme", "globex", "initech")}
-    await failed(connection, await job(connection, "acme", {"attempts": "1", "claims": "1"}, entity_key="order-42"))
+    names = {each: await create_endpoint(replace(acme, tenant=each)) for each in ("acme", "globex", "initech")}
+    await record_failure(
+        connection, await job(connection, "acme", {"attempts": "1", "claims": "1"}, entity_key="order-42")
+    )
     for _ in range(2):
         await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-42")
     await job(connection, "acme")
     await job(connection, "globex")
     await job(connection, "initech", DONE)
-    await connection.execute(FAIL, ("HTTP 503", "acme"))
-    await connection.execute(FAIL, ("HTTP 410", "globex"))
+    await connection.execute(SET_FAILING, ("HTTP 503", "acme"))
+    await connection.execute(SET_FAILING, ("HTTP 410", "globex"))
     await connection.execute(
         "UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay' WHERE tenant = 'globex'"
     )
     return names
 
 
-async def many_fail(connection: Connection, tenants: int) -> None:
+async def add_failing_endpoints(connection: Connection, tenants: int) -> None:
     """Adds a failing endpoint for each of so many further tenants."""
     await connection.execute(
         "INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin, failing_since, failing_why)"

@@ -8,13 +8,13 @@ from relay.config.resolve import resolve_endpoints
 from relay.model.endpoints import EndpointPolicy
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
 
-FIRST, OTHER = base64.b64decode(KEY), base64.b64decode(OTHER_KEY)
+KEY_BYTES, OTHER_KEY_BYTES = base64.b64decode(KEY), base64.b64decode(OTHER_KEY)
 
 
 def policy(**settings: object) -> EndpointPolicy:
     """Returns the policy with these further keys of the section."""
     section = EndpointsSection.model_validate({**SECTION, **settings, "keys": []})
-    return dataclasses.replace(resolve_endpoints(section, []), keys=(FIRST,))
+    return dataclasses.replace(resolve_endpoints(section, []), keys=(KEY_BYTES,))
 
 
 POLICY = policy()

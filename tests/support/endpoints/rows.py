@@ -8,7 +8,7 @@ from psycopg import sql
 
 from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints import changes
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
 URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
@@ -24,7 +24,7 @@ def with_policy(scope: TenantScope, **settings: Any) -> TenantScope:
     return dataclasses.replace(scope, policy=dataclasses.replace(scope.policy, **settings))
 
 
-async def added(scope: TenantScope, url: str = URL, **fields: Any) -> str:
+async def create_endpoint(scope: TenantScope, url: str = URL, **fields: Any) -> str:
     """Adds an endpoint, and returns its name."""
     return (await changes.add(scope, changes.EndpointFields(url, **fields))).endpoint.name
 
@@ -55,7 +55,7 @@ async def job(
     return int(job_id)
 
 
-async def failed(connection: Connection, job_id: int, *, claim: int = 1, attempt: int = 1) -> None:
+async def record_failure(connection: Connection, job_id: int, *, claim: int = 1, attempt: int = 1) -> None:
     """Records a failed attempt of a job."""
     await connection.execute(
         "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s,"
@@ -64,7 +64,7 @@ async def failed(connection: Connection, job_id: int, *, claim: int = 1, attempt
     )
 
 
-async def stored(connection: Connection) -> str:
+async def dump_endpoints(connection: Connection) -> str:
     """Returns the endpoints and the audit log as text."""
     query = "SELECT e::text FROM outbox.endpoint e UNION ALL SELECT o::text FROM outbox.operation o ORDER BY 1"
     return repr(await rows(connection, query))

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.support.table import Connection, until, value
+from tests.support.queries import Connection, until, value
 
 SECRET = "whsec_" + "ZW5k" * 8
 
@@ -25,7 +25,7 @@ async def set_state(connection: Connection, tenant: str, name: str, state: str) 
     await connection.execute("SELECT outbox.change_endpoint(%s, %s, state => %s)", [tenant, name, state])
 
 
-async def ends(connection: Connection, job: int, status: str, reason: str | None = None) -> None:
+async def wait_for_status(connection: Connection, job: int, status: str, reason: str | None = None) -> None:
     """Waits until a job has this status and this reason for being discarded."""
     query = "SELECT status = %s AND discard_reason IS NOT DISTINCT FROM %s FROM outbox.job WHERE id = %s"
     await until(connection, query, status, reason, job)

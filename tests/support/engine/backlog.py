@@ -70,7 +70,7 @@ SELECT indexdef, indexname FROM pg_catalog.pg_indexes
 """
 
 
-def freeze(connection: psycopg.Connection) -> None:
+def disable_autovacuum(connection: psycopg.Connection) -> None:
     """Switches autovacuum off, since new statistics would change the plans in the middle of a test."""
     connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
     connection.execute("ALTER TABLE outbox.attempt SET (autovacuum_enabled = off)")
@@ -80,16 +80,16 @@ def freeze(connection: psycopg.Connection) -> None:
 def fill(dsn: str, many: int) -> None:
     """Writes about fourteen times `many` jobs, ten times `many` of them pending, and analyses the tables."""
     with psycopg.connect(dsn, autocommit=True) as connection:
-        freeze(connection)
+        disable_autovacuum(connection)
         found = connection.execute(_SECONDARY.encode()).fetchall()
         for _, name in found:
             connection.execute(f"DROP INDEX outbox.{name}".encode())
-        fill_unseen(connection, many)
+        fill_unanalyzed(connection, many)
         for definition, _ in found:
             connection.execute(definition)
         connection.execute("VACUUM (ANALYZE) outbox.job, outbox.attempt, outbox.operation, outbox.destination")
 
 
-def fill_unseen(connection: psycopg.Connection, many: int) -> None:
+def fill_unanalyzed(connection: psycopg.Connection, many: int) -> None:
     """Writes the same jobs without new statistics for the planner."""
     connection.execute(_FILL.format(many=many).encode())

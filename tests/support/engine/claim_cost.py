@@ -11,14 +11,14 @@ from relay.database.connection.pool import Database
 from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.engine.claim.store import claim_parameters
 from relay.model.claim import ClaimRange
-from tests.support.engine.backlog import freeze
+from tests.support.engine.backlog import disable_autovacuum
 from tests.support.engine.claimer import SlotClaimer
 from tests.support.engine.jobs import LEASE_S, ranges
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers
 from tests.support.engine.store import Store
 
 FREE = 64
-MOST_RATIO = 1.5
+MAX_RATIO = 1.5
 SITUATIONS = {
     "a blocked burst": ranges("burst"),
     "lanes in backoff": ranges("backoff"),
@@ -82,7 +82,7 @@ def measure(planner: Planner, situation: str, scanned: Sequence[ClaimRange]) -> 
     costs: Costs = {}
     for mode, statistics in product(get_args(Mode), get_args(Statistics)):
         for _ in range(2):
-            with planner.knowing(statistics):
+            with planner.use_statistics(statistics):
                 plan = planner.explain("claim", parameters, mode, analyze=True)
         costs[situation, mode, statistics] = buffers(plan)
     return costs
@@ -91,7 +91,7 @@ def measure(planner: Planner, situation: str, scanned: Sequence[ClaimRange]) -> 
 async def costs(dsn: str, sizes: Mapping[str, int]) -> Costs:
     """Returns the cost of a claim in each situation, in one table with all of them."""
     with psycopg.connect(dsn, autocommit=True) as connection, closing(Planner(dsn)) as planner:
-        freeze(connection)
+        disable_autovacuum(connection)
         connection.execute(_FILL.format(**sizes).encode())
         connection.execute("VACUUM ANALYZE outbox.job")
         async with Database(dsn, name="cost") as database:

@@ -9,10 +9,10 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, OPTIONS
-from tests.support.table import Connection, until
+from tests.support.postgres_versions import binaries
+from tests.support.queries import Connection, until
 from tests.support.waiting import eventually
 from tests.support.wal_writer import stop_wal_writer
 
@@ -27,7 +27,7 @@ QUIET = {
 
 
 @contextlib.contextmanager
-def crashable() -> Iterator[Postgres]:
+def crashable_postgres() -> Iterator[Postgres]:
     """Starts a server of the tested major version, and removes it at the end."""
     with (
         Sandbox() as sandbox,
@@ -55,7 +55,7 @@ class CrashingDatabase:
         async with await eventually(connected) as connection:
             yield connection
 
-    async def hold_back(self) -> None:
+    async def pause_wal_writer(self) -> None:
         """Stops the WAL writer, so that only commits which wait for the disk are written to it."""
         async with self.connect() as connection:
             self._writer = await stop_wal_writer(connection)

@@ -12,8 +12,8 @@ from psycopg.conninfo import make_conninfo
 from relay.database.connection.pool import Database
 from tests.support.engine.jobs import LEASE_S, Jobs
 from tests.support.engine.store import Store
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection
+from tests.support.environment import POOLER
+from tests.support.queries import Connection
 
 # Defaults that an administrator may have set for a role.
 ROLES: dict[str, dict[str, str]] = {

@@ -12,7 +12,7 @@ SELECT n.name, '0.1.0', now(), now(), '{}',
 """
 
 
-async def compare(*fleets, ago_s=ROLLOUT_S + 60):
+async def publish_fingerprints(*fleets, ago_s=ROLLOUT_S + 60):
     """Beats until the fleets have published all fingerprints of one destination, as if that was `ago_s` ago."""
     for _ in range(5):
         for each in fleets:
@@ -20,6 +20,6 @@ async def compare(*fleets, ago_s=ROLLOUT_S + 60):
             await each.update_fingerprints(time.time() - ago_s)
 
 
-async def disagree(connection, destination):
+async def add_mismatched_replicas(connection, destination):
     """Adds the replicas `here` and `there`, which have long had different URLs for the destination."""
     await connection.execute(_DISAGREEING, (destination,))

@@ -6,7 +6,7 @@ from typing import Literal
 
 from psycopg import sql
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 # The function has its own lock timeout, since a paused claim would give up after 100 ms.
 FUNCTION = """

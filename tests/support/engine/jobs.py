@@ -12,10 +12,10 @@ from relay.model.claim import START, ClaimRange, Cursor, ReclaimedJob, SettleRes
 from relay.model.delivery import AttemptError, ErrorClass, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 LEASE_S = 60.0
-BUDGET = 1 << 30
+PAYLOAD_BUDGET = 1 << 30
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 FAILURE = AttemptError(ErrorClass.STATUS, "answered 503", 0.25, status=503, response=b"\x00busy", trace_id=TRACE)
 
@@ -123,7 +123,7 @@ def ranges(
 
 async def claim(store: Store, destination: str = "a", **where: Any) -> list[Job]:
     """Claims jobs of one destination. Returns them ordered by id."""
-    claimed = await store.claim(ranges(destination, **where), payload_bytes=BUDGET)
+    claimed = await store.claim(ranges(destination, **where), payload_bytes=PAYLOAD_BUDGET)
     return sorted(claimed.jobs, key=lambda job: job.id)
 
 

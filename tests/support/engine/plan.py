@@ -32,7 +32,7 @@ UPDATE pg_catalog.pg_class c
 _SETTINGS = {"local": True, "lock_timeout": "2s", "statement_timeout": "30s", "transaction_timeout": "32s"}
 
 
-def numbered(name: str) -> tuple[str, list[str]]:
+def numbered_statement(name: str) -> tuple[str, list[str]]:
     """Returns a statement with $1, $2 … for its named parameters, and the names in that order."""
     text = statement(name).decode()
     names = list(dict.fromkeys(re.findall(r"%\((\w+)\)s", text)))
@@ -53,7 +53,7 @@ class Planner:
         self._connection.close()
 
     @contextmanager
-    def knowing(self, statistics: Statistics) -> Iterator[None]:
+    def use_statistics(self, statistics: Statistics) -> Iterator[None]:
         """Opens a transaction with these planner statistics, and rolls it back at its end."""
         with self._connection.transaction(force_rollback=True):
             self._connection.execute(statement("settings"), _SETTINGS)
@@ -70,7 +70,7 @@ class Planner:
     def explain(self, name: str, parameters: Mapping[str, object], mode: Mode, *, analyze: bool = False) -> Plan:
         """Returns the plan of a statement. With `analyze` the statement is executed, and the plan has its buffers."""
         if name not in self._names:
-            text, self._names[name] = numbered(name)
+            text, self._names[name] = numbered_statement(name)
             self._connection.execute(f"PREPARE {name} AS {text}".encode())
         self._connection.execute(f"SET plan_cache_mode = force_{mode}_plan".encode())
         given = {**CONSTANT_PARAMETERS, **parameters}
@@ -92,7 +92,7 @@ def nodes(plan: Plan) -> Iterator[Plan]:
         yield from nodes(child)
 
 
-def scanned(plan: Plan) -> set[str]:
+def seq_scanned_tables(plan: Plan) -> set[str]:
     """Returns the tables that the plan scans in full."""
     return {node["Relation Name"] for node in nodes(plan) if node["Node Type"] == "Seq Scan"}
 

@@ -3,7 +3,7 @@
 from relay.model.claim import ClaimRange
 from relay.model.delivery import Job
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 LEASE_S = 60.0
 MIB = 1 << 20

@@ -23,7 +23,7 @@ class StandaloneHost:
         return await list_unfinished_since(self._database, self._sampler.watermark, older_than_s=older_than_s)
 
     def rules_out_stranded(self):
-        return self._sampler is not None and self._sampler.shared.rules_out_stranded()
+        return self._sampler is not None and self._sampler.shared_count.rules_out_stranded()
 
     def heartbeat_state(self):
         return {}
@@ -49,7 +49,7 @@ class SweepRecorder:
         self.reclaimed += [job.id for job in jobs]
 
 
-def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, tally=None):
+def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, counters=None):
     """Returns a `Deliverer` that uses the system clock and schedules no early tries. By default, leases never end."""
     return Deliverer(
         send,
@@ -60,5 +60,5 @@ def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, tally
         retries=SimpleNamespace(
             recent_results=lambda _job: NO_RECENT_RESULTS, schedule_early_try=lambda settlement, _: settlement
         ),
-        counters=tally,
+        counters=counters,
     )

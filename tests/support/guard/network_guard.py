@@ -33,8 +33,8 @@ else:
     import program_guard
 
 FOLDER = Path(__file__).parent
-SETTINGS = "NETWORK_GUARD_FOLDER"
-REFUSAL = "refused by the tests' network guard"
+SETTINGS_VARIABLE = "NETWORK_GUARD_FOLDER"
+BLOCKED_MESSAGE = "refused by the tests' network guard"
 _MACHINE = "NETWORK_GUARD_MACHINE"
 # These pass without a look-up of the guard's own, which would add to what a benchmark measures.
 _PLAINLY_LOCAL = ("127.0.0.1", b"127.0.0.1", "localhost", b"localhost")
@@ -60,7 +60,7 @@ def is_loopback(address: str) -> bool:
 
 
 def _setting(name: str) -> Any:
-    if SETTINGS not in os.environ or not (file := Path(os.environ[SETTINGS], name)).exists():
+    if SETTINGS_VARIABLE not in os.environ or not (file := Path(os.environ[SETTINGS_VARIABLE], name)).exists():
         return None
     import json  # noqa: PLC0415
 
@@ -97,10 +97,10 @@ def _check_address(host: str, port: int | str, family: int = 0) -> None:
         allowed = not host or host in _PLAINLY_LOCAL or _namespace() != _machine
         allowed = allowed or all(map(is_loopback, _addresses(host, family)))
     if not allowed:
-        if SETTINGS in os.environ:
-            with Path(os.environ[SETTINGS], "refused").open("a") as refused:
+        if SETTINGS_VARIABLE in os.environ:
+            with Path(os.environ[SETTINGS_VARIABLE], "refused").open("a") as refused:
                 refused.write(f"{host}\n")
-        raise OSError(errno.ENETUNREACH, REFUSAL)
+        raise OSError(errno.ENETUNREACH, BLOCKED_MESSAGE)
 
 
 def _guard_socket(socket: ModuleType) -> None:

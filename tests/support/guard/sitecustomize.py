@@ -11,9 +11,9 @@ import network_guard
 network_guard.install()
 
 if "TESTS_COVERAGE_FOLDER" in os.environ and not network_guard.is_pip(sys.orig_argv):
-    import measured
+    import coverage_hook
 
-    measured.start()
+    coverage_hook.start()
 
 # Python imports only the first sitecustomize on its path, and a test or the system may have another.
 _others = [each for each in sys.path if Path(each) != network_guard.FOLDER]

@@ -46,11 +46,11 @@ async def wrongly_unsent(connection: AsyncConnection, ruled: Sequence[str], max_
     return [(name, f"job {id_} of {name} was wrongly discarded as {why}") for id_, name, why in await found.fetchall()]
 
 
-async def last_states_skipped(connection: AsyncConnection) -> list[int]:
+async def find_skipped_last_states(connection: AsyncConnection) -> list[int]:
     """Returns the jobs with an entity's last state that were superseded or filtered."""
     return [id_ for (id_,) in await (await connection.execute(_LAST_STATES_SKIPPED)).fetchall()]
 
 
-async def never_to_be_sent(connection: AsyncConnection) -> set[int]:
+async def find_unsendable(connection: AsyncConnection) -> set[int]:
     """Returns the jobs that the filter rejects, or that had expired when they were inserted."""
     return {id_ for (id_,) in await (await connection.execute(_NEVER_TO_BE_SENT)).fetchall()}

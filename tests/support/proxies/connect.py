@@ -15,8 +15,8 @@ CREDENTIALS = base64.b64encode(f"relay:{PASSWORD}".encode())
 
 #: `hangs up` closes after the CONNECT, and `drops` after its 200 and the client's first bytes. Smokescreen
 #: `forbids` a host with a 407 that asks for no password, and is `overloaded` with a 503 that has Retry-After.
-Behaviour = Literal["silent", "hangs up", "drops", "forbids", "overloaded"] | int
-Outage = Literal["refused"] | Behaviour
+Behavior = Literal["silent", "hangs up", "drops", "forbids", "overloaded"] | int
+Outage = Literal["refused"] | Behavior
 OUTAGES: tuple[Outage, ...] = ("refused", "silent", "hangs up", "drops", 407, 403, 503)
 
 
@@ -27,11 +27,11 @@ class ConnectProxy:
     tls: ssl.SSLContext | None = None
     port: int = field(default_factory=free_port)
     asked: list[str] = field(default_factory=list)
-    for_host: dict[str, Behaviour] = field(default_factory=dict)
+    for_host: dict[str, Behavior] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     line_end: str = "\r\n"
     overload_header: str = "Retry-After: 1"
-    _behaviour: Behaviour | None = None
+    _behaviour: Behavior | None = None
     _more: asyncio.Event = field(default_factory=asyncio.Event)
     _server: asyncio.Server | None = None
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
@@ -58,7 +58,7 @@ class ConnectProxy:
         if self._server is None:
             self._server = await asyncio.start_server(self._accept, "127.0.0.1", self.port, ssl=self.tls, backlog=1024)
 
-    async def until_asked(self, times: int) -> None:
+    async def wait_for_requests(self, times: int) -> None:
         """Waits until it has got so many requests."""
         while len(self.asked) < times:
             self._more.clear()

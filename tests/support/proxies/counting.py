@@ -15,7 +15,7 @@ from tests.support.proxies.tcp import TcpProxy
 
 
 @dataclass
-class Link:
+class ProxiedConnection:
     """One connection. `began` is the monotonic clock's time, and `sent` what the client has sent after its startup."""
 
     dbname: str = ""
@@ -42,15 +42,15 @@ class Link:
 
 
 #: Is awaited before data is forwarded: with the connection, and whether the data is the server's reply.
-Hook = Callable[[Link, bool], Awaitable[None]]
+Hook = Callable[[ProxiedConnection, bool], Awaitable[None]]
 
 
-class Counting(TcpProxy):
+class CountingProxy(TcpProxy):
     """Forwards everything, and records it in `links`."""
 
     def __init__(self, to: int) -> None:
         super().__init__(to)
-        self.links: list[Link] = []
+        self.links: list[ProxiedConnection] = []
         #: The highest number of connections that were open at once.
         self.peak = 0
         self.hook: Hook | None = None
@@ -60,7 +60,7 @@ class Counting(TcpProxy):
         """The DSN that leads through this proxy. Without encryption, the first message names the database."""
         return make_conninfo(direct, port=self.port, sslmode="disable", gssencmode="disable")
 
-    def of(self, *dbnames: str) -> list[Link]:
+    def of(self, *dbnames: str) -> list[ProxiedConnection]:
         """The connections to these databases, or all."""
         return [link for link in self.links if not dbnames or link.dbname in dbnames]
 
@@ -69,7 +69,7 @@ class Counting(TcpProxy):
         return sum(link.open for link in self.of(*dbnames))
 
     def count(self, statement: str) -> int:
-        """`Link.count` of all connections."""
+        """`ProxiedConnection.count` of all connections."""
         return sum(link.count(statement) for link in self.links)
 
     def traffic(self, *dbnames: str) -> tuple[int, int]:
@@ -81,7 +81,7 @@ class Counting(TcpProxy):
         return await asyncio.open_connection("127.0.0.1", self.to)
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        link = Link()
+        link = ProxiedConnection()
         self.links.append(link)
         self._tasks.add(asyncio.current_task())
         with (
@@ -104,7 +104,7 @@ class Counting(TcpProxy):
                 link.open = False
 
     async def _carry(
-        self, link: Link, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, reply: bool
+        self, link: ProxiedConnection, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, reply: bool
     ) -> None:
         with contextlib.closing(sink), contextlib.suppress(ConnectionError):
             while data := await source.read(1 << 16):
@@ -127,7 +127,7 @@ class Counting(TcpProxy):
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
 
-class Serverless(Counting):
+class ServerlessProxy(CountingProxy):
     """Starts a suspended server at the first connection, which waits meanwhile."""
 
     def __init__(self, postgres: Postgres) -> None:

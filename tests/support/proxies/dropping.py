@@ -20,7 +20,7 @@ _SERVER_CRASHED = b"E" + (4 + len(_FIELDS)).to_bytes(4) + _FIELDS
 Loss = Literal["commit", "reply", "reply_with_error"]
 
 
-class Proxy(TcpProxy):
+class DroppingProxy(TcpProxy):
     """Forwards everything, except for one commit if `lose` is set.
 
     With `commit` the commit does not reach the server. With `reply` the server commits, but its reply does not reach

@@ -7,7 +7,7 @@ from types import TracebackType
 from tests.support.proxies.tcp import TcpProxy
 
 
-class Proxy(TcpProxy):
+class SilencingProxy(TcpProxy):
     """Forwards everything until it is silenced.
 
     A silenced connection still acknowledges what it receives. So neither keepalives nor `tcp_user_timeout` notice, as

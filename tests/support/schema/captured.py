@@ -95,17 +95,17 @@ class Shop:
             session.close()
 
 
-def one(session: Session, query: str, *parameters: object) -> Any:
+def fetch_value(session: Session, query: str, *parameters: object) -> Any:
     """Returns the first column of a query's only row."""
     [row] = session.execute(query.encode(), parameters or None).fetchall()
     return row[0]
 
 
-async def with_outbox(dsn: str) -> str:
+async def install_outbox(dsn: str) -> str:
     """Migrates an empty database as `capture_outbox`, who may create schemas in it. The three roles must exist."""
     with psycopg.connect(dsn, autocommit=True) as admin:
         for user, options in USERS.items():
-            if one(admin, "SELECT to_regrole(%s) IS NULL", user):
+            if fetch_value(admin, "SELECT to_regrole(%s) IS NULL", user):
                 admin.execute(f"CREATE ROLE {user} LOGIN {options}".encode())
         admin.execute(f"GRANT CREATE ON DATABASE {conninfo_to_dict(dsn)['dbname']} TO capture_outbox".encode())
     await migrate(make_conninfo(dsn, user="capture_outbox"))
@@ -113,10 +113,10 @@ async def with_outbox(dsn: str) -> str:
 
 
 async def _copy_with_outbox(postgres: Postgres, name: str) -> str:
-    """Returns a new database as `with_outbox` leaves it. A copy is much quicker than the migrations."""
+    """Returns a new database as `install_outbox` leaves it. A copy is much quicker than the migrations."""
     with psycopg.connect(postgres.dsn(), autocommit=True) as admin:
-        if not one(admin, "SELECT count(*) FROM pg_database WHERE datname = 'captured'"):
-            await with_outbox(postgres.create_database("captured"))
+        if not fetch_value(admin, "SELECT count(*) FROM pg_database WHERE datname = 'captured'"):
+            await install_outbox(postgres.create_database("captured"))
         dsn = postgres.create_database(name, template="captured")
         admin.execute(f"GRANT CREATE ON DATABASE {name} TO capture_outbox".encode())
     return dsn

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from tests.support.table import Connection, column, value
+from tests.support.queries import Connection, column, value
 
 #: The arguments of a call of each documented function. The calls succeed in this order.
 CALLS = {

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.support.postgres import Postgres
 
 
-def program(postgres: Postgres, name: str, *arguments: str, expected: int = 0) -> str:
+def run_pg_program(postgres: Postgres, name: str, *arguments: str, expected: int = 0) -> str:
     """Runs a program of the server's version. Returns its standard error."""
     done = subprocess.run(
         [postgres.binaries / name, *arguments],
@@ -22,9 +22,9 @@ def program(postgres: Postgres, name: str, *arguments: str, expected: int = 0) -
 
 def dump(postgres: Postgres, dsn: str, file: Path, *options: str) -> None:
     """Dumps the schema outbox of a database."""
-    program(postgres, "pg_dump", "--format=custom", "--schema=outbox", f"--file={file}", *options, dsn)
+    run_pg_program(postgres, "pg_dump", "--format=custom", "--schema=outbox", f"--file={file}", *options, dsn)
 
 
 def restore(postgres: Postgres, file: Path, dsn: str, *options: str, expected: int = 0) -> str:
     """Restores a dump. Returns pg_restore's standard error."""
-    return program(postgres, "pg_restore", f"--dbname={dsn}", *options, str(file), expected=expected)
+    return run_pg_program(postgres, "pg_restore", f"--dbname={dsn}", *options, str(file), expected=expected)

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 from psycopg import AsyncConnection, sql
 
-from tests.support.table import Connection, value
+from tests.support.queries import Connection, value
 
 
 @contextlib.asynccontextmanager

@@ -38,7 +38,7 @@ class Scrape:
 
 
 @dataclass(frozen=True)
-class Web:
+class ReplicaClient:
     """The HTTP server of a replica."""
 
     port: int
@@ -60,7 +60,7 @@ class Web:
         assert status == 200, text
         return Scrape(text)
 
-    async def scraped(self, enough: Callable[[Scrape], bool], timeout_s: float = 30.0) -> Scrape:
+    async def wait_for_scrape(self, enough: Callable[[Scrape], bool], timeout_s: float = 30.0) -> Scrape:
         """Returns the first scrape for which `enough` is true. Raises TimeoutError."""
 
         async def found() -> list[Scrape]:
@@ -70,7 +70,7 @@ class Web:
         [scrape] = await eventually(found, "a scrape", within_s=timeout_s, every_s=0.05)
         return scrape
 
-    async def answers(self, path: str, status: int, *, text: str = "", timeout_s: float = 30.0) -> str:
+    async def wait_for_response(self, path: str, status: int, *, text: str = "", timeout_s: float = 30.0) -> str:
         """Waits until the response for `path` has this status and contains `text`; returns the whole text."""
         last = (0, "")
 

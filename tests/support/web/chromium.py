@@ -7,7 +7,7 @@ from typing import Any
 
 from playwright.async_api import Browser, BrowserType, Page
 
-from tests.support import outside
+from tests.support import external_tools
 from tests.support.web.dashboard import TOKENS
 
 # In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
@@ -19,13 +19,13 @@ FLAGS = [
     "--disable-sync",
     "--no-first-run",
 ]
-Open = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
+OpenWindow = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
 
 
 @contextlib.asynccontextmanager
-async def launched(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
+async def launch_chromium(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
     """Runs the machine's Chromium, with these further options of Playwright."""
-    path = os.environ.get("CHROMIUM") or outside.program("chromium")
+    path = os.environ.get("CHROMIUM") or external_tools.require("chromium")
     async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
         yield browser
 
@@ -73,7 +73,7 @@ async def dashboard_window(
 
 
 @contextlib.asynccontextmanager
-async def tab(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
+async def portal_window(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
     """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
     async with await chromium.new_context(
         viewport={"width": 1280, "height": 800},
@@ -87,7 +87,7 @@ async def tab(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
     assert [fault for fault in faults if "the server responded with a status of 4" not in fault] == []
 
 
-async def enter(page: Page, link: str) -> str:
+async def enter_portal(page: Page, link: str) -> str:
     """Opens a link as if it were pasted. Returns the session's address."""
     await page.goto(link)
     await page.get_by_role("button", name="Continue").click()

@@ -25,9 +25,9 @@ from relay.web.admin.local import LocalState
 from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.service import AdminService
 from relay.web.server import serve
-from tests.support.configuration import SINGLE, referred, serving, write
+from tests.support.configuration import SINGLE, database_settings, dsn_reference, write
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.server import client, served
+from tests.support.web.server import client, run_server
 
 TOKENS: dict[Role, str] = {"admin": "admin-token-0123456789", "viewer": "viewer-token-0123456789"}
 ENDPOINTS_TOKEN = "endpoints-token-0123456789"
@@ -43,7 +43,7 @@ class ServedDashboard:
     origin: str = ""
     #: The pool of a site with one database.
     connections: Database | None = None
-    tally: Counters = field(default_factory=lambda: Counters(["billing", "search"]))
+    counters: Counters = field(default_factory=lambda: Counters(["billing", "search"]))
     destinations: dict[str, Destination] = field(
         default_factory=lambda: {
             name: Destination(name, "http://127.0.0.1:9/", retry=RetryPolicy(max_attempts=3))
@@ -55,7 +55,7 @@ class ServedDashboard:
         """Returns a client with cookies that sends the Origin header of a browser."""
         return client(self.origin, Origin=self.origin)
 
-    def program(self, token: str | None) -> httpx.AsyncClient:
+    def api_client(self, token: str | None) -> httpx.AsyncClient:
         """Returns a client with a bearer token."""
         return client(self.origin) if token is None else client(self.origin, Authorization=f"Bearer {token}")
 
@@ -65,7 +65,7 @@ class ServedDashboard:
             AdminService,
             replica=_REPLICA,
             destinations=self.destinations,
-            local=LocalState(self.tally, list),
+            local=LocalState(self.counters, list),
             portal=resolve_portal(PortalSection(url=portal_url), []),
             **options,
         )
@@ -76,7 +76,7 @@ async def site(
     dsn: str,
     *,
     viewer_payloads: bool = True,
-    sign_on: ProxyAuth | None = None,
+    proxy_auth: ProxyAuth | None = None,
     base: str = "/admin",
     endpoints: EndpointPolicy | None = None,
     portal_url: str = _PORTAL_URL,
@@ -87,24 +87,26 @@ async def site(
     async with Database(dsn, name="relay web", pool_size=2) as connections:
         found.connections = connections
         service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
-        async with served(serve, routes(service, ALL_TOKENS, sign_on or ProxyAuth(), base, trace_url)) as found.origin:
+        async with run_server(
+            serve, routes(service, ALL_TOKENS, proxy_auth or ProxyAuth(), base, trace_url)
+        ) as found.origin:
             yield found
 
 
 @contextlib.asynccontextmanager
-async def site_of(
+async def multidb_site(
     dsns: Mapping[str, str],
     *,
     base: str = "/admin",
     listed: Mapping[str, str] | None = None,
     timeout_s: float = 60,
     wait_s: float = 60,
-    sleeper: SleepView | None = None,
+    sleep_view: SleepView | None = None,
 ) -> AsyncIterator[ServedDashboard]:
     """Serves these named databases, and the `listed` ones, while the context is open."""
     found = ServedDashboard()
     services = DatabaseServices(
-        await directory_of(dsns, listed, timeout_s, sleeps=sleeper is not None),
+        await load_directory(dsns, listed, timeout_s, sleeps=sleep_view is not None),
         partial(create_pool, name="relay web", on_warning=print, pool_size=2, stay_connected=False),
         found.service(endpoints=POLICY),
         replica=_REPLICA,
@@ -112,20 +114,20 @@ async def site_of(
         list_timeout_s=wait_s,
         change_timeout_s=60,
         multidb=SINGLE not in dsns,
-        sleep_view=sleeper,
+        sleep_view=sleep_view,
     )
-    async with services.lifespan(), served(serve, routes(services, ALL_TOKENS, ProxyAuth(), base)) as found.origin:
+    async with services.lifespan(), run_server(serve, routes(services, ALL_TOKENS, ProxyAuth(), base)) as found.origin:
         yield found
 
 
-async def directory_of(
+async def load_directory(
     dsns: Mapping[str, str], listed: Mapping[str, str] | None = None, timeout_s: float = 60, *, sleeps: bool = False
 ) -> Directory:
     """Returns a `SINGLE` database, or these named databases and the `listed` ones."""
     variables: dict[str, str] = {}
-    content = serving(
-        {name: referred(variables, dsn) for name, dsn in dsns.items()},
-        listed and {**listed, "dsn": referred(variables, listed["dsn"])},
+    content = database_settings(
+        {name: dsn_reference(variables, dsn) for name, dsn in dsns.items()},
+        listed and {**listed, "dsn": dsn_reference(variables, listed["dsn"])},
         connect_timeout_s=timeout_s,
         **({"sleep_after_s": 60} if sleeps else {}),
     )

@@ -9,20 +9,20 @@ from relay.telemetry.counters import Gauge
 
 
 @dataclass
-class Known:
+class FakeSleepSource:
     """What a replica knows about its sleeping databases, and the names that it was asked to wake."""
 
-    rests: dict[str, SleepState]
+    states: dict[str, SleepState]
     samples: dict[str, list[Gauge]] = field(default_factory=dict)
-    sightings: dict[str, CachedFindings] = field(default_factory=dict)
+    findings: dict[str, CachedFindings] = field(default_factory=dict)
     woken: list[str] = field(default_factory=list)
 
-    def sleeper(self) -> SleepView:
+    def sleep_view(self) -> SleepView:
         """Returns it in the form that the dashboard takes."""
         return SleepView(
-            self.rests.get,
+            self.states.get,
             lambda name: self.samples.get(name, []),
-            lambda name: self.sightings.get(name, CachedFindings()),
+            lambda name: self.findings.get(name, CachedFindings()),
             self.woken.append,
             ["billing", "search"],
             cap_per_destination,

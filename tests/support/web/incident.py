@@ -1,6 +1,6 @@
 """The rows of an incident: billing answers 500 to `order.paid` for seven minutes, with the default retries."""
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 #: The seconds at which the payment of order-42 fails, and each request's Relay-Attempt.

@@ -20,7 +20,7 @@ from relay.web.portal.guard import COOKIE, derive_form_token
 from relay.web.portal.request import FORM_TOKEN
 from relay.web.server import serve_portal
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.server import client, served
+from tests.support.web.server import client, run_server
 
 ORIGIN, BASE = "https://app.example", "/webhooks"
 KEYS = PortalKeys(POLICY.keys)
@@ -91,10 +91,10 @@ class ServedPortal:
 
     async def enter_with(self, link_token: str) -> Customer:
         """Returns the customer who has used this link."""
-        return await customer_of(self.client, link_token)
+        return await open_session(self.client, link_token)
 
 
-async def customer_of(proxy: httpx.AsyncClient, link: str) -> Customer:
+async def open_session(proxy: httpx.AsyncClient, link: str) -> Customer:
     """Returns the customer who has used a link, or only its token, at the portal behind `proxy`."""
     answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
     token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
@@ -116,7 +116,7 @@ async def site(
 
     portal = Portal(pool_of, policy(**settings), scope.policy)
     async with (
-        served(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
+        run_server(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
         client(origin) as proxy,
     ):
         yield ServedPortal(

@@ -10,10 +10,10 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import added
+from tests.support.endpoints.rows import create_endpoint
 from tests.support.web.portal import ServedPortal, event, site
 
-MOST = 20_000
+MAX_BUFFERS = 20_000
 _SEARCHES = (
     *("key=none", "entity=none", "topic=invoice.sent", "since=1d", "until=2020-01-01"),
     *("status=not+sent", "status=failed", "status=waiting", "status=held+back"),
@@ -97,6 +97,6 @@ async def meter(dsn: str) -> AsyncIterator[Meter]:
     async with Database(dsn, name="test", pool_size=1) as database:
         await sync_catalog(database, POLICY, generation=0, actor="test")
         scope = TenantScope(database, POLICY, "acme", "Ada")
-        names = [await added(scope) for _ in range(POLICY.max_per_tenant)]
+        names = [await create_endpoint(scope) for _ in range(POLICY.max_per_tenant)]
         async with site(scope) as portal:
             yield Meter(dsn, scope, portal, names[0])

@@ -11,11 +11,11 @@ from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.rows import (
     BLOCKING,
     DONE,
-    added,
+    create_endpoint,
     job,
 )
 from tests.support.ports import free_port
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.portal import ServedPortal, site
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
@@ -52,8 +52,8 @@ async def portal_with_history(acme: TenantScope, connection: Connection) -> Asyn
     """No replica runs, so nothing is sent to the endpoints."""
     await sync_catalog(acme.database, dataclasses.replace(acme.policy, topics=TOPICS), generation=0, actor="test")
     url = "https://erp.acme.example/webhooks/parcelry"
-    endpoint = await added(acme, url, description="Warehouse system", topics=["order.*"], on_dead="block")
-    await added(acme, "https://books.acme.example/in", description="Accounting", topics=["invoice.sent"])
+    endpoint = await create_endpoint(acme, url, description="Warehouse system", topics=["order.*"], on_dead="block")
+    await create_endpoint(acme, "https://books.acme.example/in", description="Accounting", topics=["invoice.sent"])
     blocked = {"status": "'blocked'"}
     retry = {"attempts": "2", "claims": "2", "run_at": "now() + interval '270 s'"}
     ids = []

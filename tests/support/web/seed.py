@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 MARKUP = '{"note": "<script>document.title = \'owned\'</script><img src=x onerror=alert(1)>"}'
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"

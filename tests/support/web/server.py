@@ -13,7 +13,7 @@ _TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 @contextlib.asynccontextmanager
-async def served(
+async def run_server(
     serve: Callable[..., contextlib.AbstractAsyncContextManager[int]],
     application: object,
     *,
@@ -22,10 +22,10 @@ async def served(
 ) -> AsyncIterator[str]:
     """Serves the application with `serve` or `serve_portal` while the context is open. Yields its origin."""
     async with serve(application, host="127.0.0.1", port=port, **limits) as chosen:
-        yield origin_of(chosen)
+        yield local_origin(chosen)
 
 
-def origin_of(port: int) -> str:
+def local_origin(port: int) -> str:
     """The origin of a server on this machine."""
     return f"http://127.0.0.1:{port}"
 

@@ -14,9 +14,9 @@ import yaml
 from psycopg.conninfo import make_conninfo
 
 from tests.support.installation import Installation
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
-from tests.support.program import Done
+from tests.support.program import CommandResult
 
 PAGE = "docs/deploy/citus.md"
 OPTIONS = {
@@ -86,7 +86,7 @@ class Cluster:
         destinations = {"billing": {"url": url, "topics": ["order.*"]}}
         self.installation.configure(destinations, database={"dsn": {"env": "COORDINATOR_DSN"}})
 
-    async def relay(self, *arguments: str, code: int | None = 0) -> Done:
+    async def relay(self, *arguments: str, code: int | None = 0) -> CommandResult:
         """Runs a command with its usual user, and expects this exit code. None stands for any but 0."""
         environment = self.installation.environment
         environment["COORDINATOR_DSN"] = self.dsn(user="owner" if arguments[0] == "migrate" else "relay")
@@ -141,7 +141,7 @@ class Cluster:
         return [(await self.run("SELECT count(*) FROM outbox.job", group=group))[0][0] for group in range(3)]
 
 
-async def change(connection: psycopg.AsyncConnection, *customers: int) -> None:
+async def update_orders(connection: psycopg.AsyncConnection, *customers: int) -> None:
     """Gives each customer's order its next version, with a job that has this version, in one transaction."""
     async with connection.transaction():
         for customer in sorted(customers):

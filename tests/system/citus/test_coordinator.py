@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.receiver import Receiver
 from tests.system.citus.cluster import PAGE, Cluster
 

@@ -5,7 +5,7 @@ import pytest
 
 from relay.database.schema.upgrade import build_script
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.system.citus.cluster import PAGE, Cluster
 
 UNSAFE = "SET citus.enable_unsafe_triggers = on;"

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 import psycopg
 
 from tests.support.receiver import Arrival, Receiver
-from tests.support.waiting import PATIENCE_S
-from tests.system.citus.cluster import Cluster, change
+from tests.support.waiting import WAIT_TIMEOUT_S
+from tests.system.citus.cluster import Cluster, update_orders
 
 CUSTOMERS = range(1, 41)
 PHASE = 300
@@ -33,7 +33,7 @@ class Producers:
             try:
                 async with await self._cluster.connect(group, "shop") as connection:
                     while not self.stopping:
-                        await change(connection, *chance.sample(CUSTOMERS, chance.choice((1, 1, 2))))
+                        await update_orders(connection, *chance.sample(CUSTOMERS, chance.choice((1, 1, 2))))
                         self.commits += 1
                         async with self._changed:
                             self._changed.notify_all()
@@ -43,7 +43,7 @@ class Producers:
     async def commit(self, number: int) -> None:
         """Waits for this many more commits."""
         goal = self.commits + number
-        async with asyncio.timeout(PATIENCE_S), self._changed:
+        async with asyncio.timeout(WAIT_TIMEOUT_S), self._changed:
             await self._changed.wait_for(lambda: self.commits >= goal)
 
 
@@ -81,7 +81,7 @@ async def test_nothing_is_lost_or_out_of_order_when_a_worker_crashes(cluster: Cl
     rows = await cluster.run("SELECT customer_id, version FROM orders WHERE version > 0")
     wanted = {customer: list(range(1, version + 1)) for customer, version in rows}
     total = sum(map(len, wanted.values()))
-    await receiver.wait_until(lambda got: len({each.key for each in got}) >= total, PATIENCE_S)
+    await receiver.wait_until(lambda got: len({each.key for each in got}) >= total, WAIT_TIMEOUT_S)
     assert versions(receiver.arrivals) == wanted
 
     coordinator, *workers = await cluster.jobs()

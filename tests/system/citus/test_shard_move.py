@@ -11,9 +11,9 @@ from psycopg.conninfo import make_conninfo
 
 import outbox_receiver
 from tests.support.installation import SECRET
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.receiver import Arrival, Receiver
-from tests.system.citus.cluster import PAGE, Cluster, change
+from tests.system.citus.cluster import PAGE, Cluster, update_orders
 
 STEPS = "docs/deploy/moving-tenants.md"
 CUSTOMER = 7
@@ -59,7 +59,7 @@ async def on_shard(cluster: Cluster, name: str, old: int) -> str:
 async def write(cluster: Cluster, *, group: int = 0, times: int = 1) -> None:
     async with await cluster.connect(group, "shop") as connection:
         for _ in range(times):
-            await change(connection, CUSTOMER)
+            await update_orders(connection, CUSTOMER)
 
 
 async def test_a_move_of_the_shard_alone_lets_the_next_job_overtake(

@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.http.sender import Sender
-from tests.support.loading import loaded, refused
-from tests.support.provider import Provider
+from tests.support.config_loading import loaded, refused
+from tests.support.oauth_provider import OAuthProvider
 from tests.support.receiver import Receiver
-from tests.system.credentials.setting import Setting
+from tests.system.credentials.oauth_setup import OAuthSetup
 
 __all__ = ["loaded", "refused"]  # fixtures
 
@@ -21,8 +21,8 @@ async def sender() -> AsyncIterator[Sender]:
 
 
 @pytest.fixture
-async def oauth(sender: Sender) -> AsyncIterator[Setting]:
+async def oauth(sender: Sender) -> AsyncIterator[OAuthSetup]:
     """A receiver that accepts only the provider's tokens."""
-    provider = Provider()
+    provider = OAuthProvider()
     async with Receiver(provider.answer) as identity, Receiver(provider.protect) as receiver:
-        yield Setting(sender, identity, receiver, provider)
+        yield OAuthSetup(sender, identity, receiver, provider)

@@ -5,20 +5,20 @@ from dataclasses import dataclass, field
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestResult, Response
 from relay.model.destination import Destination, OAuth2
-from tests.support.provider import ID, SECRET, Provider
+from tests.support.oauth_provider import ID, SECRET, OAuthProvider
 from tests.support.receiver import Receiver
 
 HEADERS = [("Relay-Attempt", "1"), ("Authorization", "")]
 
 
 @dataclass
-class Setting:
+class OAuthSetup:
     """`send` delivers once to the receiver, with the settings of the destination that the test gives."""
 
     sender: Sender
     identity: Receiver
     receiver: Receiver
-    provider: Provider
+    provider: OAuthProvider
     oauth2: dict[str, str] = field(default_factory=dict)
 
     def destination(self, **settings: object) -> Destination:

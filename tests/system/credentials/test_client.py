@@ -12,7 +12,7 @@ from aiohttp import web
 
 from relay.http.sender import Sender
 from relay.model.destination import Destination
-from tests.support.receiver import Arrival, Receiver, keep_answering, receiving
+from tests.support.receiver import Arrival, Receiver, keep_responding, raw_receiver
 
 SHOP = Destination("shop", "https://shop.invalid/secret-path", deadline_s=60, connect_timeout_s=60)
 
@@ -77,7 +77,7 @@ async def test_a_header_with_a_line_break_and_head_are_refused(sender: Sender, r
 async def test_a_certificate_is_verified(sender: Sender) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     trustme.CA().issue_cert("localhost").configure_cert(context)
-    async with receiving(keep_answering, tls=context) as server, client(sender) as ours:
+    async with raw_receiver(keep_responding, tls=context) as server, client(sender) as ours:
         with pytest.raises(httpx.ConnectError, match="not trusted"):
             await ours.get(f"https://localhost:{server.port}/")
 

@@ -13,8 +13,8 @@ from pydantic_core import to_json
 from relay.config import refresh_secrets, warnings
 from relay.config.changes import Configuration, changed_keys
 from relay.model.destination import OAuth2, StaticAuth
-from tests.support.loading import Load, Refused
-from tests.support.pages import snippet
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.markdown import snippet
 
 SHOP = "destinations: {shop: {url: 'https://shop.example', %s}}"
 SHOP_KEY = "destinations.shop"
@@ -78,7 +78,7 @@ OAUTH2 = "client_id: relay, client_secret: {env: K}"
          "auth.oauth2.auth_style: must be 'header', 'header_unencoded' or 'body'"),
     ],
 )  # fmt: skip
-def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: Refused, keys: str, why: str) -> None:
+def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: LoadErrors, keys: str, why: str) -> None:
     [line] = refused(SHOP % keys, K=HIDDEN, BROKEN=f"{HIDDEN}\nX-Injected: 1")
     assert line == f"relay.yaml:1: {SHOP_KEY}.{why}"
 
@@ -86,13 +86,13 @@ def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: Refuse
 @pytest.mark.parametrize(
     "url", [HIDDEN, f"ftp://{HIDDEN}", f"https://{HIDDEN}@a.example", f"https://a.example/#{HIDDEN}"]
 )
-def test_a_secret_that_is_no_url_is_refused_without_its_value(refused: Refused, url: str) -> None:
+def test_a_secret_that_is_no_url_is_refused_without_its_value(refused: LoadErrors, url: str) -> None:
     [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=url)
     advice = "not a valid webhook URL; expected https://HOST/PATH, without user, password or fragment"
     assert line == f"relay.yaml:1: destinations.shop.url: env K: {advice}"
 
 
-def test_a_secret_url_is_checked_like_any_other(refused: Refused) -> None:
+def test_a_secret_url_is_checked_like_any_other(refused: LoadErrors) -> None:
     [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=f"http://a.example/{HIDDEN}")
     assert line.startswith("relay.yaml:1: destinations.shop.url: plain http to a.example: use https")
     [line] = refused("destinations: {shop: {url: {env: NOPE}, signed: false}}")

@@ -12,11 +12,11 @@ from relay.model.delivery import AttemptError, RequestResult, Response
 from relay.model.destination import Destination
 from relay.operator.trials.ping import ping
 from relay.rules.requests.headers import build_headers
-from tests.support.loading import SECRET as SIGNING_SECRET
-from tests.support.loading import Load
-from tests.support.receiver import Arrival, Connection, receiving
+from tests.support.config_loading import SECRET as SIGNING_SECRET
+from tests.support.config_loading import Load
+from tests.support.receiver import Arrival, Connection, raw_receiver
 from tests.support.samples import JOB
-from tests.system.credentials.setting import Setting
+from tests.system.credentials.oauth_setup import OAuthSetup
 
 BEARER = "auth: {bearer: {env: K}}"
 CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"
@@ -43,7 +43,7 @@ async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, s
         body = b"%b (%b)" % (line, base64.b64decode(line.split()[-1]))
         await connection.write(b"HTTP/1.1 407 No\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
 
-    async with receiving(proxy) as server:
+    async with raw_receiver(proxy) as server:
         shop = configured(loaded, "proxy: {env: K}", f"http://relay:p%40ss%3Aword@127.0.0.1:{server.port}")
         result = await sender.send(shop, build_headers(JOB, shop, 0), JOB.body)
     assert stored(result, shop).response == b"Proxy-Authorization: Basic [withheld] (relay:[withheld])"
@@ -102,7 +102,7 @@ def test_a_response_in_another_charset_is_stored_in_utf_8(loaded: Load) -> None:
     assert stored(answer, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
 
 
-async def test_an_access_token_is_withheld_from_body_and_detail(oauth: Setting) -> None:
+async def test_an_access_token_is_withheld_from_body_and_detail(oauth: OAuthSetup) -> None:
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         value = arrival.headers["Authorization"]
         return web.Response(status=302, text=value, headers={"Location": f"https://{value.split()[1]}.example"})
@@ -113,7 +113,7 @@ async def test_an_access_token_is_withheld_from_body_and_detail(oauth: Setting) 
     assert failure.detail == "302 Found, redirect to host [withheld].example not followed"
 
 
-async def test_a_ping_that_succeeds_shows_no_access_token(oauth: Setting) -> None:
+async def test_a_ping_that_succeeds_shows_no_access_token(oauth: OAuthSetup) -> None:
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         return web.json_response({"Authorization": arrival.headers["Authorization"]})
 

@@ -17,11 +17,11 @@ from relay.model.delivery import Response
 from relay.model.destination import HttpxAuth
 from relay.operator.ping_advice import describe_auth_challenge, suggest_remedy
 from relay.rules.diagnosis.fingerprints import fingerprint_input
-from tests.support import outside
-from tests.support.pages import snippet
-from tests.support.ports import free_port, listens
+from tests.support import external_tools
+from tests.support.markdown import snippet
+from tests.support.ports import free_port, wait_for_port
+from tests.support.queries import rows, until
 from tests.support.receiver import Receiver
-from tests.support.table import rows, until
 from tests.system.credentials import flows
 
 PAGE = "docs/receive/credentials.md"
@@ -244,10 +244,10 @@ async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbo
     port = free_port()
     (tmp_path / "users").write_text(f"shop:{HIDDEN}\n")
     (tmp_path / "lighttpd.conf").write_text(LIGHTTPD.format(port=port, folder=tmp_path, behind=receiver.port))
-    argv = [outside.program("lighttpd"), "-D", "-f", str(tmp_path / "lighttpd.conf")]
+    argv = [external_tools.require("lighttpd"), "-D", "-f", str(tmp_path / "lighttpd.conf")]
     server = sandbox.start(argv, log=tmp_path / "lighttpd.log")
     try:
-        await listens(port)
+        await wait_for_port(port)
         assert server.poll() is None, log_tail(tmp_path / "lighttpd.log")
         installation.environment["ARCHIVE_PASSWORD"] = HIDDEN
         url = f"http://127.0.0.1:{port}/hooks?a=b"

@@ -1,7 +1,7 @@
-"""An `httpx.Auth` that fails only one job. tests/unit/engine/test_free_refusals.py has the rule."""
+"""An `httpx.Auth` that fails only one job. tests/unit/engine/test_uncounted_attempts.py has the rule."""
 
 from tests.support.modes import modes
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
 from tests.system.credentials import flows
 

@@ -11,11 +11,11 @@ from aiohttp import web
 
 from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import HttpxAuth
-from tests.support.answers import never
 from tests.support.clock import skip_time
-from tests.support.receiver import OK, Receiver, receiving
-from tests.support.table import rows, until
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.queries import rows, until
+from tests.support.receiver import OK, Receiver, raw_receiver
+from tests.support.responders import never_respond
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 from tests.system.credentials import flows
 
 __all__ = ["skip_time"]  # a fixture
@@ -44,7 +44,7 @@ def client_credentials(provider):
 async def test_a_provider_that_hangs_holds_up_neither_others_nor_a_deadline_nor_a_stop(
     installation, receiver, connection
 ):
-    async with Receiver(never, cancels=True) as provider:
+    async with Receiver(never_respond, cancels=True) as provider:
         shop = {"url": receiver.url(), "httpx": client_credentials(provider), "deadline_s": 1, "connect_timeout_s": 1}
         other = {"url": receiver.url(), "httpx": {"auth": f"{flows.__name__}:Keyed", "arguments": {"key": "k"}}}
         installation.configure({"shop": shop, "other": other})
@@ -75,7 +75,7 @@ async def test_the_attempts_of_a_run_share_one_token_of_a_blocking_package(insta
 async def test_attempts_that_end_during_a_hang_send_nothing_and_do_not_pile_up(start, receiver, skip_time):
     def flow(request):
         begun.append(len(request.content))
-        may_go_on.wait(PATIENCE_S)
+        may_go_on.wait(WAIT_TIMEOUT_S)
         yield request
 
     def is_freed():
@@ -97,7 +97,7 @@ async def test_attempts_that_end_during_a_hang_send_nothing_and_do_not_pile_up(s
 
 async def test_a_job_that_was_sent_ends_before_further_flows_begin(start, receiver, sender):
     def flow(request):
-        turns.acquire(timeout=PATIENCE_S)
+        turns.acquire(timeout=WAIT_TIMEOUT_S)
         yield request
 
     turns = threading.Semaphore(1)
@@ -120,7 +120,7 @@ async def test_a_response_whose_body_is_incomplete_at_the_deadline_still_counts(
     def flow(request):
         yield request
 
-    async with receiving(unfinished) as receiver:
+    async with raw_receiver(unfinished) as receiver:
         assert (await start(flow, to=receiver)).status == 200
 
 
@@ -133,7 +133,7 @@ async def test_a_cancelled_flow_is_cleaned_up_in_its_thread_and_its_context(star
             threads.extend([began_in.get(None), threading.current_thread()])
 
     threads, began_in = [], contextvars.ContextVar("began_in")
-    receiver.answer = never
+    receiver.answer = never_respond
     attempt = start(flow)
     await eventually(lambda: receiver.arrivals)
     attempt.cancel()
@@ -155,7 +155,7 @@ async def test_an_exception_ends_its_attempt_and_not_the_thread(start, error):
 async def test_the_thread_of_a_removed_destination_ends_after_its_last_attempt(start, sender):
     def flow(request):
         threads.append(threading.current_thread())
-        may_go_on.wait(PATIENCE_S)
+        may_go_on.wait(WAIT_TIMEOUT_S)
         yield request
 
     threads, may_go_on = [], threading.Event()

@@ -9,9 +9,9 @@ import pytest
 from relay.model.destination import HttpxAuth
 from tests.support.modes import modes
 from tests.support.waiting import eventually
-from tests.system.credentials import bound_flows
+from tests.system.credentials import thread_bound_flows
 
-FLOWS = bound_flows.__name__
+FLOWS = thread_bound_flows.__name__
 NAMES = (
     "Plain", "PlainAndSync", "PlainWithLoop", "plain",
     "Async", "PlainAndAsync", "asynchronous", "asynchronous_with_loop",
@@ -21,8 +21,8 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', unnes
 
 @pytest.fixture
 def history(monkeypatch):
-    monkeypatch.setattr(bound_flows, "history", [])
-    return bound_flows.history
+    monkeypatch.setattr(thread_bound_flows, "history", [])
+    return thread_bound_flows.history
 
 
 def setting(name):

@@ -12,11 +12,11 @@ from relay.local.postgres import find_binaries
 from relay.model.destination import PrivateKey
 from relay.rules.requests.signing import public_key, signing_key
 from tests.support.installation import Installation
-from tests.support.leaks import ADMIN_TOKEN, INSERT, forms, read_pages
+from tests.support.leaks import ADMIN_TOKEN, INSERT, read_pages, secret_encodings
+from tests.support.oauth_provider import OAuthProvider
 from tests.support.ports import free_port
-from tests.support.provider import Provider
+from tests.support.queries import Connection, column, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, column, until
 from tests.support.telemetry.collector import Collector
 
 # Characters that have other forms in JSON, URLs and HTML.
@@ -42,7 +42,7 @@ async def repeat(arrival: Arrival) -> web.StreamResponse:
         said.append(base64.b64decode(arrival.headers["Authorization"][6:]).decode().partition(":")[2])
     # Credentials first, since only 4 KiB are kept.
     said.sort(key=lambda each: "secret" not in each and "token" not in each and "password" not in each)
-    return web.Response(status=500, text="\n".join(form for each in said for form in forms(each)))
+    return web.Response(status=500, text="\n".join(form for each in said for form in secret_encodings(each)))
 
 
 def destinations(installation: Installation, receiver: Receiver, identity: Receiver) -> dict[str, dict[str, object]]:
@@ -76,7 +76,7 @@ def headers_of(arrivals: list[Arrival]) -> str:
 async def test_no_credential_is_anywhere_but_in_its_own_header(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    port, provider = free_port(), Provider(clients={"relay": SECRETS["CLIENT"]})
+    port, provider = free_port(), OAuthProvider(clients={"relay": SECRETS["CLIENT"]})
     receiver.answer = repeat
     async with Receiver(provider.answer) as identity, Collector() as collector:
         installation.environment |= {
@@ -119,4 +119,4 @@ async def test_no_credential_is_anywhere_but_in_its_own_header(
     assert f"{public_key(key)} and endpoint id echo" in found["commands"]
     secrets = {**SECRETS, "TOKEN": token, "STANDARD": SECRETS["STANDARD"][6:], "ED25519": SECRETS["ED25519"][5:]}
     assert [(name, place) for name, secret in secrets.items() for place, text in found.items()
-            if any(form in text for form in forms(secret))] == []  # fmt: skip
+            if any(form in text for form in secret_encodings(secret))] == []  # fmt: skip

@@ -16,10 +16,10 @@ from relay.errors import ExpiredError, UnsentError
 from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
-from tests.support.provider import ID, SECRET
-from tests.support.receiver import Arrival, Connection, receiving, status
+from tests.support.oauth_provider import ID, SECRET
+from tests.support.receiver import Arrival, Connection, raw_receiver, status
 from tests.support.waiting import eventually
-from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
+from tests.system.credentials.oauth_setup import DELIVERED, HEADERS, OAuthSetup, outcome
 
 # The deadline of the request that waits, or that of the fetch, which may have begun earlier.
 # A busy machine may reach it in any phase.
@@ -32,7 +32,7 @@ def refused(arrivals: list[Arrival]) -> int:
 
 
 @pytest.mark.parametrize("auth_style", ["header", "body"])
-async def test_a_request_has_a_token_of_the_provider(oauth: Setting, auth_style: str) -> None:
+async def test_a_request_has_a_token_of_the_provider(oauth: OAuthSetup, auth_style: str) -> None:
     oauth.oauth2 = {"auth_style": auth_style, "scope": "read write", "audience": "https://shop.example"}
     assert outcome(await oauth.send()) == DELIVERED
     [fetch], [delivery] = oauth.identity.arrivals, oauth.receiver.arrivals
@@ -42,7 +42,7 @@ async def test_a_request_has_a_token_of_the_provider(oauth: Setting, auth_style:
     assert [delivery.headers["Authorization"]] == [f"Bearer {token}" for token in oauth.provider.tokens]
 
 
-async def test_200_requests_without_a_token_fetch_one(oauth: Setting) -> None:
+async def test_200_requests_without_a_token_fetch_one(oauth: OAuthSetup) -> None:
     assert {outcome(each) for each in await asyncio.gather(*(oauth.send() for _ in range(200)))} == {DELIVERED}
     assert len(oauth.identity.arrivals) == 1
     # All of them find at the same time that it is no longer valid.
@@ -51,7 +51,7 @@ async def test_200_requests_without_a_token_fetch_one(oauth: Setting) -> None:
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_no_request_begins_with_an_expired_token(oauth: Setting) -> None:
+async def test_no_request_begins_with_an_expired_token(oauth: OAuthSetup) -> None:
     oauth.provider.expires_in, oauth.receiver.answer = 1, status(DELIVERED)
     while len(oauth.identity.arrivals) < 3:
         began_s = time.monotonic()
@@ -61,7 +61,7 @@ async def test_no_request_begins_with_an_expired_token(oauth: Setting) -> None:
 
 
 @pytest.mark.timed
-async def test_a_token_is_renewed_before_it_expires(oauth: Setting) -> None:
+async def test_a_token_is_renewed_before_it_expires(oauth: OAuthSetup) -> None:
     oauth.provider.expires_in = 1
     while len(oauth.identity.arrivals) < 3:
         assert outcome(await oauth.send()) == DELIVERED
@@ -69,7 +69,7 @@ async def test_a_token_is_renewed_before_it_expires(oauth: Setting) -> None:
 
 
 async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
-    oauth: Setting, monkeypatch: pytest.MonkeyPatch
+    oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert outcome(await oauth.send()) == DELIVERED
@@ -87,7 +87,7 @@ async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_failed_renewal_is_not_repeated_at_once(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_failed_renewal_is_not_repeated_at_once(oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", token_renewal.MAX_BACKOFF_S)
     assert outcome(await oauth.send()) == DELIVERED
@@ -99,7 +99,7 @@ async def test_a_failed_renewal_is_not_repeated_at_once(oauth: Setting, monkeypa
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_401_renews_the_token_and_repeats_the_request(oauth: Setting) -> None:
+async def test_a_401_renews_the_token_and_repeats_the_request(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.provider.revoke()
     assert outcome(await oauth.send()) == DELIVERED
@@ -107,7 +107,7 @@ async def test_a_401_renews_the_token_and_repeats_the_request(oauth: Setting) ->
     assert [(each.status, each.headers["Relay-Attempt"]) for each in arrivals] == [(204, "1"), (401, "1"), (204, "1")]
 
 
-async def test_a_refused_token_leads_to_one_more_request(oauth: Setting) -> None:
+async def test_a_refused_token_leads_to_one_more_request(oauth: OAuthSetup) -> None:
     oauth.receiver.answer = status(401)
     assert outcome(await oauth.send()) == 401
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (2, 2)
@@ -116,7 +116,7 @@ async def test_a_refused_token_leads_to_one_more_request(oauth: Setting) -> None
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (5, 2)
 
 
-async def test_new_tokens_that_are_refused_too_become_rarer(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_tokens_that_are_refused_too_become_rarer(oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_renewal, "REJECTION_COOLDOWN_S", 1e-6)
     oauth.receiver.answer = status(401)
     assert {outcome(await oauth.send()) for _ in range(50)} == {401}
@@ -125,13 +125,13 @@ async def test_new_tokens_that_are_refused_too_become_rarer(oauth: Setting, monk
 
 
 @pytest.mark.parametrize("number", [429, 503])
-async def test_a_provider_gets_no_request_during_its_retry_after(oauth: Setting, number: int) -> None:
+async def test_a_provider_gets_no_request_during_its_retry_after(oauth: OAuthSetup, number: int) -> None:
     oauth.identity.answer = status(number, Retry_After="600")
     found = {outcome(await oauth.send()) for _ in range(3)}
     assert (found, len(oauth.identity.arrivals)) == ({f"status {number}; it is asked again after 600 s"}, 1)
 
 
-async def test_a_provider_is_asked_again_after_its_retry_after(oauth: Setting) -> None:
+async def test_a_provider_is_asked_again_after_its_retry_after(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="0.01")
     await oauth.send()
     oauth.identity.answer = oauth.provider.answer
@@ -143,30 +143,30 @@ async def test_a_provider_is_asked_again_after_its_retry_after(oauth: Setting) -
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_providers_retry_after_counts_for_at_most_an_hour(oauth: Setting) -> None:
+async def test_a_providers_retry_after_counts_for_at_most_an_hour(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="Fri, 01 Jan 2100 00:00:00 GMT")
     assert outcome(await oauth.send()) == "status 429; it is asked again after 3600 s"
 
 
-async def test_a_provider_that_is_down_after_a_401_is_named(oauth: Setting) -> None:
+async def test_a_provider_that_is_down_after_a_401_is_named(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.provider.revoke()
     oauth.identity.answer = status(503)
     assert outcome(await oauth.send()) == "status 503"
 
 
-async def test_a_wrong_client_secret_is_named_and_not_shown(oauth: Setting) -> None:
+async def test_a_wrong_client_secret_is_named_and_not_shown(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"client_secret": "wrong-secret-of-a-client"}
     assert outcome(await oauth.send()) == "401 invalid_client"
     assert oauth.receiver.arrivals == []
 
 
-async def test_an_unreachable_provider_is_named(oauth: Setting) -> None:
+async def test_an_unreachable_provider_is_named(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"token_url": "http://127.0.0.1:1/secret-path"}
     assert outcome(await oauth.send()) == "cannot connect to 127.0.0.1:1: Connection refused"
 
 
-async def test_the_next_request_asks_a_failed_provider_again(oauth: Setting) -> None:
+async def test_the_next_request_asks_a_failed_provider_again(oauth: OAuthSetup) -> None:
     async def flap(arrival: Arrival) -> web.StreamResponse:
         if len(oauth.identity.arrivals) % 2:
             return web.Response(status=502, text=SECRET)
@@ -180,7 +180,7 @@ async def test_the_next_request_asks_a_failed_provider_again(oauth: Setting) -> 
     assert found == ["status 502", DELIVERED, "status 502", DELIVERED]
 
 
-async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_together(oauth: Setting) -> None:
+async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_together(oauth: OAuthSetup) -> None:
     async def late_token(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.3)
         return await oauth.provider.answer(arrival)
@@ -197,7 +197,7 @@ async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_togeth
 
 
 @pytest.mark.timed
-async def test_fetching_and_sending_share_one_deadline(oauth: Setting) -> None:
+async def test_fetching_and_sending_share_one_deadline(oauth: OAuthSetup) -> None:
     never = asyncio.Event()
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -217,7 +217,7 @@ async def test_fetching_and_sending_share_one_deadline(oauth: Setting) -> None:
     assert ended_s - oauth.receiver.arrivals[0].started < 0.75
 
 
-async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: Setting) -> None:
+async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: OAuthSetup) -> None:
     await oauth.send()
     never = asyncio.Event()
 
@@ -235,7 +235,7 @@ async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: Setting) -> Non
     assert result.error_class is ErrorClass.TOKEN or len(oauth.identity.arrivals) == 1
 
 
-async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: Setting) -> None:
+async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: OAuthSetup) -> None:
     never = asyncio.Event()
 
     async def hang(_: Arrival) -> web.StreamResponse:
@@ -248,7 +248,7 @@ async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: Setting
     assert all(HUNG.match(str(each)) for each in found), found
 
 
-async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: Setting) -> None:
+async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: OAuthSetup) -> None:
     expires_s = time.monotonic() + 0.05
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -261,7 +261,7 @@ async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: Setting) -
     assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
 
 
-async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: Setting) -> None:
+async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: OAuthSetup) -> None:
     stopped = asyncio.Event()
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -278,11 +278,11 @@ async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: Setting) ->
     assert oauth.receiver.arrivals == []
 
 
-async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: Setting) -> None:
+async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: OAuthSetup) -> None:
     async def hang_up(connection: Connection) -> None:
         await connection.request()
 
-    async with receiving(hang_up) as rude:
+    async with raw_receiver(hang_up) as rude:
         result = await oauth.sender.send(replace(oauth.destination(), url=rude.url()), HEADERS, b"{}")
     assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.READ
@@ -290,7 +290,7 @@ async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: Setting) -> No
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: Setting) -> None:
+async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: OAuthSetup) -> None:
     first, second = (asyncio.create_task(oauth.send()) for _ in range(2))
     await oauth.identity.wait_arrived(1)
     first.cancel()
@@ -314,7 +314,9 @@ async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: Setting
         (302, "", "status 302"),
     ],
 )
-async def test_any_other_response_of_the_provider_is_a_fault(oauth: Setting, number: int, body: str, why: str) -> None:
+async def test_any_other_response_of_the_provider_is_a_fault(
+    oauth: OAuthSetup, number: int, body: str, why: str
+) -> None:
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.Response(status=number, text=body, headers={"Location": "https://elsewhere.example/"})
 
@@ -324,7 +326,7 @@ async def test_any_other_response_of_the_provider_is_a_fault(oauth: Setting, num
 
 
 @pytest.mark.parametrize("lifetime", ["", ', "expires_in": "3600"', ', "expires_in": null', ', "expires_in": -1'])
-async def test_a_long_token_is_used_whatever_its_lifetime(oauth: Setting, lifetime: str) -> None:
+async def test_a_long_token_is_used_whatever_its_lifetime(oauth: OAuthSetup, lifetime: str) -> None:
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.Response(text=f'{{"access_token": "{"x" * 6_000}"{lifetime}}}')
 
@@ -334,13 +336,13 @@ async def test_a_long_token_is_used_whatever_its_lifetime(oauth: Setting, lifeti
     assert oauth.receiver.arrivals[0].headers["Authorization"] == f"Bearer {'x' * 6_000}"
 
 
-async def test_the_egress_policy_applies_to_the_provider(oauth: Setting) -> None:
+async def test_the_egress_policy_applies_to_the_provider(oauth: OAuthSetup) -> None:
     found = outcome(await oauth.send(egress=("192.0.2.0/24",)))
     assert str(found).endswith("is outside the destination's egress policy (192.0.2.0/24)")
     assert oauth.identity.arrivals == []
 
 
-async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: Setting, tmp_path: Path) -> None:
+async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: OAuthSetup, tmp_path: Path) -> None:
     ca, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     ca.issue_cert("login.invalid").configure_cert(context)
@@ -358,7 +360,7 @@ async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: Set
             await connection.write(b"HTTP/1.1 204 No Content\r\n\r\n")
 
     oauth.oauth2 = {"token_url": "https://login.invalid/token"}
-    async with receiving(proxy) as server:
+    async with raw_receiver(proxy) as server:
         url = f"http://127.0.0.1:{server.port}"
         assert outcome(await oauth.send(proxy=url, tls=Tls(ca_file=str(tmp_path / "ca.pem")))) == DELIVERED
     assert heads[0].startswith(b"CONNECT login.invalid:443 ")
@@ -366,7 +368,7 @@ async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: Set
     assert b"\r\nAuthorization: Bearer abc\r\n" in heads[2]
 
 
-async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: Setting) -> None:
+async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.sender.configure([oauth.destination(max_in_flight=3)])
     await oauth.send(max_in_flight=3)
@@ -376,6 +378,6 @@ async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: Setting) -
     assert len(oauth.identity.arrivals) == 2
 
 
-def test_the_client_secret_is_in_no_repr(oauth: Setting) -> None:
+def test_the_client_secret_is_in_no_repr(oauth: OAuthSetup) -> None:
     assert SECRET not in repr(oauth.destination())
     assert ID in repr(oauth.destination())

@@ -4,10 +4,10 @@ import re
 
 from tests.support import oracle
 from tests.support.installation import Installation
-from tests.support.provider import ID, Provider
-from tests.support.provider import SECRET as CLIENT_SECRET
+from tests.support.oauth_provider import ID, OAuthProvider
+from tests.support.oauth_provider import SECRET as CLIENT_SECRET
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Receiver, status
-from tests.support.table import Connection, rows, until
 
 INSERT = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -19,7 +19,7 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     installation.heartbeat_s = 0.5
-    provider = Provider()
+    provider = OAuthProvider()
     receiver.answer = provider.protect
     async with Receiver(status(503)) as identity:
         installation.environment["CLIENT_SECRET"] = CLIENT_SECRET
@@ -43,4 +43,4 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
         await until(connection, "SELECT count(*) = 100 FROM outbox.job WHERE status = 'done'")
         assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
         await replica.event("breaker_closed", destination="shop")
-    assert oracle.faults(oracle.seen(receiver.arrivals), range(1, 101)) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), range(1, 101)) == []

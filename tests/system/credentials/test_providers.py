@@ -9,10 +9,10 @@ from aiohttp import web
 
 from relay.http.sender import Sender
 from relay.rules.access import token_renewal
-from tests.support.loading import Load, Refused
-from tests.support.provider import ID, SECRET
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.oauth_provider import ID, SECRET
 from tests.support.receiver import Arrival, Receiver, status
-from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
+from tests.system.credentials.oauth_setup import DELIVERED, HEADERS, OAuthSetup, outcome
 
 CONFIGURATION = """
 destinations:
@@ -24,7 +24,7 @@ destinations:
 """
 
 
-def answer_with(oauth: Setting, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
+def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
     """Let the provider give this response, and the receiver accept any token."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
@@ -33,7 +33,7 @@ def answer_with(oauth: Setting, body: str, number: int = 200, headers: dict[str,
     oauth.identity.answer, oauth.receiver.answer = answer, status(DELIVERED)
 
 
-def expire_with(oauth: Setting, number: int, **fields: object) -> None:
+def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
     """Let the provider number its tokens, and the receiver refuse the first one with this status."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
@@ -58,14 +58,14 @@ def expire_with(oauth: Setting, number: int, **fields: object) -> None:
     ],
     ids=lambda value: str(value)[:70],
 )
-async def test_one_token_of_the_provider_serves_all_requests(oauth: Setting, number: int, body: str) -> None:
+async def test_one_token_of_the_provider_serves_all_requests(oauth: OAuthSetup, number: int, body: str) -> None:
     answer_with(oauth, body, number)
     assert [outcome(await oauth.send()) for _ in range(2)] == [DELIVERED] * 2
     assert [each.headers["Authorization"] for each in oauth.receiver.arrivals] == ["Bearer abc"] * 2
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_header_of_the_provider_need_not_be_ascii(oauth: Setting) -> None:
+async def test_a_header_of_the_provider_need_not_be_ascii(oauth: OAuthSetup) -> None:
     answer_with(oauth, '{"access_token": "abc"}', headers={"X-Region": "Zürich"})
     assert outcome(await oauth.send()) == DELIVERED
 
@@ -80,25 +80,25 @@ async def test_a_header_of_the_provider_need_not_be_ascii(oauth: Setting) -> Non
     ],
     ids=lambda value: str(value)[:70],
 )
-async def test_a_response_without_a_usable_token_is_named(oauth: Setting, number: int, body: str, why: str) -> None:
+async def test_a_response_without_a_usable_token_is_named(oauth: OAuthSetup, number: int, body: str, why: str) -> None:
     answer_with(oauth, body, number)
     assert outcome(await oauth.send()) == why
 
 
 @pytest.mark.parametrize("fields", [{}, {"expires_in": 0}, {"expires_in": 3_600_000}], ids=json.dumps)
-async def test_a_403_renews_a_token_whose_lifetime_is_in_doubt(oauth: Setting, fields: dict[str, int]) -> None:
+async def test_a_403_renews_a_token_whose_lifetime_is_in_doubt(oauth: OAuthSetup, fields: dict[str, int]) -> None:
     expire_with(oauth, 403, **fields)
     assert outcome(await oauth.send()) == DELIVERED
     assert [each.status for each in oauth.receiver.arrivals] == [403, DELIVERED]
 
 
-async def test_a_403_does_not_renew_a_token_within_its_lifetime(oauth: Setting) -> None:
+async def test_a_403_does_not_renew_a_token_within_its_lifetime(oauth: OAuthSetup) -> None:
     expire_with(oauth, 403, expires_in=3600)
     assert outcome(await oauth.send()) == 403
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: Setting) -> None:
+async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: OAuthSetup) -> None:
     expire_with(oauth, 403)
     oauth.receiver.answer = status(403)
     assert [outcome(await oauth.send()) for _ in range(4)] == [403] * 4
@@ -106,7 +106,7 @@ async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: Se
 
 
 async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answers(
-    oauth: Setting, monkeypatch: pytest.MonkeyPatch
+    oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(token_renewal, "DEFAULT_RENEWAL_S", 0.0)
     expire_with(oauth, 400)
@@ -114,7 +114,7 @@ async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answe
     assert DELIVERED in [outcome(await oauth.send()) for _ in range(20)]
 
 
-async def test_the_header_can_have_the_secret_unencoded(oauth: Setting) -> None:
+async def test_the_header_can_have_the_secret_unencoded(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"auth_style": "header_unencoded"}
     await oauth.send()
     [fetch] = oauth.identity.arrivals
@@ -135,7 +135,7 @@ async def test_the_provider_gets_the_resource_and_further_parameters(
     assert "a&b" not in repr(shop)
 
 
-def test_the_client_secret_is_no_parameter(refused: Refused) -> None:
+def test_the_client_secret_is_no_parameter(refused: LoadErrors) -> None:
     [line] = refused(CONFIGURATION.format(url="https://shop.example", keys="parameters: {client_secret: hunter2}"))
     assert "set auth_style to body" in line
     assert "hunter2" not in line

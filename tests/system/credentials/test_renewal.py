@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.installation import Installation
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
 
 ONE = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 

@@ -16,8 +16,8 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey, Signature
 from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import public_key, signing_key
-from tests.support.loading import Load, Refused
-from tests.support.signatures import JOB, SECRET, configured
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.signatures import JOB, SECRET, signing_destination
 
 # The example of the specification: github.com/standard-webhooks/standard-webhooks.
 WHSK, WHPK = "whsk_4uKPjji/dhB8w6GW3YYDnIMYvXcdHrvH6lidTr4Z+EY=", "whpk_uWKK13PfwqyOgrqT0OrWKcS2uVD7e89+oUKnkoPjx7w="
@@ -56,7 +56,7 @@ def slack(body: bytes, headers: dict[str, str]) -> bool:
 def test_the_services_own_library_verifies_a_preset(
     loaded: Load, preset: str, verified: Callable[[bytes, dict[str, str]], bool]
 ) -> None:
-    destination = configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}")
+    destination = signing_destination(loaded, f"{{preset: {preset}, secret: {{env: K}}}}")
     assert verified(JOB.body, sent(destination))
     assert not verified(JOB.body + b" ", sent(destination))
     assert not verified(JOB.body, sent(destination, timestamp_s=int(time.time()) - 600))
@@ -71,7 +71,7 @@ def test_the_services_own_library_verifies_a_preset(
     ],
 )
 def test_a_preset_reproduces_the_published_example(loaded: Load, preset: str, header: str, value: str) -> None:
-    [signature] = configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}").signatures
+    [signature] = signing_destination(loaded, f"{{preset: {preset}, secret: {{env: K}}}}").signatures
     published = Destination("shop", "", signatures=(replace(signature, secret=b"It's a Secret to Everybody"),))
     assert sent(published, replace(JOB, body=b"Hello, World!"))[header] == value
 
@@ -80,7 +80,9 @@ def test_a_preset_reproduces_the_published_example(loaded: Load, preset: str, he
 @pytest.mark.parametrize("encoding", ["hex", "base64"])
 def test_a_signature_has_the_configured_form(loaded: Load, algorithm: str, encoding: str) -> None:
     form = f"header: X-Own, algorithm: {algorithm}, encoding: {encoding}, prefix: '{{timestamp}} {{id}}='"
-    destination = configured(loaded, f"{{secret: {{env: K}}, {form}, content: '{{id}}|{{timestamp}}|{{body}}|{{id}}'}}")
+    destination = signing_destination(
+        loaded, f"{{secret: {{env: K}}, {form}, content: '{{id}}|{{timestamp}}|{{body}}|{{id}}'}}"
+    )
     digest = hmac.digest(
         SECRET.encode(), b"%b|9|%b|%b" % (b"k{timestamp}{body}", JOB.body, b"k{timestamp}{body}"), algorithm
     )
@@ -90,19 +92,19 @@ def test_a_signature_has_the_configured_form(loaded: Load, algorithm: str, encod
 
 def test_a_request_can_have_several_signatures(loaded: Load) -> None:
     presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify", "slack", "stripe")]
-    found = sent(configured(loaded, *presets, more=", secrets: [{env: S}]"))
+    found = sent(signing_destination(loaded, *presets, more=", secrets: [{env: S}]"))
     assert {"X-Hub-Signature-256", "X-Shopify-Hmac-Sha256", "X-Slack-Signature", "Stripe-Signature"} <= found.keys()
     assert found["webhook-signature"].startswith("v1,")
 
 
 def test_a_written_key_overrides_the_preset(loaded: Load) -> None:
-    [signature] = configured(loaded, "{preset: github, secret: {env: K}, header: X-Signature}").signatures
+    [signature] = signing_destination(loaded, "{preset: github, secret: {env: K}, header: X-Signature}").signatures
     assert (signature.header, signature.prefix) == ("X-Signature", "sha256=")
 
 
 def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded: Load) -> None:
     presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify")]
-    found = sent(configured(loaded, *presets, more=", key_suffix: a"))
+    found = sent(signing_destination(loaded, *presets, more=", key_suffix: a"))
     assert found["X-GitHub-Event"] == found["X-Shopify-Topic"] == JOB.topic
     assert found["X-GitHub-Delivery"] == found["X-Shopify-Webhook-Id"] == found["Idempotency-Key"]
     assert (found["X-Shopify-Shop-Domain"], found["X-Shopify-API-Version"]) == ("outbox-relay.invalid", "unstable")
@@ -110,7 +112,7 @@ def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded:
 
 def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(loaded: Load) -> None:
     presets = ("{preset: github, secret: {env: K}}", "{preset: github, secret: {env: S}, header: X-Next}")
-    destination = configured(loaded, *presets, more=", headers: {x-github-event: push}")
+    destination = signing_destination(loaded, *presets, more=", headers: {x-github-event: push}")
 
     def added(job: Job) -> list[str]:
         return [value for name, value in build_headers(job, destination, 9) if name.lower().startswith("x-github-")]
@@ -170,6 +172,6 @@ def test_a_key_in_libsodiums_form_is_the_same_key() -> None:
         ),
     ],
 )
-def test_a_key_of_the_wrong_kind_or_length_is_refused(refused: Refused, key: str, why: str) -> None:
+def test_a_key_of_the_wrong_kind_or_length_is_refused(refused: LoadErrors, key: str, why: str) -> None:
     [line] = refused("destinations: {shop: {url: 'https://shop.example', secrets: [{env: K}]}}", K=key)
     assert line == f"relay.yaml:1: destinations.shop.secrets[0]: env K: {why}"

@@ -9,8 +9,8 @@ import outbox_receiver as outbox
 from tests.support.endpoints import tenants
 from tests.support.installation import SECRET
 from tests.support.postgres import Postgres
+from tests.support.queries import RESET_SQL
 from tests.support.receiver import Receiver
-from tests.support.table import EMPTY
 from tests.system.docs.inbox import Inbox
 
 
@@ -25,7 +25,7 @@ def dsns(_two_databases: dict[str, str]) -> dict[str, str]:
     for dsn in _two_databases.values():
         with psycopg.connect(dsn, autocommit=True) as connection:
             connection.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
-            connection.execute(EMPTY)
+            connection.execute(RESET_SQL)
     return _two_databases
 
 

@@ -4,29 +4,29 @@ from collections.abc import Mapping, Sequence
 
 from psycopg.types.json import Jsonb
 
-from tests.support.pages import snippet
-from tests.support.table import Connection
+from tests.support.markdown import snippet
+from tests.support.queries import Connection
 
 PAGE = "docs/produce/moving-endpoints.md"
 URL = "https://acme.example/hooks"
 SECRET = "whsec_" + "T0xE" * 8
 TIME = "2025-01-01T00:00:00Z"
 
-Answer = Mapping[str, object]
+ApiResponse = Mapping[str, object]
 
 
-def convoy_filter(event_type: str = "order.paid", **fields: object) -> Answer:
+def convoy_filter(event_type: str = "order.paid", **fields: object) -> ApiResponse:
     return {"event_type": event_type, "enabled_at": TIME, "headers": {}, "body": {}, "query": None, "path": {}} | fields
 
 
-def subscribed(*filters: Answer, **fields: object) -> Answer:
+def subscribed(*filters: ApiResponse, **fields: object) -> ApiResponse:
     """Returns the part of Convoy's answer with one subscription."""
     subscription = {"function": None, "source_metadata": None, "filters": filters or [convoy_filter()]}
     return {"subscriptions": [subscription | fields]}
 
 
 # An endpoint for order.paid that uses no other feature.
-PLAIN: dict[str, Answer] = {
+PLAIN: dict[str, ApiResponse] = {
     "svix": {
         "url": URL,
         "disabled": False,
@@ -59,7 +59,7 @@ async def run(connection: Connection, block: str) -> None:
     await connection.execute(snippet(PAGE, block).encode())
 
 
-async def export(connection: Connection, sender: str, changes: Sequence[Answer]) -> None:
+async def export(connection: Connection, sender: str, changes: Sequence[ApiResponse]) -> None:
     """Fills `exported` with a plain endpoint for each change. Their tenants are t00, t01 and so on."""
     await connection.execute("DROP SCHEMA IF EXISTS endpoint_import CASCADE")
     await run(connection, "tables")

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 import outbox_receiver as outbox
+from tests.support.queries import Connection
 from tests.support.receiver import Arrival
-from tests.support.table import Connection
 
 
 @dataclass

@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from tests.support.installation import Installation, Replica
-from tests.support.pages import snippet
-from tests.support.receiver import Answer, Arrival, Receiver
-from tests.support.table import Connection, until, value
+from tests.support.markdown import snippet
+from tests.support.queries import Connection, until, value
+from tests.support.receiver import Arrival, Receiver, Responder
 
 #: The id that the pages name.
-FIRST = 4711
+FIRST_JOB_ID = 4711
 #: After this many attempts, the next one is more than five minutes away, so only a command can bring it about.
-STUCK = 4
+STUCK_ATTEMPTS = 4
 _ASKING = ("timer cancel", "job retry", "job cancel", "job erase", "dead redrive", "dead discard", "replay --")
 _AWAIT_RETRY = "SELECT array_agg(id) FROM outbox.job WHERE attempts > 0 AND attempts < %s AND id = ANY(%s)"
 _HAVE_FAILED = """
@@ -22,7 +22,7 @@ SELECT bool_and(status = 'dead' OR status = 'pending' AND attempts >= %s AND run
 """
 
 
-def refusing(number: int) -> Answer:
+def reject_negative(number: int) -> Responder:
     """A receiver that answers a negative amount with this status, and accepts all other jobs."""
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
@@ -32,7 +32,7 @@ def refusing(number: int) -> Answer:
 
 
 @dataclass
-class Operated:
+class OperatorSession:
     """The destination `billing` gets `order.paid`."""
 
     installation: Installation
@@ -52,7 +52,7 @@ class Operated:
         statement = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s::json) RETURNING id"
         return int(await value(self.connection, statement, topic, entity_key, f'{{"amount": {amount}}}'))
 
-    async def fail(self, *jobs: int, attempts: int = STUCK) -> None:
+    async def fail(self, *jobs: int, attempts: int = STUCK_ATTEMPTS) -> None:
         """Lets the replica try the jobs this often. `relay job retry` skips the hours between the attempts."""
         for attempt in range(1, attempts + 1):
             # The first retries come within seconds, so a job may be ahead already.
@@ -79,8 +79,8 @@ class Operated:
         return [await self.type(line) for line in snippet(page, name).splitlines()]
 
 
-async def operated(installation: Installation, connection: Connection, receiver: Receiver) -> Operated:
-    """It has the relay's default settings, and its first job gets the id `FIRST`."""
-    await connection.execute("SELECT setval('outbox.job_id_seq', %s, false)", [FIRST])
-    installation.usual = {}
-    return Operated(installation, connection, receiver)
+async def create_session(installation: Installation, connection: Connection, receiver: Receiver) -> OperatorSession:
+    """It has the relay's default settings, and its first job gets the id `FIRST_JOB_ID`."""
+    await connection.execute("SELECT setval('outbox.job_id_seq', %s, false)", [FIRST_JOB_ID])
+    installation.base_settings = {}
+    return OperatorSession(installation, connection, receiver)

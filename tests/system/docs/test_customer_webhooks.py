@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.manual.shop import Shop, shop
-from tests.support.pages import snippet
+from tests.support.doc_examples.shop import Shop, shop
+from tests.support.markdown import snippet
 
 pytestmark = pytest.mark.timeout(300)
 

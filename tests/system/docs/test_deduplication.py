@@ -8,8 +8,8 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.support.pages import snippet
-from tests.support.waiting import PATIENCE_S, eventually_sync
+from tests.support.markdown import snippet
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually_sync
 
 PAGE = "docs/receive/deduplication.md"
 Receive = Callable[..., int]
@@ -51,7 +51,7 @@ def test_copies_that_come_at_once_have_one_effect(
 
     def copy(key: str) -> int:
         with psycopg.connect(new_database, autocommit=True) as connection:
-            together.wait(PATIENCE_S)
+            together.wait(WAIT_TIMEOUT_S)
             return receive(connection, key, b"10", credit)
 
     with ThreadPoolExecutor(8) as copies:
@@ -68,7 +68,7 @@ def test_a_copy_is_processed_if_the_first_was_rolled_back(
     def fail(connection: psycopg.Connection[Any], body: bytes) -> None:
         credit(connection, body)
         inside.set()
-        assert go.wait(PATIENCE_S)
+        assert go.wait(WAIT_TIMEOUT_S)
         raise RuntimeError("after the effect, before the commit")
 
     def copy(effect: Callable[[psycopg.Connection[Any], bytes], None]) -> int:
@@ -77,7 +77,7 @@ def test_a_copy_is_processed_if_the_first_was_rolled_back(
 
     with ThreadPoolExecutor(2) as copies:
         first = copies.submit(copy, fail)
-        assert inside.wait(PATIENCE_S)
+        assert inside.wait(WAIT_TIMEOUT_S)
         second = copies.submit(copy, credit)
         _until_one_waits(receiver)
         go.set()

@@ -5,7 +5,7 @@ import subprocess
 import psycopg
 import pytest
 
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 
 
 @pytest.mark.parametrize(

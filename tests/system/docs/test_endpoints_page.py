@@ -16,10 +16,10 @@ from standardwebhooks import Webhook
 
 from relay.local.devenv import DSN
 from relay.local.postgres import find_binaries
-from tests.support.pages import ROOT, snippet
+from tests.support.markdown import ROOT, snippet
 from tests.support.ports import free_port
+from tests.support.queries import rows
 from tests.support.receiver import Receiver
-from tests.support.table import rows
 
 PAGE = "docs/produce/endpoints.md"
 

@@ -17,9 +17,9 @@ from relay.rules.requests.method_and_path import path_values
 from tests.support.engine.jobs import Jobs, claim, dead, webhook
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.store import Store
-from tests.support.incidents import check_twice
-from tests.support.pages import blocks, text
-from tests.support.table import Connection, rows
+from tests.support.incident_tracker import check_twice
+from tests.support.markdown import blocks, text
+from tests.support.queries import Connection, rows
 
 PAGE = "docs/operate/events.md"
 ENDPOINT = "ep." + "0" * 20

@@ -15,9 +15,9 @@ import psycopg
 import pytest
 
 from relay.local.devenv import DSN, LEGACY_PORT, POSTGRES_PORT, RECEIVER_PORT
-from tests.support.pages import ROOT, text
-from tests.support.ports import listens
-from tests.support.table import rows, until
+from tests.support.markdown import ROOT, text
+from tests.support.ports import wait_for_port
+from tests.support.queries import rows, until
 from tests.support.waiting import eventually
 
 END = "that was the block"
@@ -130,7 +130,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
                 await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = 6 AND status = 502")
                 assert "no response from http://127.0.0.1:8101" in await shop.paste(explain)
                 await shop.paste(serve)
-                await listens(8101)
+                await wait_for_port(8101)
                 # After a slow start, the next attempt is a minute away. After a quick one, the job may be done already.
                 await shop.paste("relay job retry 6 --yes || true")
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = 6")

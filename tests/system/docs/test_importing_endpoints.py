@@ -8,13 +8,13 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.table import Connection
-from tests.system.docs.exports import SECRET, TIME, URL, Answer, convoy_filter, export, report, run, subscribed
+from tests.support.queries import Connection
+from tests.system.docs.exports import SECRET, TIME, URL, ApiResponse, convoy_filter, export, report, run, subscribed
 
 pytestmark = pytest.mark.long
 
 # By sender: a change to a plain endpoint, and what the report says of it.
-OBSTACLES: dict[str, list[tuple[Answer, str]]] = {
+OBSTACLES: dict[str, list[tuple[ApiResponse, str]]] = {
     "svix": [
         ({"channels": ["project-1"]}, 'channels ["project-1"]'),
         ({"headers": {"headers": {}, "sensitive": ["Authorization"]}}, 'withheld headers ["Authorization"]'),
@@ -46,7 +46,7 @@ OBSTACLES: dict[str, list[tuple[Answer, str]]] = {
         ({"content_type": "application/x-www-form-urlencoded"}, "a form as the body"),
     ],
 }
-DROPPED: dict[str, tuple[Answer, str]] = {
+DROPPED: dict[str, tuple[ApiResponse, str]] = {
     "svix": ({"throttleRate": 5}, "a rate limit"),
     "outpost": ({"credentials": {"secret": SECRET, "previous_secret": "an older one"}}, "the previous secret"),
     "convoy": (
@@ -55,7 +55,7 @@ DROPPED: dict[str, tuple[Answer, str]] = {
     ),
 }
 # By sender: a change to a plain endpoint, and which of order.paid and order.shipped it then gets.
-SUBSCRIPTIONS: dict[str, list[tuple[Answer, list[str]]]] = {
+SUBSCRIPTIONS: dict[str, list[tuple[ApiResponse, list[str]]]] = {
     "svix": [
         ({"disabled": True}, []),
         ({"eventTypes": None}, ["order.paid", "order.shipped"]),

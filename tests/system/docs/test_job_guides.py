@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.support.queries import rows
 from tests.support.receiver import accept
-from tests.support.table import rows
-from tests.system.docs.operated import operated, refusing
+from tests.system.docs.operator_session import create_session, reject_negative
 
 JOBS = "docs/operate/jobs.md"
 DEAD = "docs/operate/dead-letters.md"
@@ -13,8 +13,8 @@ REPLAY = "docs/operate/replay.md"
 
 @pytest.fixture
 async def it(installation, connection, receiver):
-    found = await operated(installation, connection, receiver)
-    receiver.answer = refusing(422)
+    found = await create_session(installation, connection, receiver)
+    receiver.answer = reject_negative(422)
     await found.start()
     return found
 

@@ -4,7 +4,7 @@ import psycopg
 from click.testing import CliRunner
 
 from relay.cli.main import main
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 
 

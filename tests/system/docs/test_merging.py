@@ -17,11 +17,11 @@ from aiohttp import web
 from relay.database.statements import CONSTANT_PARAMETERS, SQL
 from relay.engine.fleet.fingerprints import find_disagreements
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
-from tests.support.endpoints.tenants import add, ends, insert
+from tests.support.endpoints.tenants import add, insert, wait_for_status
 from tests.support.installation import SECRET, Installation
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
+from tests.support.queries import Connection, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, until
 from tests.system.docs.inbox import Inbox
 
 pytestmark = pytest.mark.long
@@ -189,5 +189,5 @@ async def test_a_job_whose_response_was_lost_is_repeated_only_if_its_key_changes
     await old.stop()
     await relays.prepare(key_suffix=after)
     await relays.merged.start()
-    await ends(north, job, "done")
+    await wait_for_status(north, job, "done")
     assert inbox.applied == {None: effects}

@@ -13,7 +13,7 @@ from psycopg.rows import TupleRow
 from sqlalchemy import orm
 
 from tests.support.installation import Installation
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.receiver import Receiver
 from tests.support.waiting import eventually_sync
 

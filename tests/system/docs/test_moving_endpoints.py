@@ -19,12 +19,12 @@ from relay.endpoints.destination import to_destination
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret, StoredEndpoint
 from relay.rules.requests.headers import build_headers
+from tests.support.doc_examples.wire import JOB
 from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.installation import Installation
-from tests.support.manual.wire import JOB
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
 from tests.system.docs.exports import PAGE, export, report, run
 
 NEW_SECRET = "whsec_" + "TkVX" * 8

@@ -13,13 +13,13 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
-from tests.support.installation import UNTIL_DUE, Installation
-from tests.support.pages import snippet
+from tests.support.endpoints.tenants import add, insert, numbers, set_state, wait_for_status
+from tests.support.installation import NO_EARLY_TRIES, Installation
+from tests.support.markdown import snippet
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Arrival, status
-from tests.support.table import Connection, rows, until, value
 
 pytestmark = pytest.mark.long
 
@@ -75,7 +75,10 @@ class Shards:
 @pytest.fixture
 async def shards(sandbox, postgres, dsns, receiver, tmp_path) -> AsyncIterator[Shards]:
     relay = Installation(sandbox, tmp_path, "")
-    quick, slow = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.2}, {"base_s": 3600, "cap_s": 3600, **UNTIL_DUE}
+    quick, slow = (
+        {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.2},
+        {"base_s": 3600, "cap_s": 3600, **NO_EARLY_TRIES},
+    )
     await enable(
         relay,
         {"reveal": ["sequence"]},
@@ -83,7 +86,7 @@ async def shards(sandbox, postgres, dsns, receiver, tmp_path) -> AsyncIterator[S
             "billing": {"url": receiver.url(), "topics": ["order.*"], "retry": quick},
             "shipping": {"url": receiver.url(), "topics": ["parcel.*"], "retry": slow, "permanent_statuses": [422]},
         },
-        databases=named(dsns),
+        databases=named_databases(dsns),
     )
     async with AsyncExitStack() as stack:
         stack.push_async_callback(relay.close)
@@ -101,7 +104,7 @@ async def test_without_the_steps_an_old_job_undoes_a_new_one(shards, inbox):
     inbox.refusal = lambda event: 500 if event.database == "north" else None
     await shards.relay.start()
     await until(north, RETRYING, await insert(north, "acme", 1, "order"))
-    await ends(south, await insert(south, "acme", 2, "order"), "done")
+    await wait_for_status(south, await insert(south, "acme", 2, "order"), "done")
     inbox.refusal = lambda _: None
     await shards.drained()
     assert inbox.applied == {"order": [2, 1]}
@@ -110,7 +113,7 @@ async def test_without_the_steps_an_old_job_undoes_a_new_one(shards, inbox):
 async def test_retrying_and_dead_jobs_keep_their_order_there_and_back(shards, inbox):
     async def write(database: str, number: int, entity: str, state: str) -> None:
         connection = shards.connections[database]
-        await ends(connection, await insert(connection, "acme", number, entity, "parcel.sent"), state)
+        await wait_for_status(connection, await insert(connection, "acme", number, entity, "parcel.sent"), state)
 
     await shards.relay.start_two()
     for entity in ("retrying", "dead"):
@@ -194,7 +197,7 @@ async def test_endpoints_keep_their_secrets_states_and_jobs_and_see_rising_numbe
     name = await add(north, "acme", receiver.url("/acme"))
     await add(north, "other", receiver.url("/other"))
     await shards.relay.start()
-    await ends(north, await insert(north, "acme", 1, "invoice", "invoice.sent"), "done")
+    await wait_for_status(north, await insert(north, "acme", 1, "invoice", "invoice.sent"), "done")
     await set_state(north, "acme", name, "paused")
     await insert(north, "acme", 2, "invoice", "invoice.sent")
 

@@ -21,12 +21,12 @@ from relay.database.statements import SQL
 from relay.errors import SchemaError
 from relay.local.sandbox import Sandbox
 from tests.support.command import run_relay
-from tests.support.majors import binaries
-from tests.support.pages import ROOT, blocks, inline_code, snippet, table, text
+from tests.support.environment import MAJOR, OPTIONS
+from tests.support.markdown import ROOT, blocks, inline_code, snippet, table, text
 from tests.support.postgres import Postgres
-from tests.support.schema.restored import dump, restore
-from tests.support.surroundings import MAJOR, OPTIONS
-from tests.support.table import Connection
+from tests.support.postgres_versions import binaries
+from tests.support.queries import Connection
+from tests.support.schema.dump_restore import dump, restore
 from tests.support.waiting import eventually
 
 BACKUP = "docs/operate/backup.md"

@@ -8,7 +8,7 @@ import click
 import pytest
 
 from relay.cli.main import main
-from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
+from tests.support.markdown import PAGES, ROOT, inline_code, prose, table, text, tracked_files
 from tools.generators.reference import reference
 
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
@@ -146,7 +146,7 @@ def test_no_file_names_a_package_registry() -> None:
     pattern = re.compile("|".join(map(re.escape, hosts)) + r"|\bregistry\.[a-z0-9-]+\.(?:com|org|io|net)\b")
     found = [
         file.relative_to(ROOT).as_posix()
-        for file in tracked()
+        for file in tracked_files()
         if file.is_file() and pattern.search(file.read_bytes().decode(errors="replace"))
     ]
     assert found == []

@@ -8,11 +8,11 @@ import psycopg
 import pytest
 
 from tests.support.endpoints.installation import KEY, SECTION, enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.endpoints.tenants import add, insert, numbers, set_state, wait_for_status
 from tests.support.installation import Installation
-from tests.support.pages import snippet
-from tests.support.schema.restored import dump, program
-from tests.support.table import rows
+from tests.support.markdown import snippet
+from tests.support.queries import rows
+from tests.support.schema.dump_restore import dump, run_pg_program
 
 PAGE = "docs/operate/backup.md"
 STATES = ("active", "paused", "disabled")
@@ -67,7 +67,7 @@ async def test_staging_reaches_only_its_own_receivers(environments, postgres, re
         assert {(await staging.command("endpoint", "resume", name)).code for name in names.values()} == {5}
         await add(connection, "active", receiver.url("/staging"))
         for state in STATES:
-            await ends(connection, await insert(connection, state, 1), "done")
+            await wait_for_status(connection, await insert(connection, state, 1), "done")
         await receiver.wait_for(6)
         assert await rows(connection, "SELECT count(*) FROM outbox.job") == [(4,)]
     assert [each.path for each in receiver.arrivals] == ["/real"] * 2 + ["/staging"] * 4
@@ -84,7 +84,7 @@ async def test_advice_that_would_arm_a_copy_mentions_disarming_first(installatio
     installation.configure({"other": {"url": receiver.url("/staging")}})
     await installation.command("check")
 
-    said = " ".join(" ".join(installation.said).split())
+    said = " ".join(" ".join(installation.outputs).split())
     for advice in (
         "restore that key",
         "add the missing key",
@@ -114,4 +114,4 @@ async def follow_the_page(staging, postgres, receiver, folder):
             done = await staging.command(*arguments)
             assert done.code == 0, done.error
         else:
-            program(postgres, name, *arguments)
+            run_pg_program(postgres, name, *arguments)

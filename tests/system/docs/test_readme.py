@@ -15,11 +15,11 @@ from relay.model.claim import ClaimRange
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
 from tests.support.databases import run
+from tests.support.doc_examples.wire import deliver
 from tests.support.engine.store import Store
-from tests.support.manual.wire import deliver
-from tests.support.pages import ROOT, blocks, snippet
+from tests.support.markdown import ROOT, blocks, snippet
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
 
 SECRET = "whsec_" + "QUJD" * 8
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
+from tests.support.doc_examples.receivers import Program, check, check_backlog_and_restart, write_page_code
 from tests.support.installation import Installation
-from tests.support.manual.receivers import Program, bad_day, check, page
-from tests.support.pages import snippet
-from tests.support.table import Connection
+from tests.support.markdown import snippet
+from tests.support.queries import Connection
 
 SETTINGS = """
 SECRET_KEY, ROOT_URLCONF, INSTALLED_APPS, ALLOWED_HOSTS = "k", "urls", ["hooks"], ["*"]
@@ -21,8 +21,10 @@ DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": __im
 def programs(tmp_path: Path) -> dict[str, Program]:
     folders = {name: tmp_path / name for name in ("flask", "fastapi", "django")}
     for name in ("flask", "fastapi"):
-        page(name, folders[name], {"shop.py": None})
-    page("django", folders["django"], {"hooks/models.py": "models", "hooks/views.py": "views", "urls.py": "urls"})
+        write_page_code(name, folders[name], {"shop.py": None})
+    write_page_code(
+        "django", folders["django"], {"hooks/models.py": "models", "hooks/views.py": "views", "urls.py": "urls"}
+    )
     (folders["django"] / "settings.py").write_text(SETTINGS + snippet("docs/receive/django.md", "settings"))
     python = sys.executable, "-m"
     return {
@@ -48,4 +50,4 @@ async def test_the_receivers_in_python(
 async def test_a_receiver_survives_a_backlog_and_a_restart_of_its_database(
     programs: dict[str, Program], name: str, installation: Installation, connection: Connection
 ) -> None:
-    await bad_day(programs[name], installation, connection)
+    await check_backlog_and_restart(programs[name], installation, connection)

@@ -16,8 +16,8 @@ from relay.model.destination import Destination, PrivateKey
 from relay.rules.matching.filter_syntax import parse_response_check
 from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import public_key, secret_bytes, signing_key
-from tests.support.manual.wire import JOB, deliver
-from tests.support.pages import inline_code, snippet, table
+from tests.support.doc_examples.wire import JOB, deliver
+from tests.support.markdown import inline_code, snippet, table
 
 SIGNATURES = "docs/receive/signatures.md"
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()

@@ -12,9 +12,9 @@ from relay.config import load, warnings
 from relay.http.sender import Sender
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import MAX_DETAIL_LENGTH
+from tests.support.doc_examples.wire import JOB
 from tests.support.engine.standalone import new_deliverer
-from tests.support.manual.wire import JOB
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 
 EVENTS = "docs/operate/events.md"
 ROUTING_KEY = "r" * 32

@@ -13,17 +13,17 @@ import trustme
 from relay.local.postgres import Postgres, find_binaries
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.pages import inline_code, snippet, table
+from tests.support.markdown import inline_code, snippet, table
+from tests.support.queries import until
 from tests.support.receiver import Receiver, accept, status
-from tests.support.table import until
-from tests.system.docs.operated import operated, refusing
+from tests.system.docs.operator_session import create_session, reject_negative
 
 PAGE = "docs/operate/runbook.md"
 
 
 @pytest.fixture
 async def it(installation, connection, receiver):
-    return await operated(installation, connection, receiver)
+    return await create_session(installation, connection, receiver)
 
 
 async def diagnose(it, name, codes=(0,)):
@@ -121,7 +121,7 @@ async def test_a_receiver_hangs(it):
 
 
 async def test_a_job_that_gets_400_is_no_dead_letter_and_blocks_its_entity_until_it_is_cancelled(it):
-    it.receiver.answer = refusing(400)
+    it.receiver.answer = reject_negative(400)
     await it.start()
     refused, _ = await it.insert("order-42", -1), await it.insert("order-42")
     await it.fail(refused)

@@ -19,16 +19,16 @@ import yaml
 from relay.local.sandbox import Sandbox
 from tests.support import databases
 from tests.support.installation import SECRET
-from tests.support.pages import ROOT, snippet, text
+from tests.support.markdown import ROOT, snippet, text
 from tests.support.ports import free_port
-from tests.support.program import ended, environment_with
+from tests.support.program import environment_with, wait_for_exit
 from tests.support.receiver import Receiver
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 PAGE = "docs/deploy/small.md"
 BIN = Path(sys.executable).parent
 # Honcho kills its processes 5 s after a SIGTERM, and has no option for that.
-PATIENT_HONCHO = f"from honcho import command, manager; manager.KILL_WAIT = {PATIENCE_S}; command.main()"
+PATIENT_HONCHO = f"from honcho import command, manager; manager.KILL_WAIT = {WAIT_TIMEOUT_S}; command.main()"
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.paid', 'billing', '{}')"
 
 
@@ -51,7 +51,7 @@ class Machine:
     async def run(self, *argv: object, **variables: str) -> subprocess.CompletedProcess[str]:
         """Runs a program until it ends."""
         how = {"cwd": self.folder, "env": self.environment(**variables), "capture_output": True, "text": True}
-        return await asyncio.to_thread(subprocess.run, list(map(str, argv)), timeout=PATIENCE_S, check=False, **how)
+        return await asyncio.to_thread(subprocess.run, list(map(str, argv)), timeout=WAIT_TIMEOUT_S, check=False, **how)
 
     @asynccontextmanager
     async def running(self, *argv: object) -> AsyncIterator[subprocess.Popen[bytes]]:
@@ -62,7 +62,7 @@ class Machine:
             yield process
         finally:
             process.send_signal(signal.SIGTERM)
-            await ended(self.sandbox, process)
+            await wait_for_exit(self.sandbox, process)
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ async def test_the_procfile_releases_and_serves_on_the_port_that_it_is_given(
         sys.executable, "-c", PATIENT_HONCHO, "-d", machine.folder, "start", "--port", port, "relay"
     ):
         await receiver.wait_for(1)
-        async with httpx.AsyncClient(trust_env=False, timeout=PATIENCE_S) as client:
+        async with httpx.AsyncClient(trust_env=False, timeout=WAIT_TIMEOUT_S) as client:
             assert (await client.get(f"http://127.0.0.1:{port}/livez")).status_code == 200
     assert "replica_stopped" in (machine.folder / "log").read_text()
 

@@ -12,11 +12,11 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from tests.support.databases import connected, run
 from tests.support.installation import Installation, Replica
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
+from tests.support.queries import until
 from tests.support.receiver import Receiver
-from tests.support.standby import Pair, pair
-from tests.support.table import until
+from tests.support.standby import ReplicationPair, replication_pair
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.long
@@ -40,7 +40,7 @@ def as_shop(dsn: str) -> str:
 class Cluster:
     """Two servers, and a replica that lists both."""
 
-    servers: Pair
+    servers: ReplicationPair
     replica: Replica
     receiver: Receiver
 
@@ -73,7 +73,7 @@ class Cluster:
 async def cluster(
     request: pytest.FixtureRequest, sandbox: Sandbox, tmp_path: Path, receiver: Receiver
 ) -> AsyncIterator[Cluster]:
-    with pair(synchronous=getattr(request, "param", False)) as servers:
+    with replication_pair(synchronous=getattr(request, "param", False)) as servers:
         await run(servers.primary.dsn(), "CREATE DATABASE app")
         async with Installation(sandbox, tmp_path, servers.dsn("app")) as installation:
             installation.heartbeat_s = 0.2

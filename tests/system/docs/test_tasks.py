@@ -20,10 +20,10 @@ from standardwebhooks import Webhook
 from relay.local.sandbox import Sandbox
 from tests.support.command import run_relay
 from tests.support.installation import SECRET, Installation, Replica
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.table import Connection, rows, until, value
 from tests.support.waiting import eventually
 
 PRODUCE = "docs/produce/README.md"

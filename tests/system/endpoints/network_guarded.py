@@ -11,8 +11,8 @@ from psycopg import AsyncConnection
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.guard import network_guard
 from tests.support.installation import Installation
-from tests.support.table import Connection, rows, until, value
-from tests.system.receivers.hosts import closed
+from tests.support.queries import Connection, rows, until, value
+from tests.system.receivers.hosts import closed_port
 
 _INSERT = """
 INSERT INTO outbox.job (tenant, topic, payload, max_attempts) VALUES (%s, 'order.paid', '{}', 1) RETURNING id
@@ -34,7 +34,7 @@ SELECT j.tenant, CASE WHEN e.fault IS NOT NULL THEN 'refused when saved' ELSE co
 
 
 @dataclass(frozen=True)
-class Fenced:
+class GuardedReplica:
     """The replica's database, and the folder of its network guard."""
 
     connection: Connection
@@ -68,20 +68,20 @@ class Fenced:
 
 
 @contextlib.asynccontextmanager
-async def fenced(
+async def guarded_replica(
     installation: Installation,
     folder: Path,
     ports: Sequence[int],
     section: Mapping[str, object],
     defaults: Mapping[str, object],
-) -> AsyncIterator[Fenced]:
+) -> AsyncIterator[GuardedReplica]:
     """Runs a replica that can connect to these ports of 127.0.0.1. `section` has `egress` only if it is given."""
     async with await AsyncConnection.connect(installation.dsn, autocommit=True) as connection:
         (folder / "ports.json").write_text(json.dumps([*ports, connection.info.port]))
-        found = Fenced(connection, folder)
+        found = GuardedReplica(connection, folder)
         found.answer({})
-        with closed() as port:
-            installation.environment |= {"ENDPOINT_KEY": KEY, network_guard.SETTINGS: str(folder)}
+        with closed_port() as port:
+            installation.environment |= {"ENDPOINT_KEY": KEY, network_guard.SETTINGS_VARIABLE: str(folder)}
             endpoints = {**{key: SECTION[key] for key in SECTION if key != "egress"}, **section}
             control = {"url": f"http://127.0.0.1:{port}/", "proxy": None}
             installation.configure({"control": control}, endpoints=endpoints, defaults=defaults)

@@ -4,14 +4,14 @@ import pytest
 from aiohttp import web
 
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers
-from tests.support.installation import UNTIL_DUE
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
+from tests.support.installation import NO_EARLY_TRIES
+from tests.support.queries import until, value
 from tests.support.receiver import status
-from tests.support.table import until, value
 
 GOOD = 1_000
 #: After its first probes, an endpoint that has failed for long gets the next in an hour.
-PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}, "probe_cap_s": 3_600}
+PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}, "probe_cap_s": 3_600}
 SEALED = "SELECT bool_and(unsealed IS NULL AND NOT changed) FROM outbox.endpoint"
 FAILING = """UPDATE outbox.endpoint
                 SET probing = true, failures = 10, failing_since = now(), failed_for_s = %s, version = version + 1,
@@ -33,7 +33,7 @@ async def test_a_good_job_between_bad_ones_arrives(installation, connection, rec
     jobs = [await insert(connection, "acme", number) for number in [*range(25), GOOD, *range(25, 50)]]
     await installation.start_two()
 
-    await ends(connection, jobs[25], "done")
+    await wait_for_status(connection, jobs[25], "done")
 
     assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
 
@@ -45,7 +45,7 @@ async def test_a_new_job_does_not_wait_for_a_probe_that_is_far_off(installation,
     await until(connection, SEALED)
     await connection.execute(FAILING, (3_000, "10 min", "10 min"))
 
-    await ends(connection, await insert(connection, "acme"), "done")
+    await wait_for_status(connection, await insert(connection, "acme"), "done")
 
     assert not await value(connection, "SELECT probing FROM outbox.endpoint")
 
@@ -82,6 +82,6 @@ async def test_a_crowd_gets_only_probes(installation, connection, receiver):
     # One at a time, so that the replica never has many of them at once.
     for tenant in tenants[:3]:
         await insert(connection, tenant)
-        await ends(connection, await insert(connection, "healthy"), "done")
+        await wait_for_status(connection, await insert(connection, "healthy"), "done")
 
     assert {each.path for each in receiver.arrivals} == {"/hook"}

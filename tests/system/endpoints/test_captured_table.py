@@ -6,9 +6,9 @@ from standardwebhooks import Webhook
 from tests.support import installation as replica
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import SECRET, add
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.receiver import accept, status
-from tests.support.schema.captured import Shop, new_shop, one  # noqa: F401
+from tests.support.schema.captured import Shop, fetch_value, new_shop  # noqa: F401
 
 INVOICES = """
 CREATE SCHEMA billing AUTHORIZATION capture_owner;
@@ -95,5 +95,5 @@ async def test_without_a_capture_neither_producer_nor_replica_calls_its_function
     await receiver.wait_for(1)
     assert await running.stop() == 0
     assert [each for each in running.events if each["level"] == "error"] == []
-    assert one(shop.admin, "SELECT status FROM outbox.job") == "done"
-    assert one(shop.admin, "SELECT to_regnamespace('outbox_capture')") is None
+    assert fetch_value(shop.admin, "SELECT status FROM outbox.job") == "done"
+    assert fetch_value(shop.admin, "SELECT to_regnamespace('outbox_capture')") is None

@@ -7,9 +7,9 @@ import hmac
 from aiohttp import web
 
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers, set_state
+from tests.support.endpoints.tenants import SECRET, add, insert, numbers, set_state, wait_for_status
+from tests.support.queries import rows, until, value
 from tests.support.receiver import accept
-from tests.support.table import rows, until, value
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 WITH_EVERYTHING = """
@@ -50,7 +50,7 @@ async def test_a_change_applies_to_the_next_job_without_a_notify(installation, c
     await installation.start()
     name = await add(connection, "acme", receiver.url("/0"))
     for number in range(1, 6):
-        await ends(connection, await insert(connection, "acme", number), "done")
+        await wait_for_status(connection, await insert(connection, "acme", number), "done")
         await connection.execute("SELECT outbox.change_endpoint('acme', %s, %s)", [name, receiver.url(f"/{number}")])
 
     assert [each.path for each in receiver.arrivals] == ["/0", "/1", "/2", "/3", "/4"]
@@ -72,8 +72,8 @@ async def test_a_pause_stops_a_chain_and_resuming_continues_it(installation, con
     await receiver.wait_arrived(1)
     await set_state(connection, "acme", name, "paused")
     paused.set()
-    await ends(connection, jobs[0], "done")
-    await ends(connection, jobs[1], "pending")
+    await wait_for_status(connection, jobs[0], "done")
+    await wait_for_status(connection, jobs[1], "pending")
     assert numbers(receiver.arrivals) == [0]
 
     await set_state(connection, "acme", name, "active")
@@ -89,7 +89,7 @@ async def test_a_job_that_breaks_isolation_is_discarded_unsent(installation, con
     await connection.execute("UPDATE outbox.job SET topic = 'internal.audit' WHERE id = %s", [internal])
     await installation.start()
 
-    await ends(connection, valid, "done")
+    await wait_for_status(connection, valid, "done")
 
     assert numbers(receiver.arrivals) == [2]
     assert await rows(connection, "SELECT discard_reason FROM outbox.job WHERE id < %s", valid) == [("forbidden",)] * 2
@@ -122,8 +122,8 @@ async def test_an_invalid_filter_holds_the_jobs_until_it_is_corrected(installati
         """SELECT outbox.change_endpoint('acme', %s, filter => '{"path": "$.n", "gte": 100}')""", [name]
     )
 
-    await ends(connection, small, "discarded", "filtered")
-    await ends(connection, large, "done")
+    await wait_for_status(connection, small, "discarded", "filtered")
+    await wait_for_status(connection, large, "done")
     assert numbers(receiver.arrivals) == [200]
 
 
@@ -134,7 +134,7 @@ async def test_another_origin_does_not_get_the_headers_of_the_former_one(install
     name = await value(connection, query, receiver.url())
     for url in (receiver.url("/other-path"), receiver.url().replace("127.0.0.1", "localhost")):
         await connection.execute("SELECT outbox.change_endpoint('acme', %s, %s)", [name, url])
-        await ends(connection, await insert(connection, "acme"), "done")
+        await wait_for_status(connection, await insert(connection, "acme"), "done")
 
     assert ["X-Key" in each.headers for each in receiver.arrivals] == [True, False]
 
@@ -185,6 +185,6 @@ async def test_latest_only_does_not_let_one_tenants_job_supersede_anothers(insta
         last = await insert(connection, tenant, number, "order-1")
     await installation.start()
 
-    await ends(connection, last, "done")
+    await wait_for_status(connection, last, "done")
 
     assert numbers(receiver.arrivals) == [1, 3]

@@ -17,15 +17,15 @@ from aiohttp import web
 from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.endpoints.installation import KEY
 from tests.support.installation import SECRET, Installation
 from tests.support.postgres import Postgres
-from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_answering, receiving, status
-from tests.support.table import value
+from tests.support.queries import value
+from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_responding, raw_receiver, status
 from tests.support.waiting import eventually
-from tests.system.endpoints.fenced import Fenced, fenced
-from tests.system.receivers.notations import LOOPBACK, NEVER, NOT_AN_ADDRESS
+from tests.system.endpoints.network_guarded import GuardedReplica, guarded_replica
+from tests.system.receivers.host_notations import ALWAYS_BLOCKED, LOOPBACK, NOT_AN_ADDRESS
 
 REFUSED = {"refused when saved", "egress", "dns"}
 PRIVATE = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1", "172.16.0.1", "192.168.0.1", "100.64.0.1", "fd12::1"]
@@ -54,7 +54,7 @@ class Servers:
     other: Receiver
     tls_port: int
     certificates: list[object]
-    authority: Authority
+    authority: CertificateAuthority
 
     @property
     def ports(self) -> list[int]:
@@ -63,16 +63,16 @@ class Servers:
 
 @pytest.fixture(scope="module")
 async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Servers]:
-    authority, certificates = Authority(tmp_path_factory.mktemp("authority")), []
+    authority, certificates = CertificateAuthority(tmp_path_factory.mktemp("authority")), []
     context = authority.server("localhost")
     context.load_verify_locations(authority.file)
     context.verify_mode = ssl.CERT_OPTIONAL
 
     async def note(connection: Connection) -> None:
         certificates.append(connection.writer.get_extra_info("peercert"))
-        await keep_answering(connection)
+        await keep_responding(connection)
 
-    async with Receiver() as hook, Receiver() as other, receiving(note, tls=context) as secure:
+    async with Receiver() as hook, Receiver() as other, raw_receiver(note, tls=context) as secure:
         yield Servers(hook, other, secure.port, certificates, authority)
 
 
@@ -88,18 +88,18 @@ def servers(shared: Servers) -> Servers:
 @pytest.fixture(scope="module")
 async def public(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
-) -> AsyncIterator[Fenced]:
+) -> AsyncIterator[GuardedReplica]:
     """A replica whose `defaults` allow any address, and whose section `endpoints` says nothing of egress."""
     folder = tmp_path_factory.mktemp("public")
     installation = Installation(sandbox, folder, postgres.create_database("egress_public", template=template))
-    async with fenced(installation, folder, shared.ports, {}, {"egress": "any"}) as found:
+    async with guarded_replica(installation, folder, shared.ports, {}, {"egress": "any"}) as found:
         yield found
 
 
 @pytest.fixture(scope="module")
 async def wide(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
-) -> AsyncIterator[Fenced]:
+) -> AsyncIterator[GuardedReplica]:
     """A replica whose endpoints may have any address, and whose `defaults` have a proxy and credentials."""
     folder = tmp_path_factory.mktemp("wide")
     installation = Installation(sandbox, folder, postgres.create_database("egress_wide", template=template))
@@ -111,11 +111,11 @@ async def wide(
         "tls": {"client_certificate_file": certificate, "client_key_file": key},
     }
     installation.environment |= {"HTTP_PROXY": shared.other.url(""), "HTTPS_PROXY": shared.other.url("")}
-    async with fenced(installation, folder, shared.ports, section, defaults) as found:
+    async with guarded_replica(installation, folder, shared.ports, section, defaults) as found:
         yield found
 
 
-async def outcomes_of_hosts(replica: Fenced, hosts: Sequence[str], port: int) -> dict[str, str]:
+async def outcomes_of_hosts(replica: GuardedReplica, hosts: Sequence[str], port: int) -> dict[str, str]:
     """Each host gets a tenant of that name, unless `add_endpoint` refuses it."""
     added = []
     for host in hosts:
@@ -126,7 +126,9 @@ async def outcomes_of_hosts(replica: Fenced, hosts: Sequence[str], port: int) ->
     return await replica.send(*added)
 
 
-async def assert_rebinding_is_refused(replica: Fenced, servers: Servers, before: str, addresses: list[str]) -> None:
+async def assert_rebinding_is_refused(
+    replica: GuardedReplica, servers: Servers, before: str, addresses: list[str]
+) -> None:
     names = {f"name-{number}.test": [address] for number, address in enumerate(addresses)} | {"all.test": addresses}
     replica.answer(dict.fromkeys(names, (before,)))
     for name in names:
@@ -140,28 +142,32 @@ async def assert_rebinding_is_refused(replica: Fenced, servers: Servers, before:
     assert [address for address in addresses if address in shown] == []
 
 
-async def test_no_notation_of_a_forbidden_address_is_connected_to(public: Fenced, servers: Servers) -> None:
-    outcomes = await outcomes_of_hosts(public, [*LOOPBACK, *NEVER, *NOT_AN_ADDRESS], servers.hook.port)
+async def test_no_notation_of_a_forbidden_address_is_connected_to(public: GuardedReplica, servers: Servers) -> None:
+    outcomes = await outcomes_of_hosts(public, [*LOOPBACK, *ALWAYS_BLOCKED, *NOT_AN_ADDRESS], servers.hook.port)
     assert {host: outcome for host, outcome in outcomes.items() if outcome not in REFUSED} == {}
     assert outcomes["localhost"] == "egress"
     assert (public.stopped(), servers.hook.arrivals) == ([], [])
 
 
-async def test_no_policy_allows_an_address_that_cannot_be_a_webhook(wide: Fenced, servers: Servers) -> None:
-    outcomes = await outcomes_of_hosts(wide, NEVER, servers.hook.port)
+async def test_no_policy_allows_an_address_that_cannot_be_a_webhook(wide: GuardedReplica, servers: Servers) -> None:
+    outcomes = await outcomes_of_hosts(wide, ALWAYS_BLOCKED, servers.hook.port)
     assert set(outcomes.values()) == {"refused when saved"}
     assert (wide.stopped(), servers.hook.arrivals) == ([], [])
 
 
-async def test_a_name_that_has_become_private_since_it_was_saved_is_refused(public: Fenced, servers: Servers) -> None:
+async def test_a_name_that_has_become_private_since_it_was_saved_is_refused(
+    public: GuardedReplica, servers: Servers
+) -> None:
     await assert_rebinding_is_refused(public, servers, "2000::1", [*PRIVATE, *NO_WEBHOOK])
 
 
-async def test_no_policy_allows_a_name_that_has_moved_to_a_metadata_address(wide: Fenced, servers: Servers) -> None:
+async def test_no_policy_allows_a_name_that_has_moved_to_a_metadata_address(
+    wide: GuardedReplica, servers: Servers
+) -> None:
     await assert_rebinding_is_refused(wide, servers, "127.0.0.1", NO_WEBHOOK)
 
 
-async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: Fenced, servers: Servers) -> None:
+async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: GuardedReplica, servers: Servers) -> None:
     async def slowly_and_close(_arrival: Arrival) -> web.StreamResponse:
         # The replica keeps a name's addresses for some seconds, which need not be filled with requests.
         await asyncio.sleep(0.5)
@@ -183,7 +189,9 @@ async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: Fenced,
     assert (outcome, wide.stopped()) == ({"moving": "egress"}, [])
 
 
-async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(public: Fenced, servers: Servers) -> None:
+async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(
+    public: GuardedReplica, servers: Servers
+) -> None:
     name, credentials = "ep." + "0" * 20, Credentials(servers.hook.url(), (), (SigningSecret(SECRET),))
     sealed = Keyring([base64.b64decode(KEY)]).seal(name, "earlier", credentials)
     insert = """INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin, key_id, sealed)
@@ -193,7 +201,9 @@ async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(public:
     assert servers.hook.arrivals == []
 
 
-async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(wide: Fenced, servers: Servers) -> None:
+async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(
+    wide: GuardedReplica, servers: Servers
+) -> None:
     await wide.add("direct", servers.hook.url())
     assert await wide.send("direct") == {"direct": "done"}
     [arrival] = servers.hook.arrivals
@@ -201,14 +211,16 @@ async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(wi
     assert servers.other.arrivals == []
 
 
-async def test_an_endpoint_is_not_shown_the_client_certificate_of_defaults(wide: Fenced, servers: Servers) -> None:
+async def test_an_endpoint_is_not_shown_the_client_certificate_of_defaults(
+    wide: GuardedReplica, servers: Servers
+) -> None:
     await wide.add("secure", f"https://localhost:{servers.tls_port}/hook")
     assert await wide.send("secure") == {"secure": "done"}
     assert servers.certificates == [None]
 
 
 @pytest.mark.parametrize("code", [301, 302, 303, 307, 308])
-async def test_a_redirect_is_not_followed(wide: Fenced, servers: Servers, code: int) -> None:
+async def test_a_redirect_is_not_followed(wide: GuardedReplica, servers: Servers, code: int) -> None:
     servers.hook.answer = status(code, Location=servers.other.url())
     await wide.add(str(code), servers.hook.url())
     assert await wide.send(str(code)) != {str(code): "done"}

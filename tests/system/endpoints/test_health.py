@@ -6,10 +6,10 @@ import pytest
 
 from relay.model.error_codes import DisabledCode, parse_disabled_code
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
-from tests.support.installation import UNTIL_DUE
+from tests.support.endpoints.tenants import add, insert, numbers, set_state, wait_for_status
+from tests.support.installation import NO_EARLY_TRIES
+from tests.support.queries import counts, rows, until, value
 from tests.support.receiver import accept, status
-from tests.support.table import counts, rows, until, value
 from tests.system.endpoints.events import EVENTS, SUBSCRIBE
 
 WHY = "SELECT state_why FROM outbox.endpoint"
@@ -27,7 +27,7 @@ async def test_an_outage_longer_than_the_retry_budget_loses_no_job(installation,
 
     receiver.answer = accept
 
-    await ends(connection, jobs[-1], "done")
+    await wait_for_status(connection, jobs[-1], "done")
     assert numbers(each for each in receiver.arrivals if each.status == 204) == [0, 1, 2]
     await until(connection, "SELECT NOT probing AND failing_since IS NULL FROM outbox.endpoint")
 
@@ -40,7 +40,7 @@ async def test_a_job_that_is_refused_dies_and_the_next_of_its_entity_follows(ins
     receiver.answer = lambda arrival: status(422 if numbers([arrival]) == [0] else 204)(arrival)
     await installation.start()
 
-    await ends(connection, later, "done")
+    await wait_for_status(connection, later, "done")
 
     assert await rows(connection, "SELECT status, attempts FROM outbox.job WHERE id = %s", refused) == [("dead", 12)]
     assert await rows(connection, EVENTS) == []
@@ -59,7 +59,7 @@ async def test_a_retry_after_binds_every_replica_and_outlasts_a_restart(installa
     await insert(connection, "acme")
     await installation.start("two")
     for _ in range(3):
-        await ends(connection, await insert(connection, "globex"), "done")
+        await wait_for_status(connection, await insert(connection, "globex"), "done")
 
     assert sum(each.path == "/busy" for each in receiver.arrivals) == 1
 
@@ -73,19 +73,19 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     await installation.start()
     await until(connection, "SELECT state = 'disabled' AND state_by = 'relay' FROM outbox.endpoint")
     assert parse_disabled_code(await value(connection, WHY)) is DisabledCode.GONE
-    await ends(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
+    await wait_for_status(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
 
     receiver.answer = accept
     await set_state(connection, "acme", name, "active")
 
-    await ends(connection, last, "done")
+    await wait_for_status(connection, last, "done")
     assert numbers(each for each in receiver.arrivals if each.status == 204) == [0, 1, 2]
     assert await value(connection, "SELECT missed_from < missed_until FROM outbox.endpoint")
     assert await value(connection, "SELECT count(*) FROM outbox.destination") == 0
 
 
 async def test_the_job_that_got_the_410_keeps_no_long_backoff(installation, connection, receiver):
-    await enable(installation, {"retry": {"base_s": 3600, **UNTIL_DUE}})
+    await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme", 0, "order-1")
     receiver.answer = status(410)
@@ -109,7 +109,7 @@ async def test_an_endpoint_that_collects_misses_nothing_after_a_410(installation
     receiver.answer = accept
     await set_state(connection, "acme", name, "active")
 
-    await ends(connection, collected, "done")
+    await wait_for_status(connection, collected, "done")
     assert [each.status for each in receiver.arrivals] == [410, 204, 204]
     assert numbers(receiver.arrivals) == [0, 0, 1]
     assert await rows(connection, "SELECT missed_from, collects_until FROM outbox.endpoint") == [(None, None)]
@@ -127,7 +127,7 @@ async def test_the_application_hears_of_failure_disabling_and_recovery(installat
 
     receiver.answer = accept
     await set_state(connection, "acme", name, "active")
-    await ends(connection, job, "done")
+    await wait_for_status(connection, job, "done")
 
     events = await rows(connection, EVENTS)
     assert [topic for topic, _ in events] == [f"relay.endpoint.{each}" for each in ("failing", "disabled", "recovered")]
@@ -164,7 +164,7 @@ async def test_a_failing_endpoint_without_due_jobs_plans_no_probe_until_it_has_o
     )
     await until(connection, "SELECT probe_at IS NULL FROM outbox.endpoint")
 
-    await ends(connection, await insert(connection, "acme"), "done")
+    await wait_for_status(connection, await insert(connection, "acme"), "done")
 
     assert not await value(connection, PROBING)
     assert await counts(connection) == {"done": 1}

@@ -14,12 +14,12 @@ from relay.model.endpoints import Credentials, SigningSecret
 from relay.operator.endpoints.rekey import BATCH_SIZE
 from tests.support.command import start_relay
 from tests.support.endpoints.installation import KEY, SECTION, enable
-from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers
+from tests.support.endpoints.tenants import SECRET, add, insert, numbers, wait_for_status
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows, until, value
-from tests.system.endpoints.traffic import Traffic, flowing
+from tests.system.endpoints.traffic import Traffic, run_traffic
 
 OLD, NEW = {"env": "ENDPOINT_KEY"}, {"env": "OTHER_KEY"}
 OLD_KEYRING = Keyring([base64.b64decode(KEY)])
@@ -48,7 +48,7 @@ async def test_no_verification_fails_while_the_secret_is_rotated(
     await enable(installation)
     name, traffic = await add(connection, "acme", receiver.url()), Traffic(receiver)
     await installation.start_two()
-    async with flowing(installation.dsn, traffic, ["acme"]):
+    async with run_traffic(installation.dsn, traffic, ["acme"]):
         for _ in range(2):
             await traffic.passes(20)
             secret = await rotate(installation, name)
@@ -66,7 +66,7 @@ async def test_the_former_secret_stops_signing_after_the_overlap(
     await enable(installation, {"rotation_overlap_s": 0.5})
     name, traffic = await add(connection, "acme", receiver.url()), Traffic(receiver)
     await installation.start()
-    async with flowing(installation.dsn, traffic, ["acme"]):
+    async with run_traffic(installation.dsn, traffic, ["acme"]):
         await traffic.passes(1)
         secret = await rotate(installation, name)
         await receiver.wait_until(lambda _: bool(traffic.unverified), 60)
@@ -108,7 +108,7 @@ async def test_a_rekey_that_is_killed_and_run_again_disturbs_no_delivery(
         ]
         await connection.execute(STUMBLE)
         replica = await own.start()
-        async with flowing(own.dsn, traffic, mixed):
+        async with run_traffic(own.dsn, traffic, mixed):
             await traffic.passes(10)
             rekey = await start_relay(("endpoint", "rekey"), own.environment, tmp_path)
             await until(connection, f"SELECT EXISTS ({STUMBLED})")
@@ -143,7 +143,7 @@ async def test_a_replica_that_lacks_a_key_sends_nothing_charges_nothing_and_says
     said = await lacking.event("endpoint_unusable")
     assert f"the key {OLD_KEYRING.ids[0]}, which is not in endpoints.keys" in said["why"]
     await add(connection, "other", receiver.url("/other"))
-    await ends(connection, await insert(connection, "other"), "done")
+    await wait_for_status(connection, await insert(connection, "other"), "done")
     checked = await installation.command("check")
     assert f"is missing the key for 1 endpoint ({OLD_KEYRING.ids[0]})" in checked.output + checked.error
     assert await lacking.stop() == 0
@@ -155,5 +155,5 @@ async def test_a_replica_that_lacks_a_key_sends_nothing_charges_nothing_and_says
 
     installation.configure({}, endpoints={**SECTION, "keys": [NEW, OLD]})
     await installation.start()
-    await ends(connection, job, "done")
+    await wait_for_status(connection, job, "done")
     assert receiver.arrivals[-1].headers["Relay-Attempt"] == "1"

@@ -8,10 +8,10 @@ import httpx
 from standardwebhooks import Webhook
 
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import ends, insert
+from tests.support.endpoints.tenants import insert, wait_for_status
 from tests.support.ports import free_port
-from tests.support.table import rows, until
-from tests.support.waiting import PATIENCE_S
+from tests.support.queries import rows, until
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 TOKEN = "the-token-of-the-application"
 NOTHING_WAITS = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status IN ('pending', 'blocked', 'running'))"
@@ -36,7 +36,7 @@ async def started(installation):
         base_url=f"http://127.0.0.1:{port}/admin/api/v1/tenants/a%2Fcme/",
         headers={"Authorization": f"Bearer {TOKEN}"},
         event_hooks={"response": [succeeds]},
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         trust_env=False,
     )
 
@@ -54,10 +54,10 @@ async def test_an_endpoint_from_its_first_delivery_to_the_erasure_of_its_tenant(
         name, old_secret = new["endpoint"]["name"], new["secret"]
         other = await command(installation, "add", "globex", receiver.url("/globex"))
 
-        await ends(connection, await insert(connection, "a/cme", 0), "discarded", "filtered")
+        await wait_for_status(connection, await insert(connection, "a/cme", 0), "discarded", "filtered")
         first = await insert(connection, "a/cme", 1)
-        await ends(connection, first, "done")
-        await ends(connection, await insert(connection, "globex", 2), "done")
+        await wait_for_status(connection, first, "done")
+        await wait_for_status(connection, await insert(connection, "globex", 2), "done")
         ours, theirs = receiver.arrivals
         assert (ours.path, verified(old_secret, ours)) == ("/old", 1)
         assert (theirs.path, verified(other["secret"], theirs)) == ("/globex", 2)
@@ -76,9 +76,9 @@ async def test_an_endpoint_from_its_first_delivery_to_the_erasure_of_its_tenant(
         kept = await insert(connection, "a/cme", 3)
         await api.patch(f"endpoints/{name}", json={"url": receiver.url("/new")})
         await api.post(f"endpoints/{name}/resume")
-        await ends(connection, kept, "done")
+        await wait_for_status(connection, kept, "done")
         await api.post(f"jobs/{first}/resend")
-        await ends(connection, first, "done")
+        await wait_for_status(connection, first, "done")
         assert [(each.path, verified(new_secret, each)) for each in receiver.arrivals[-2:]] == [
             ("/new", 3),
             ("/new", 1),
@@ -88,7 +88,7 @@ async def test_an_endpoint_from_its_first_delivery_to_the_erasure_of_its_tenant(
         await api.post(f"endpoints/{name}/pause")
         unsent = await insert(connection, "a/cme", 4)
         await api.delete(f"endpoints/{name}")
-        await ends(connection, unsent, "discarded", "endpoint deleted")
+        await wait_for_status(connection, unsent, "discarded", "endpoint deleted")
     assert (await command(installation, "erase-tenant", "a/cme", "--yes"))["deleted"] == last - 100 + 5
     assert await rows(connection, "SELECT tenant FROM outbox.job") == [("globex",)]
     assert verified(new_secret, receiver.arrivals[-1]) == 1

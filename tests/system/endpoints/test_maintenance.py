@@ -4,9 +4,9 @@ import psycopg
 
 from relay.model.error_codes import DisabledCode, parse_disabled_code
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.endpoints.tenants import add, insert, numbers, set_state, wait_for_status
+from tests.support.queries import counts, rows, until, value
 from tests.support.receiver import accept, status
-from tests.support.table import counts, rows, until, value
 
 OFTEN = {"sweep_s": 0.02}
 NO_CHORE = "SELECT NOT EXISTS (SELECT FROM outbox.endpoint_chore)"
@@ -19,8 +19,8 @@ async def blocked_by_a_dead_job(installation, connection, receiver) -> tuple[str
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
     receiver.answer = status(422)
     await installation.start()
-    await ends(connection, jobs[0], "dead")
-    await ends(connection, jobs[2], "blocked")
+    await wait_for_status(connection, jobs[0], "dead")
+    await wait_for_status(connection, jobs[2], "blocked")
     receiver.answer = accept
     return name, jobs[2]
 
@@ -42,7 +42,7 @@ async def test_changing_on_dead_to_skip_unblocks_the_entity(installation, connec
 
     await connection.execute("SELECT outbox.change_endpoint('acme', %s, on_dead => 'skip')", [name])
 
-    await ends(connection, last, "done")
+    await wait_for_status(connection, last, "done")
     assert numbers(receiver.arrivals) == [0, 1, 2]
     await until(connection, NO_CHORE)
 
@@ -56,7 +56,7 @@ async def test_a_copy_that_is_committed_after_the_deletion_is_discarded(installa
         await connection.execute("SELECT outbox.delete_endpoint('acme', %s)", [name])
         await until(connection, NO_CHORE)
 
-    await ends(connection, late, "discarded", "endpoint deleted")
+    await wait_for_status(connection, late, "discarded", "endpoint deleted")
     assert receiver.arrivals == []
 
 
@@ -71,7 +71,7 @@ async def test_only_the_old_jobs_of_endpoints_expire(installation, connection, r
 
     await installation.start()
 
-    await ends(connection, old[1], "discarded", "expired")
+    await wait_for_status(connection, old[1], "discarded", "expired")
     assert await counts(connection) == {"pending": 2, "discarded": 2}
 
 

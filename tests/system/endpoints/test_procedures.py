@@ -2,11 +2,11 @@
 
 from relay.config.endpoints.section import EndpointsSection
 from tests.support.endpoints.installation import SECTION, enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers
-from tests.support.installation import UNTIL_DUE
-from tests.support.pages import inline_code, snippet, table
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
+from tests.support.installation import NO_EARLY_TRIES
+from tests.support.markdown import inline_code, snippet, table
+from tests.support.queries import rows, until
 from tests.support.receiver import status
-from tests.support.table import rows, until
 
 PAGE = "docs/operate/endpoints.md"
 
@@ -48,7 +48,7 @@ async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installat
     job = await insert(connection, "acme", 7)
     await sync(installation, topics={"invoice.sent": {}})
     await installation.start()
-    await ends(connection, job, "discarded", "forbidden")
+    await wait_for_status(connection, job, "discarded", "forbidden")
 
     await sync(installation)
     [remedy] = [row[2] for row in table(PAGE, "reason") if row[0] == "forbidden"]
@@ -58,7 +58,7 @@ async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installat
 
 
 async def test_turning_endpoints_off_leaves_no_job(installation, connection, receiver):
-    await enable(installation, {"retry": {"base_s": 3600, **UNTIL_DUE}})
+    await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     name = await add(connection, "acme", receiver.url())
     receiver.answer = status(400)
     await insert(connection, "acme", 0)

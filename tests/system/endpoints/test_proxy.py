@@ -7,11 +7,11 @@ import httpx
 import pytest
 
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
 from tests.support.ports import free_port
 from tests.support.proxies.connect import CREDENTIALS, PASSWORD, ConnectProxy
+from tests.support.queries import rows, until, value
 from tests.support.receiver import Receiver
-from tests.support.table import rows, until, value
 from tests.system.endpoints.events import EVENTS, SUBSCRIBE
 
 TOKEN = "the-token-of-the-application"
@@ -24,7 +24,7 @@ async def proxy(installation):
     async with ConnectProxy() as found:
         installation.environment |= {"PROXY": found.url, "TOKEN": TOKEN}
         yield found
-    said = json.dumps([installation.said, *([each.events, each.stray] for each in installation.replicas)])
+    said = json.dumps([installation.outputs, *([each.events, each.stray] for each in installation.replicas)])
     assert [each for each in (PASSWORD, CREDENTIALS.decode()) if each in said] == []
 
 
@@ -47,14 +47,14 @@ async def test_an_outage_costs_no_customer_anything(installation, connection, re
     await connection.execute(SUBSCRIBE)
     await add(connection, "acme", receiver.url())
     replica = await installation.start()
-    await ends(connection, await insert(connection, "acme", 0), "done")
+    await wait_for_status(connection, await insert(connection, "acme", 0), "done")
 
     await proxy.fail(outage)
     jobs = [await insert(connection, "acme", number, "order-1") for number in (1, 2, 3)]
     await replica.event("proxy_down")
     await proxy.work()
 
-    await ends(connection, jobs[-1], "done")
+    await wait_for_status(connection, jobs[-1], "done")
     await replica.event("proxy_back")
     assert numbers(receiver.arrivals) == [0, 1, 2, 3]
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
@@ -87,7 +87,7 @@ async def test_a_replica_reports_a_wrong_password_and_claims_nothing(
     assert re.search(r"\nrelay_endpoint_proxy_down\S* 1", metrics)
     assert await value(connection, "SELECT claims FROM outbox.job WHERE id = %s", later) == 0
     await proxy.work()
-    await ends(connection, later, "done")
+    await wait_for_status(connection, later, "done")
     assert (await checked(installation))[0] == "ok"
 
 
@@ -96,13 +96,13 @@ async def test_a_dead_host_is_charged_and_its_job_is_resent_through_the_proxy(in
     await enable(installation, section | {"retry": {"max_attempts": 1}})
     await add(connection, "acme", f"http://127.0.0.1:{port}/")
     replica, job = await installation.start(), await insert(connection, "acme")
-    await ends(connection, job, "dead")
+    await wait_for_status(connection, job, "dead")
     assert await value(connection, "SELECT failures FROM outbox.endpoint") == 1
 
     async with Receiver(port=port):
         done = await installation.command("dead", "redrive", str(job), "--yes")
         assert done.code == 0, done.error
-        await ends(connection, job, "done")
+        await wait_for_status(connection, job, "done")
 
     assert (proxy.asked.count(f"127.0.0.1:{port}"), replica.logged("proxy_down")) == (2, [])
 

@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add, ends, insert, numbers
-from tests.support.installation import UNTIL_DUE
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
+from tests.support.installation import NO_EARLY_TRIES
+from tests.support.queries import until, value
 from tests.support.receiver import accept, status
-from tests.support.table import until, value
 
-SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}, "probe_cap_s": 3_600}
+SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}, "probe_cap_s": 3_600}
 WAITS = "SELECT status = 'pending' AND run_at > now() + interval '50 min' FROM outbox.job WHERE id = %s"
 CHANGE_URL = "SELECT outbox.change_endpoint('acme', %s, url => %s)"
 GO_AWAY = status(429, Retry_After="99999999")
@@ -32,7 +32,7 @@ async def test_a_retry_after_of_years_ends_and_the_jobs_arrive_in_order(installa
         done = await installation.command("endpoint", "retry", name, *([str(jobs[1])] if how == "job" else []))
         assert done.code == 0, done.error
 
-    await ends(connection, jobs[-1], "done")
+    await wait_for_status(connection, jobs[-1], "done")
     assert numbers(receiver.arrivals) == [0, 0, 1, 2]
 
 
@@ -51,11 +51,11 @@ async def test_a_late_retry_after_of_the_former_url_holds_back_no_other_job(inst
     first = await insert(connection, "acme")
     await receiver.wait_arrived(1)
     await connection.execute(CHANGE_URL, (name, receiver.url("/new")))
-    await ends(connection, await insert(connection, "acme"), "done")
+    await wait_for_status(connection, await insert(connection, "acme"), "done")
     may_answer.set()
     await until(connection, WAITS, first)
 
-    await ends(connection, await insert(connection, "acme"), "done")
+    await wait_for_status(connection, await insert(connection, "acme"), "done")
 
 
 async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(installation, connection, receiver):
@@ -82,7 +82,7 @@ async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(insta
     await until(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", refused)
     may_answer[1].set()
 
-    await ends(connection, refused, "done")
+    await wait_for_status(connection, refused, "done")
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
 
 
@@ -99,4 +99,4 @@ async def test_an_operators_retry_of_jobs_ends_a_retry_after(installation, conne
     await installation.succeed("job", "retry", "--tenant", "acme", "--yes")
 
     for job in (refused, later):
-        await ends(connection, job, "done")
+        await wait_for_status(connection, job, "done")

@@ -14,14 +14,14 @@ from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.leaks import forms
+from tests.support.leaks import secret_encodings
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, column, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, column, until
 from tests.support.telemetry.collector import Collector
-from tests.support.waiting import PATIENCE_S
-from tests.system.receivers.hosts import closed
+from tests.support.waiting import WAIT_TIMEOUT_S
+from tests.system.receivers.hosts import closed_port
 
 WAYS = ("sql", "cli")
 ADD = "SELECT outbox.add_endpoint(%s, %s, headers => %s::jsonb, secret => %s)"
@@ -46,7 +46,7 @@ async def repeat(arrival: Arrival) -> web.StreamResponse:
     """Says the request back in several forms, together with the secret that the receiver knows."""
     way = arrival.headers["X-Way"]
     said = [arrival.target, arrival.path, arrival.headers["Authorization"], *credentials(way).values()]
-    text = "\n".join(form for each in said for form in forms(each))
+    text = "\n".join(form for each in said for form in secret_encodings(each))
     if arrival.path.startswith("/moved"):
         return web.Response(status=308, text=text, headers={"Location": f"{arrival.target}&again"})
     return web.Response(status=500, reason=arrival.target, text=text, headers={"Retry-After": arrival.path})
@@ -60,7 +60,11 @@ class Written:
     credentials: dict[tuple[str, str], str]
 
     def found_in(self, place: str) -> set[tuple[str, str]]:
-        return {name for name, text in self.credentials.items() if any(f in self.places[place] for f in forms(text))}
+        return {
+            name
+            for name, text in self.credentials.items()
+            if any(f in self.places[place] for f in secret_encodings(text))
+        }
 
 
 async def add_endpoints(installation: Installation, connection: Connection, bases: list[str]) -> dict[str, str]:
@@ -113,14 +117,14 @@ async def written(
         await enable(installation, {"failing_after_s": 0.01}, destinations, web={"port": port})
         try:
             replica = await installation.start()
-            with closed() as refusing:
+            with closed_port() as refusing:
                 bases = [receiver.url(""), receiver.url("/moved"), f"http://127.0.0.1:{refusing}"]
                 bases.append(receiver.url("").replace("http:", "https:"))
                 made = await add_endpoints(installation, connection, bases)
                 await connection.execute(INSERT, [list(WAYS)])
                 await until(connection, "SELECT bool_and(status = 'dead') FROM outbox.job WHERE tenant IS NOT NULL")
             await collector.wait_until(lambda: sum(span.failed for span in collector.spans) >= 2 * len(bases))
-            async with httpx.AsyncClient(trust_env=False, timeout=PATIENCE_S) as client:
+            async with httpx.AsyncClient(trust_env=False, timeout=WAIT_TIMEOUT_S) as client:
                 places = {"metrics": (await client.get(f"http://127.0.0.1:{port}/metrics", timeout=60)).text}
             assert await replica.stop() == 0
         finally:

@@ -13,7 +13,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.support.endpoints.tenants import SECRET, insert, numbers
 from tests.support.receiver import Arrival, Receiver
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 _IN_FLIGHT = 8
 
@@ -37,11 +37,11 @@ class Traffic:
     async def passes(self, more: int = 0) -> None:
         """Waits until all jobs so far, and so many more, have arrived."""
         wanted = set(range(self.inserted + more))
-        await self.receiver.wait_until(lambda arrivals: wanted <= set(numbers(arrivals)), PATIENCE_S)
+        await self.receiver.wait_until(lambda arrivals: wanted <= set(numbers(arrivals)), WAIT_TIMEOUT_S)
 
 
 @contextlib.asynccontextmanager
-async def flowing(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIterator[None]:
+async def run_traffic(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIterator[None]:
     """Inserts jobs for the tenants in turn, as fast as they arrive. At the end all have arrived."""
     receiver, stopping = traffic.receiver, False
     receiver.answer = traffic.verify
@@ -53,7 +53,9 @@ async def flowing(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIt
                     return
                 traffic.inserted += 1
                 await insert(connection, tenant, traffic.inserted - 1, entity=f"order-{traffic.inserted % 5}")
-                await receiver.wait_until(lambda arrivals: traffic.inserted - len(arrivals) < _IN_FLIGHT, PATIENCE_S)
+                await receiver.wait_until(
+                    lambda arrivals: traffic.inserted - len(arrivals) < _IN_FLIGHT, WAIT_TIMEOUT_S
+                )
 
     async with asyncio.TaskGroup() as group:
         group.create_task(produce())

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.listing import control  # noqa: F401 - a fixture
-from tests.system.findings.watched import Watched
+from tests.support.database_list import control  # noqa: F401 - a fixture
+from tests.system.findings.harness import FindingsHarness
 
 
 @pytest.fixture
@@ -14,6 +14,6 @@ def mode():
 
 @pytest.fixture
 async def it(several, receiver, installation, mode):
-    watched = Watched(installation, receiver, mode, several)
+    watched = FindingsHarness(installation, receiver, mode, several)
     async with watched.opened():
         yield watched

@@ -9,24 +9,24 @@ import shutil
 import signal
 from pathlib import Path
 
-from tests.support.configuration import SINGLE, merged, serving
+from tests.support.configuration import SINGLE, database_settings, merge_groups
 from tests.support.databases import connected, run
-from tests.support.installation import UNTIL_DUE
+from tests.support.installation import NO_EARLY_TRIES
 from tests.support.ports import free_port
-from tests.support.table import until
+from tests.support.queries import until
 from tests.support.waiting import eventually
-from tests.support.web.server import client, origin_of
+from tests.support.web.server import client, local_origin
 
 #: With `sleeping`, there are several databases too, since only their list must do without a connection.
 MODES = ("single", "several", "sleeping")
 TOKEN = "the-token-of-the-operator"
 #: A failed job stays failed until the test acts.
-HOURS = {"base_s": 7_200, "cap_s": 7_200, **UNTIL_DUE}
+SLOW_RETRY = {"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES}
 _CONFIRMED = ("job retry", "job cancel", "dead redrive", "dead discard", "timer cancel", "replay")
 _SHOWN = re.compile(r'data-finding="(\w+)"')
 
 
-class Watched:
+class FindingsHarness:
     """The destination `shop` gets `order.*`. The tests break the database `dsn`; a second one stays healthy."""
 
     def __init__(self, installation, receiver, mode, several):
@@ -42,7 +42,7 @@ class Watched:
         self._port = free_port()
         self._within = f"/databases/{self.name}" if self.name else ""
         installation.environment["TOKEN"] = TOKEN
-        self._client = client(origin_of(self._port), Origin=origin_of(self._port))
+        self._client = client(local_origin(self._port), Origin=local_origin(self._port))
 
     @contextlib.asynccontextmanager
     async def opened(self):
@@ -52,11 +52,11 @@ class Watched:
     def configure(self, shop=None, others=None, **groups):
         """Writes the configuration, and a copy for the commands, as on an operator's machine."""
         sleep = {"sleep_after_s": 0.2, "visit_s": 0.5} if self.mode == "sleeping" else {}
-        usual = serving(self.dsns, self.listed, **sleep) | {
+        usual = database_settings(self.dsns, self.listed, **sleep) | {
             "web": {"port": self._port, "admin_token": {"env": "TOKEN"}}
         }
-        shop = {"url": self.receiver.url(), "topics": ["order.*"], "retry": HOURS, **(shop or {})}
-        self.installation.configure({"shop": shop, **(others or {})}, **merged(usual, groups))
+        shop = {"url": self.receiver.url(), "topics": ["order.*"], "retry": SLOW_RETRY, **(shop or {})}
+        self.installation.configure({"shop": shop, **(others or {})}, **merge_groups(usual, groups))
         shutil.copy(self.file, self.file.with_name("operator.yaml"))
         if self.replica is not None:
             self.replica.signal(signal.SIGHUP)

@@ -11,16 +11,16 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, execute
-from tests.support.beats import beating
+from tests.support.database_list import ControlDatabase
 from tests.support.databases import connected, dbname, run
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
-from tests.support.engine.fleets import disagree
-from tests.support.listing import Control
+from tests.support.engine.fleets import add_mismatched_replicas
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.ports import free_port
 from tests.support.proxies.connect import ConnectProxy
 from tests.support.receiver import Receiver, accept, status
-from tests.system.findings.watched import HOURS, MODES
+from tests.support.table_bloat import AUTOVACUUM_OFF, DEAD_ROWS, execute
+from tests.system.findings.harness import MODES, SLOW_RETRY
 
 AWAKE, SEVERAL = ("single", "several"), ("several", "sleeping")
 LONG_AGO = "now() - interval '20 min'"
@@ -31,7 +31,7 @@ TIMER = "SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')"
 NO_REMINDER = "ALTER TABLE outbox.job ADD CONSTRAINT no_reminder CHECK (topic <> 'order.reminder')"
 
 
-class Way(NamedTuple):
+class Scenario(NamedTuple):
     """The jobs wait in `state`, or do not exist if that is None. The first of `codes` has the remedy."""
 
     steps: Callable
@@ -44,12 +44,12 @@ class Way(NamedTuple):
     checked: int
 
 
-WAYS: dict[str, Way] = {}
+SCENARIOS: dict[str, Scenario] = {}
 
 
-def way(state, *codes, modes=MODES, of_one=MODES, checked=0):
+def scenario(state, *codes, modes=MODES, of_one=MODES, checked=0):
     def add(steps):
-        WAYS[steps.__name__] = Way(steps, state, codes, modes, of_one, checked)
+        SCENARIOS[steps.__name__] = Scenario(steps, state, codes, modes, of_one, checked)
 
     return add
 
@@ -63,7 +63,7 @@ def refusing(key, number):
     return answer
 
 
-@way("pending", "destination_failing")
+@scenario("pending", "destination_failing")
 async def wrong_secret_and_one_job_whose_retry_is_hours_away(it):
     it.receiver.answer = status(401)
     await it.start()
@@ -76,7 +76,7 @@ async def wrong_secret_and_one_job_whose_retry_is_hours_away(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "destination_failing")
+@scenario("pending", "destination_failing")
 async def receiver_is_down(it):
     await it.start({"url": f"http://127.0.0.1:{free_port()}/"})
     await it.insert(3)
@@ -88,7 +88,7 @@ async def receiver_is_down(it):
     await it.until(ALL_DONE)
 
 
-@way("blocked", "jobs_failing")
+@scenario("blocked", "jobs_failing")
 async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
     it.receiver.answer = refusing("poison", 422)
     await it.start()
@@ -105,7 +105,7 @@ async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "jobs_failing")
+@scenario("pending", "jobs_failing")
 async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
     it.receiver.answer = status(422)
     await it.start({"failing_after_s": 0.1})
@@ -128,7 +128,7 @@ async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "jobs_failing")
+@scenario("pending", "jobs_failing")
 async def one_topic_fails_while_others_arrive(it):
     async def answer(arrival):
         return web.Response(status=500 if arrival.headers["Relay-Topic"] == "order.broken" else 204)
@@ -146,7 +146,7 @@ async def one_topic_fails_while_others_arrive(it):
     await it.until(ALL_DONE)
 
 
-@way("dead", "dead_letters")
+@scenario("dead", "dead_letters")
 async def dead_letter_blocks_its_entity(it):
     it.receiver.answer = refusing("poison", 422)
     await it.start({"permanent_statuses": [422]})
@@ -161,7 +161,7 @@ async def dead_letter_blocks_its_entity(it):
     await it.until(ALL_DONE)
 
 
-@way("dead", "dead_letters", "destination_failing")
+@scenario("dead", "dead_letters", "destination_failing")
 async def only_job_is_dead_and_is_given_up(it):
     it.receiver.answer = status(500)
     await it.start({"retry": {"max_attempts": 1}})
@@ -169,7 +169,7 @@ async def only_job_is_dead_and_is_given_up(it):
     await it.apply((yield), "dead discard")
 
 
-@way(None, "answers_are_web_pages")
+@scenario(None, "answers_are_web_pages")
 async def a_start_page_takes_the_place_of_the_receiver(it):
     async def page(_arrival):
         return web.Response(text="<!doctype html>")
@@ -187,7 +187,7 @@ async def a_start_page_takes_the_place_of_the_receiver(it):
     )
 
 
-@way("discarded", "jobs_expired")
+@scenario("discarded", "jobs_expired")
 async def jobs_expire_behind_a_rate_limit(it):
     await it.start({"max_age_s": 1, "rate_per_s": 0.001})
     await it.insert(5)
@@ -196,7 +196,7 @@ async def jobs_expire_behind_a_rate_limit(it):
     await it.sql("UPDATE outbox.traffic SET at = at - interval '1 h' WHERE step = 'minute'")
 
 
-@way("pending", "destination_failing", modes=("several",))
+@scenario("pending", "destination_failing", modes=("several",))
 async def another_database_has_got_a_long_retry_after(it):
     it.receiver.answer = status(429, **{"Retry-After": "3000"})
     await it.start()
@@ -212,7 +212,7 @@ async def another_database_has_got_a_long_retry_after(it):
     await it.until(ALL_DONE)
 
 
-@way("running", "replica_failing", modes=AWAKE)
+@scenario("running", "replica_failing", modes=AWAKE)
 async def outcomes_cannot_be_written(it):
     await it.start()
     await it.sql(
@@ -226,7 +226,7 @@ async def outcomes_cannot_be_written(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "destination_paused")
+@scenario("pending", "destination_paused")
 async def receiver_answers_410(it):
     it.receiver.answer = status(410)
     await it.start({"retry": {"base_s": 0.05}})
@@ -237,7 +237,7 @@ async def receiver_answers_410(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "jobs_overdue")
+@scenario("pending", "jobs_overdue")
 async def rate_limit_is_too_low(it):
     it.installation.heartbeat_s = 0.5
     await it.start({"rate_per_s": 0.001})
@@ -253,7 +253,7 @@ async def rate_limit_is_too_low(it):
     await it.until(ALL_DONE)
 
 
-@way("running", "jobs_overdue", modes=AWAKE)
+@scenario("running", "jobs_overdue", modes=AWAKE)
 async def lease_has_expired_and_its_row_is_locked(it):
     await it.prepare()
     await it.insert()
@@ -266,7 +266,7 @@ async def lease_has_expired_and_its_row_is_locked(it):
     await it.until(ALL_DONE)
 
 
-@way("unrouted", "jobs_unrouted")
+@scenario("unrouted", "jobs_unrouted")
 async def nobody_subscribes(it):
     await it.start()
     await it.insert(topic="'invoice.sent'")
@@ -277,7 +277,7 @@ async def nobody_subscribes(it):
     await it.until(ALL_DONE)
 
 
-@way(None, "timers_overdue", modes=AWAKE)
+@scenario(None, "timers_overdue", modes=AWAKE)
 async def open_transaction_locks_a_due_timer(it):
     await it.prepare()
     await it.sql(f"{TIMER}; UPDATE outbox.timer SET run_at = {LONG_AGO}")
@@ -291,7 +291,7 @@ async def open_transaction_locks_a_due_timer(it):
     await it.receiver.wait_for(1)
 
 
-@way(None, "timers_set_aside")
+@scenario(None, "timers_set_aside")
 async def constraint_refuses_the_job_of_a_timer_and_is_dropped(it):
     await it.start()
     await it.sql(f"{NO_REMINDER}; {TIMER}")
@@ -302,21 +302,21 @@ async def constraint_refuses_the_job_of_a_timer_and_is_dropped(it):
     await it.receiver.wait_for(1)
 
 
-@way(None, "timers_set_aside", modes=("several",))
+@scenario(None, "timers_set_aside", modes=("several",))
 async def timer_that_was_set_aside_is_given_up(it):
     await it.start()
     await it.sql(f"{NO_REMINDER}; {TIMER}")
     await it.apply((yield), "timer list", "timer cancel")
 
 
-@way("pending", "jobs_orphaned")
+@scenario("pending", "jobs_orphaned")
 async def producer_misspells_the_destination(it):
     await it.start()
     await it.insert(destination="'shpo'")
     await it.apply((yield), "job cancel")
 
 
-@way(None, "destination_unregistered")
+@scenario(None, "destination_unregistered")
 async def destination_is_added_without_a_sync(it):
     await it.start()
     it.configure(others={"audit": {"url": it.receiver.url(), "topics": ["*"]}})
@@ -326,7 +326,7 @@ async def destination_is_added_without_a_sync(it):
     await it.succeeds("sync")  # for the second database
 
 
-@way(None, "destination_unregistered")
+@scenario(None, "destination_unregistered")
 async def topic_is_added_without_a_sync(it):
     await it.start()
     await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
@@ -336,7 +336,7 @@ async def topic_is_added_without_a_sync(it):
     await it.apply(finding, "sync")
 
 
-@way(None, "destination_unregistered", modes=AWAKE)
+@scenario(None, "destination_unregistered", modes=AWAKE)
 async def another_service_syncs_a_destination_of_the_same_name(it):
     await it.start()
     await it.sql(f"UPDATE outbox.destination SET topics = '{{invoice.*}}', generation = 7, registered_at = {LONG_AGO}")
@@ -347,7 +347,7 @@ async def another_service_syncs_a_destination_of_the_same_name(it):
     await it.apply(finding, "sync")
 
 
-@way("pending", "destination_unserved", checked=1)
+@scenario("pending", "destination_unserved", checked=1)
 async def destination_is_removed_without_being_retired(it):
     await it.prepare(others={"audit": {"url": it.receiver.url(), "topics": ["audit.*"]}})
     await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
@@ -357,7 +357,7 @@ async def destination_is_removed_without_being_retired(it):
     await it.succeeds("sync", "--retire", "audit")  # for the second database
 
 
-@way("pending", "no_replica")
+@scenario("pending", "no_replica")
 async def no_replica_runs(it):
     await it.prepare()
     await it.insert()
@@ -366,7 +366,7 @@ async def no_replica_runs(it):
     await it.until(ALL_DONE)
 
 
-@way(None, "capture_broken", checked=1)
+@scenario(None, "capture_broken", checked=1)
 async def trigger_of_a_capture_is_disabled(it):
     await it.start()
     await it.sql(f"{TABLE}; ALTER TABLE orders DISABLE TRIGGER USER; INSERT INTO orders VALUES ('missed')")
@@ -377,7 +377,7 @@ async def trigger_of_a_capture_is_disabled(it):
     await it.receiver.wait_for(1)
 
 
-@way(None, "capture_broken", checked=1)
+@scenario(None, "capture_broken", checked=1)
 async def captured_table_is_swapped_for_another(it):
     await it.start()
     await it.sql(f"""{TABLE}; CREATE TABLE fresh (LIKE orders INCLUDING ALL); ALTER TABLE orders RENAME TO retired;
@@ -389,7 +389,7 @@ async def captured_table_is_swapped_for_another(it):
     await it.receiver.wait_for(1)
 
 
-@way("pending", "capture_rows_unusable")
+@scenario("pending", "capture_rows_unusable")
 async def tenant_of_a_captured_row_is_empty(it):
     await it.start()
     await it.sql(TABLE.replace("'order'", "'order', columns => '{id}', tenant => 'note'"))
@@ -397,7 +397,7 @@ async def tenant_of_a_captured_row_is_empty(it):
     await it.apply((yield), "job list", "job cancel")
 
 
-@way(None, "capture_truncated")
+@scenario(None, "capture_truncated")
 async def synced_table_is_truncated(it):
     index = set()
 
@@ -418,7 +418,7 @@ async def synced_table_is_truncated(it):
     assert index == {"live"}
 
 
-@way(None, "configuration_refused")
+@scenario(None, "configuration_refused")
 async def changed_configuration_is_invalid(it):
     await it.start()
     it.file.write_text(it.file.read_text().replace('"topics"', '"topic"'))
@@ -427,7 +427,7 @@ async def changed_configuration_is_invalid(it):
     it.configure()
 
 
-@way("pending", "tables_unusable", modes=AWAKE, checked=1)
+@scenario("pending", "tables_unusable", modes=AWAKE, checked=1)
 async def rule_rewrites_the_statements_of_the_relay(it):
     await it.start()
     # A replica would not begin to serve the database after this.
@@ -436,17 +436,17 @@ async def rule_rewrites_the_statements_of_the_relay(it):
     await it.sql((yield)["remedy"])
 
 
-@way("pending", "replicas_disagree", modes=AWAKE)
+@scenario("pending", "replicas_disagree", modes=AWAKE)
 async def second_fleet_has_another_url(it):
     await it.start()
     async with connected(it.dsn) as connection:
-        await disagree(connection, "shop")
-    await it.stack.enter_async_context(beating(it.dsn))
+        await add_mismatched_replicas(connection, "shop")
+    await it.stack.enter_async_context(keep_replicas_alive(it.dsn))
     assert "stop any stray replicas" in (yield)["remedy"]
     await it.sql("DELETE FROM outbox.replica WHERE name IN ('here', 'there')")
 
 
-@way("pending", "vacuum_held_back", modes=("single",))
+@scenario("pending", "vacuum_held_back", modes=("single",))
 async def transaction_is_forgotten(it):
     await it.start()
     other = await it.stack.enter_async_context(connected(it.dsn))
@@ -459,7 +459,7 @@ async def transaction_is_forgotten(it):
     await execute(it.dsn, "ALTER TABLE outbox.job RESET (autovacuum_enabled)", "VACUUM outbox.job")
 
 
-@way("pending", "table_aged")
+@scenario("pending", "table_aged")
 async def autovacuum_is_off(it):
     await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
     await it.start()
@@ -480,7 +480,7 @@ async def insert_for_tenants(it, **columns):
         await it.insert(topic="'invoice.sent'", tenant=f"'{tenant}'", **columns)
 
 
-@way("pending", "endpoints_failing")
+@scenario("pending", "endpoints_failing")
 async def endpoints_of_many_tenants_fail(it):
     it.receiver.answer = status(503)
     await with_endpoints(it, 5, it.receiver.url(), retry={**SECTION["retry"], "base_s": 2, "cap_s": 2})
@@ -490,7 +490,7 @@ async def endpoints_of_many_tenants_fail(it):
     await it.until(ALL_DONE)
 
 
-@way(None, "endpoint_topics_missing")
+@scenario(None, "endpoint_topics_missing")
 async def another_service_replaces_the_topic_catalog(it):
     await with_endpoints(it, 1, it.receiver.url())
     other = it.file.with_name("other.yaml")
@@ -504,7 +504,7 @@ async def another_service_replaces_the_topic_catalog(it):
     await it.apply(finding, "sync")
 
 
-@way("pending", "endpoints_unusable", modes=("single",), checked=1)
+@scenario("pending", "endpoints_unusable", modes=("single",), checked=1)
 async def key_of_the_endpoints_is_missing(it):
     await with_endpoints(it, 1, it.receiver.url())
     await it.until("SELECT bool_and(key_id IS NOT NULL) FROM outbox.endpoint")
@@ -517,7 +517,7 @@ async def key_of_the_endpoints_is_missing(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "endpoints_overdue", modes=("single",), checked=1)
+@scenario("pending", "endpoints_overdue", modes=("single",), checked=1)
 async def replicas_lack_the_section_endpoints(it):
     await with_endpoints(it, 1, it.receiver.url())
     it.configure()
@@ -530,7 +530,7 @@ async def replicas_lack_the_section_endpoints(it):
     await it.until(ALL_DONE)
 
 
-@way("pending", "proxy_down", modes=("single",))
+@scenario("pending", "proxy_down", modes=("single",))
 async def proxy_of_the_endpoints_is_down(it):
     proxy, site = await it.stack.enter_async_context(ConnectProxy()), await it.stack.enter_async_context(Receiver())
     it.installation.environment["PROXY"] = proxy.url
@@ -546,7 +546,7 @@ async def proxy_of_the_endpoints_is_down(it):
 
 
 async def with_list(it):
-    control = Control(it.several("control")["control"])
+    control = ControlDatabase(it.several("control")["control"])
     await control.create()
     await control.add("west", it.several("west")["west"])
     it.listed = control.section["listed"]
@@ -555,7 +555,7 @@ async def with_list(it):
 
 
 # A database that sleeps records a fault of the list only after five minutes.
-@way(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE, checked=7)
+@scenario(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE, checked=7)
 async def list_cannot_be_read(it):
     control = await with_list(it)
     await it.shows()
@@ -564,7 +564,7 @@ async def list_cannot_be_read(it):
     await run(control.dsn, "ALTER TABLE customers RENAME TO tenants")
 
 
-@way(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE)
+@scenario(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE)
 async def list_is_empty(it):
     control = await with_list(it)
     await it.shows()
@@ -573,7 +573,7 @@ async def list_is_empty(it):
     await run(control.dsn, "INSERT INTO tenants (name, dbname) VALUES (%s, %s)", *row)
 
 
-@way("pending", "database_unavailable", modes=SEVERAL, of_one=(), checked=7)
+@scenario("pending", "database_unavailable", modes=SEVERAL, of_one=(), checked=7)
 async def listed_database_does_not_exist(it):
     control = await with_list(it)
     await control.add("east", "dbname=gone")
@@ -581,7 +581,7 @@ async def listed_database_does_not_exist(it):
     await control.remove("east")
 
 
-@way("pending", "database_duplicate", modes=SEVERAL, of_one=())
+@scenario("pending", "database_duplicate", modes=SEVERAL, of_one=())
 async def database_is_listed_twice(it):
     control = await with_list(it)
     await it.insert()
@@ -591,9 +591,9 @@ async def database_is_listed_twice(it):
     await control.remove("again")
 
 
-@way("pending", "database_copy", modes=SEVERAL, of_one=())
+@scenario("pending", "database_copy", modes=SEVERAL, of_one=())
 async def copy_is_listed_whose_jobs_have_random_keys(it):
-    await it.prepare({"retry": HOURS})
+    await it.prepare({"retry": SLOW_RETRY})
     await it.insert(100)
     copy, server = f"{dbname(it.dsn)}_copy", it.dsns["south"]
     await run(server, f'CREATE DATABASE "{copy}" TEMPLATE "{dbname(it.dsn)}"')

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from aiohttp import web
 
-from tests.support.table import until, value
+from tests.support.queries import until, value
 
 _INSERT = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, max_attempts, run_at)

@@ -3,10 +3,10 @@
 import pytest
 
 from tests.support.cases import long_except
-from tests.support.installation import UNTIL_DUE
+from tests.support.installation import NO_EARLY_TRIES
 from tests.support.receiver import status
-from tests.system.findings.watched import MODES
-from tests.system.findings.ways import ALL_DONE, FAILED, insert_for_tenants, refusing, with_endpoints
+from tests.system.findings.harness import MODES
+from tests.system.findings.scenarios import ALL_DONE, FAILED, insert_for_tenants, refusing, with_endpoints
 
 pytestmark = pytest.mark.parametrize("mode", long_except(MODES, "sleeping"))
 
@@ -54,7 +54,7 @@ async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
 @pytest.mark.long
 async def test_one_customers_outage(it):
     it.receiver.answer = status(500)
-    await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200, **UNTIL_DUE})
+    await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES})
     await insert_for_tenants(it)
     await it.until("SELECT failing_since IS NOT NULL FROM outbox.endpoint")
     await it.shows()

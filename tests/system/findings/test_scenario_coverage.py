@@ -4,19 +4,19 @@ import re
 
 from relay.model.finding import LEVELS
 from relay.rules.matching.topics import EVENT_TOPICS
-from tests.support.pages import inline_code, table, text
-from tests.system.findings.ways import WAYS
+from tests.support.markdown import inline_code, table, text
+from tests.system.findings.scenarios import SCENARIOS
 
 RUNBOOK = "docs/operate/runbook.md"
 
 
 def test_each_code_has_a_way():
-    assert {way.codes[0] for way in WAYS.values()} == set(LEVELS)
+    assert {way.codes[0] for way in SCENARIOS.values()} == set(LEVELS)
 
 
 def test_each_state_but_done_has_a_way():
     states = {state for _, to, *_ in table("ARCHITECTURE.md", "from") for state in inline_code(to)}
-    assert {way.state for way in WAYS.values()} - {None} == states - {"done"}
+    assert {way.state for way in SCENARIOS.values()} - {None} == states - {"done"}
 
 
 def test_the_runbook_has_each_code():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.system.findings.ways import WAYS
+from tests.system.findings.scenarios import SCENARIOS
 
 # The gate has one way to each of these findings: the commonest, one of each feature, and one with sleep.
 QUICK = {"destination_failing", "jobs_failing", "dead_letters", "destination_paused", "jobs_overdue", "jobs_unrouted",
@@ -10,19 +10,19 @@ QUICK = {"destination_failing", "jobs_failing", "dead_letters", "destination_pau
 
 
 def cases():
-    first_of_code = {way.codes[0]: name for name, way in reversed(WAYS.items())}
-    quick = {(name, WAYS[name].modes[0]) for name in map(first_of_code.__getitem__, QUICK)}
+    first_of_code = {way.codes[0]: name for name, way in reversed(SCENARIOS.items())}
+    quick = {(name, SCENARIOS[name].modes[0]) for name in map(first_of_code.__getitem__, QUICK)}
     quick.add((first_of_code["destination_failing"], "sleeping"))
     return [
         pytest.param(name, mode, marks=() if (name, mode) in quick else pytest.mark.long)
-        for name, way in WAYS.items()
+        for name, way in SCENARIOS.items()
         for mode in way.modes
     ]
 
 
 @pytest.mark.parametrize(("name", "mode"), cases())
 async def test_a_finding_lasts_until_its_remedy(it, name):
-    way = WAYS[name]
+    way = SCENARIOS[name]
     steps = way.steps(it)
     await anext(steps)
 

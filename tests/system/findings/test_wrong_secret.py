@@ -3,7 +3,7 @@
 import re
 
 from tests.support.receiver import accept, status
-from tests.system.findings.ways import ALL_DONE
+from tests.system.findings.scenarios import ALL_DONE
 
 
 async def test_the_log_has_one_line_at_the_first_failure_and_one_at_the_recovery(it):

@@ -11,8 +11,8 @@ from sqlalchemy.orm import Session
 
 import outbox_receiver as outbox
 from outbox_receiver import Event
-from tests.support.pages import blocks
-from tests.system.producers.drivers import url
+from tests.support.markdown import blocks
+from tests.system.producers.drivers import driver_url
 
 FIRST, SECOND = Event("a", b"1", "t", "order-1", 5), Event("b", b"2", "t", "order-1", 6)
 CREDIT = "INSERT INTO effect VALUES ('{}')"
@@ -54,7 +54,7 @@ async def test_asyncpg(page: dict[str, Any], connection: psycopg.Connection[Any]
     async def process_asyncpg(driver: Any, event: Event) -> None:
         await driver.execute(CREDIT.format(event.key))
 
-    driver = await asyncpg.connect(url(new_database, "postgresql"))
+    driver = await asyncpg.connect(driver_url(new_database, "postgresql"))
     for event in (FIRST, SECOND, FIRST):
         await page["receive_asyncpg"](driver, event, process_asyncpg)
     older = await driver.fetchrow(*outbox.asyncpg(Event("c", b"", "t", "order-1", 1), drop_older=True))
@@ -64,7 +64,7 @@ async def test_asyncpg(page: dict[str, Any], connection: psycopg.Connection[Any]
 
 
 def test_sqlalchemy(page: dict[str, Any], connection: psycopg.Connection[Any], new_database: str) -> None:
-    engine = create_engine(url(new_database, "postgresql+psycopg"))
+    engine = create_engine(driver_url(new_database, "postgresql+psycopg"))
     with Session(engine) as session:
         for event in (FIRST, SECOND, FIRST):
             page["receive_sqlalchemy"](

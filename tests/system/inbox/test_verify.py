@@ -11,7 +11,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import secret_bytes
-from tests.support.manual.wire import JOB
+from tests.support.doc_examples.wire import JOB
 
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()
 OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode()

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.support.incident import SMALL, fill
-from tests.support.incident_story import incident
+from tests.support.incident_scenario import incident
 from tests.support.installation import Installation
 
 

@@ -21,7 +21,7 @@ from relay.local.received import Received
 from relay.model.delivery import Job, RequestError, RequestResult, Response
 from relay.model.destination import Destination, RequestTemplate
 from relay.rules.requests.headers import build_headers
-from tests.support.manual.wire import JOB
+from tests.support.doc_examples.wire import JOB
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, status
 
@@ -240,7 +240,7 @@ async def test_another_method_is_printed_and_forwarded(listen: Listen, receiver:
     listening = listen(forward=urlsplit(receiver.url("")))
     destination = Destination("search", f"{listening.listener.url}/docs")
     async with Sender() as sender:
-        await sender.send(destination, [], b"", form=RequestTemplate("*", method, "/a%2Fb"))
+        await sender.send(destination, [], b"", template=RequestTemplate("*", method, "/a%2Fb"))
     [received], [arrival] = listening.requests, receiver.arrivals
     assert f" {method} /docs/a%2Fb\n" in received.as_text()
     assert (arrival.method, arrival.target, received.status) == (method, "/docs/a%2Fb", 204)

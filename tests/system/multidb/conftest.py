@@ -3,10 +3,10 @@
 import pytest
 
 from relay.database.schema.migrate import migrate
-from tests.support.listing import control  # noqa: F401 - a fixture
-from tests.support.majors import binaries
+from tests.support.database_list import control  # noqa: F401 - a fixture
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
-from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
+from tests.support.postgres_versions import binaries
 from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 
 

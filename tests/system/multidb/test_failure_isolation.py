@@ -9,7 +9,7 @@ from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.receiver import status
 from tests.support.waiting import eventually
-from tests.system.sleep.sleepers import SLEEPLESS
+from tests.system.sleep.sleepers import NO_SLEEP
 
 FAILURES_TO_OPEN = 10
 ALWAYS = 1_000_000
@@ -18,7 +18,7 @@ SHOP = {"max_in_flight": 1, "retry": {"base_s": 0.05, "cap_s": 0.05, "max_attemp
 LONG = pytest.mark.long
 
 
-@pytest.fixture(params=[SLEEPLESS, {}], ids=["awake", "sleeping"])
+@pytest.fixture(params=[NO_SLEEP, {}], ids=["awake", "sleeping"])
 def mode(request):
     """The group `database`."""
     return request.param
@@ -80,11 +80,11 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
 @pytest.mark.parametrize(
     ("fault", "mode"),
     [
-        pytest.param("refused", SLEEPLESS, id="refused-awake"),
+        pytest.param("refused", NO_SLEEP, id="refused-awake"),
         pytest.param("refused", {}, id="refused-sleeping", marks=LONG),
-        pytest.param(503, SLEEPLESS, id="503-awake", marks=LONG),
+        pytest.param(503, NO_SLEEP, id="503-awake", marks=LONG),
         pytest.param(503, {}, id="503-sleeping", marks=LONG),
-        pytest.param(429, SLEEPLESS, id="429-awake", marks=LONG),
+        pytest.param(429, NO_SLEEP, id="429-awake", marks=LONG),
     ],
 )
 async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_there_are(

@@ -5,12 +5,12 @@ import signal
 import pytest
 
 from tests.support.cases import long_except
-from tests.support.configuration import named
-from tests.support.databases import dbname, insert, origins, run
+from tests.support.configuration import named_databases
+from tests.support.databases import database_headers, dbname, insert, run
 from tests.support.ports import free_port
-from tests.support.proxies.counting import Counting
+from tests.support.proxies.counting import CountingProxy
 from tests.support.receiver import accept
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 from tests.system.sleep.sleepers import NEVER_S, TOKEN
 
 LOOKED = "relay_database_looked_age_seconds"
@@ -31,7 +31,7 @@ def shop(receiver):
 @pytest.fixture
 async def address(postgres):
     """An address that leads to the tests' server, until its `to` is changed."""
-    async with Counting(postgres.port) as address:
+    async with CountingProxy(postgres.port) as address:
         yield address
 
 
@@ -39,7 +39,7 @@ async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
     sleepers.receiver.answer = accept
     sleepers.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
     sleepers.installation.configure(
-        shop, database=MODES[mode], databases=named({"first": dsn, "second": address.dsn(dsn)})
+        shop, database=MODES[mode], databases=named_databases({"first": dsn, "second": address.dsn(dsn)})
     )
     replica = await sleepers.start()
     await replica.event("database_unserved", database="second", state="duplicate")
@@ -59,7 +59,7 @@ async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_
     if mode == "request":
         await sleepers.wake("second")
 
-    assert origins(await sleepers.receiver.wait_for(1)) == ["second"]
+    assert database_headers(await sleepers.receiver.wait_for(1)) == ["second"]
 
 
 @pytest.mark.long
@@ -79,11 +79,11 @@ async def test_a_duplicate_whose_address_has_moved_to_a_database_that_is_not_ser
 @pytest.mark.parametrize("mode", ["awake", "request"], ids=["awake", "sleeping"])
 @pytest.mark.parametrize("where", ["file", "list"])
 async def test_a_renamed_database_is_not_reported_as_abandoned(installation, shop, several, control, where, mode):
-    dsn, web = several("acme")["acme"], Web(free_port())
+    dsn, web = several("acme")["acme"], ReplicaClient(free_port())
     await control.add("old", dsn)
 
     def configure(name):
-        databases = named({name: dsn}) if where == "file" else control.section
+        databases = named_databases({name: dsn}) if where == "file" else control.section
         installation.configure(
             shop, database=MODES[mode], databases=databases, web={"port": web.port}, log={"level": "debug"}
         )

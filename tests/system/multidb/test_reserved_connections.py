@@ -5,10 +5,10 @@ import contextlib
 import pytest
 
 from tests.support.cases import long_except
-from tests.support.configuration import named
-from tests.support.databases import connected, insert, origins
+from tests.support.configuration import named_databases
+from tests.support.databases import connected, database_headers, insert
+from tests.support.queries import until, value
 from tests.support.receiver import accept
-from tests.support.table import until, value
 from tests.support.waiting import eventually
 
 CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"
@@ -50,7 +50,7 @@ def configure(installation, receiver, dsns, *, notify=True, **database):
     installation.configure(
         {"shop": {"url": receiver.url(), "topics": ["*"]}},
         database=database,
-        databases=named(dsns),
+        databases=named_databases(dsns),
         replica={"notify": notify},
     )
 
@@ -105,7 +105,7 @@ async def test_three_databases_are_served_beside_an_application_that_holds_82_co
     else:
         await installation.start()
 
-    assert set(origins(await receiver.wait_for(3))) == set(three)
+    assert set(database_headers(await receiver.wait_for(3))) == set(three)
 
 
 @pytest.mark.parametrize(("reserve", "served"), [({}, 3), ({"connection_reserve": 10}, 1)])
@@ -140,7 +140,7 @@ async def test_a_database_that_did_not_fit_is_served_once_there_is_room(
 
     await replica.event("database_served", database=waiting)
     await insert(twelve[waiting])
-    assert waiting in origins(await receiver.wait_for(1))
+    assert waiting in database_headers(await receiver.wait_for(1))
 
 
 async def test_the_first_database_of_each_server_is_served_whatever_the_reserve(

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from psycopg import sql
 
 from tests.support.engine.gate import Gate
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 _CHANGES, _COMMITS = 4712, 4713
 
@@ -31,7 +31,7 @@ FOR EACH ROW WHEN (OLD.id = {id}) EXECUTE FUNCTION public.late({key})
 
 
 @dataclass(frozen=True)
-class Stops:
+class PausePoints:
     """The two points at which the transaction named `name` is paused."""
 
     connection: Connection
@@ -51,14 +51,14 @@ class Stops:
 
 
 @contextlib.asynccontextmanager
-async def stops(connection: Connection, job_id: int, name: str) -> AsyncIterator[Stops]:
+async def pause_points(connection: Connection, job_id: int, name: str) -> AsyncIterator[PausePoints]:
     """Pauses every transaction that changes this job, before the change and before the commit."""
     await connection.execute(_FUNCTION.encode())
     for trigger, key in ((_CHANGE, _CHANGES), (_COMMIT, _COMMITS)):
         await connection.execute(sql.SQL(trigger).format(id=job_id, key=key))
         await connection.execute("SELECT pg_advisory_lock(%s)", [key])
     try:
-        yield Stops(connection, name)
+        yield PausePoints(connection, name)
     finally:
         await connection.execute("SELECT pg_advisory_unlock_all()")
         # An open transaction of another session would let the test hang here.

@@ -9,13 +9,13 @@ from aiohttp import web
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.support.engine.crash import CrashingDatabase, crashable
+from tests.support.engine.crash import CrashingDatabase, crashable_postgres
 from tests.support.engine.jobs import Jobs
+from tests.support.environment import POOLER
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection, rows, until, value
 
 pytestmark = [
     pytest.mark.linux,
@@ -52,7 +52,7 @@ class Held:
 @pytest.fixture(scope="module")
 def server() -> Iterator[Postgres]:
     """The server that crashes."""
-    with crashable() as postgres:
+    with crashable_postgres() as postgres:
         yield postgres
 
 
@@ -124,7 +124,7 @@ async def test_a_crash_loses_no_event_that_a_receiver_has_seen(
         return web.Response(status=204)
 
     receiver.answer = after_the_crash
-    await crashing.hold_back()
+    await crashing.pause_wal_writer()
     async with crashing.connect() as connection:
         await connection.execute("SET synchronous_commit = off")
         await Jobs(connection).add_many(jobs, destination="shop")
@@ -181,7 +181,7 @@ async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
     del replica
-    await crashing.hold_back()
+    await crashing.pause_wal_writer()
     async with crashing.connect() as connection:
         head, second = await Jobs(connection).add_many(2, "e", destination="shop")
         await receiver.wait_arrived(1)

@@ -2,9 +2,9 @@
 
 from aiohttp import web
 
-from tests.support.installation import UNTIL_DUE, Installation
+from tests.support.installation import NO_EARLY_TRIES, Installation
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows, until
 
 JOBS = 30
 INSERT = (
@@ -31,7 +31,7 @@ async def test_pauses_open_breakers_and_retry_after_hold_jobs_back(
             name: {
                 "url": receiver.url(f"/{name}"),
                 "max_in_flight": slots,
-                "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE},
+                "retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES},
             }
             for name, slots in {"paused": 10, "broken": 10, "busy": 1, "fine": 10}.items()
         }

@@ -8,10 +8,10 @@ from psycopg import AsyncConnection, sql
 
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.gate import Gate
-from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ async def test_jobs_behind_a_retry_are_blocked(store: Store, jobs: Jobs) -> None
     assert await claim(store) == []
     assert await jobs.statuses(head, *followers) == ["pending", "blocked", "blocked", "blocked"]
     # A claim no longer scans them.
-    assert (await store.claim(ranges(), payload_bytes=BUDGET)).scanned == []
+    assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
     await jobs.change(head, "run_at = now()")
     assert await deliver(store) == [head, *followers]
 

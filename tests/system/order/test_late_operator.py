@@ -22,8 +22,8 @@ from relay.operator.jobs.single import Jobs as Operator
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
-from tests.support.retention import retain_dead
-from tests.system.order.pauses import stops
+from tests.support.retention import prune_dead
+from tests.system.order.pauses import pause_points
 
 Open = Callable[..., Awaitable[Database]]
 
@@ -54,7 +54,7 @@ async def discard(database: Database, holder: int) -> object:
 
 async def retain(database: Database, _: int) -> object:
     """Retention of dead letters."""
-    return await retain_dead(database, 0.0, limit=10)
+    return await prune_dead(database, 0.0, limit=10)
 
 
 async def release(database: Database, _: int) -> object:
@@ -93,7 +93,7 @@ async def test_a_late_lower_id_during_an_operation_strands_no_lane(
     await store.settle([dead(running, blocks=True) if verb.holder == "dead" else retry(running, 3_600.0)])
     last = await blocked_behind(store, jobs) if behind == "before" else None
     database = await open_database("operator")
-    async with stops(jobs.connection, holder, "operator") as stop:
+    async with pause_points(jobs.connection, holder, "operator") as stop:
         acting = asyncio.create_task(verb.act(database, holder))
         await stop.reached()
         await jobs.add("e", id=late)

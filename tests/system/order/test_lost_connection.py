@@ -14,20 +14,20 @@ from relay.model.delivery import Settlement
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
 from tests.support.engine.lane import EXPIRED, deliver, redrive
 from tests.support.engine.store import Store
-from tests.support.proxies.dropping import Loss, Proxy
+from tests.support.proxies.dropping import DroppingProxy, Loss
 
 either = pytest.mark.parametrize("lost", get_args(Loss))
 
 
 @pytest.fixture
-async def proxy(database: str) -> AsyncIterator[Proxy]:
+async def proxy(database: str) -> AsyncIterator[DroppingProxy]:
     """The proxy through which `store` connects. `other` connects directly."""
-    async with Proxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
+    async with DroppingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
         yield proxy
 
 
 @pytest.fixture
-async def store(database: str, proxy: Proxy, _roles: None) -> AsyncIterator[Store]:
+async def store(database: str, proxy: DroppingProxy, _roles: None) -> AsyncIterator[Store]:
     """A store whose connections can be lost."""
     dsn = make_conninfo(database, user="relay_plain", port=proxy.port)
     async with Database(dsn, name="first", pool_size=2) as connections:
@@ -58,7 +58,7 @@ class RecordingSettler:
 
 @either
 async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     head, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
@@ -76,7 +76,7 @@ async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
 
 
 async def test_a_repeated_settle_does_not_end_a_newer_claim(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy
 ) -> None:
     head, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
@@ -94,7 +94,7 @@ async def test_a_repeated_settle_does_not_end_a_newer_claim(
 
 @either
 async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     ids = await jobs.add_many(2, "e")
     proxy.lose = lost
@@ -111,7 +111,7 @@ async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
 
 @either
 async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     ids = await jobs.add_many(2, "e", attempts=1, claims=1)
     await claim(other)
@@ -131,7 +131,7 @@ async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
 
 @either
 async def test_a_redrive_can_be_repeated_after_a_lost_connection(
-    other: Store, jobs: Jobs, proxy: Proxy, lost: Loss, database: str
+    other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss, database: str
 ) -> None:
     ids = await jobs.add_many(2, "e")
     [running] = await claim(other)
@@ -155,7 +155,7 @@ async def expire(jobs: Jobs, id_: int, other: Store) -> list[str]:
 
 @pytest.mark.parametrize("lost", ["reply", "reply_with_error"])
 async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy, lost: Loss
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     id_ = await jobs.add("e")
     proxy.lose = lost
@@ -166,7 +166,7 @@ async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
 
 
 async def test_a_job_that_was_chained_but_never_sent_does_not_die(
-    store: Store, other: Store, jobs: Jobs, proxy: Proxy
+    store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy
 ) -> None:
     _, second = await jobs.add_many(2, "e")
     [running] = await claim(store)

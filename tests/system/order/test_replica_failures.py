@@ -4,12 +4,12 @@ import signal
 
 import pytest
 
-from tests.support.answers import Hold, first_attempt_of, never
 from tests.support.engine.jobs import Jobs
 from tests.support.engine.lane import EXPIRED
 from tests.support.installation import Installation
+from tests.support.queries import rows, until
 from tests.support.receiver import Receiver, accept
-from tests.support.table import rows, until
+from tests.support.responders import ResponseBarrier, first_attempt_of, never_respond
 
 pytestmark = pytest.mark.slow
 
@@ -19,7 +19,7 @@ async def test_a_job_that_kills_its_replica_is_dead_after_its_budget(
 ) -> None:
     """The budget is two attempts. The expired lease of the last one gives an extra attempt."""
     installation.configure({"shop": {"url": receiver.url(), "retry": {"max_attempts": 2}}})
-    receiver.answer = never
+    receiver.answer = never_respond
     killer, second = await jobs.add_many(2, "e", destination="shop")
     for attempt in (1, 2, 3):
         replica = await installation.start()
@@ -42,8 +42,8 @@ async def test_a_graceful_stop_finishes_or_releases_open_requests(
     installation.configure({"shop": {"url": receiver.url()}})
     finished = await jobs.add_many(2, "finished", destination="shop")
     cut_off = await jobs.add_many(2, "cut off", destination="shop")
-    quick = Hold()
-    receiver.answer = lambda arrival: (quick if arrival.sequence == finished[0] else never)(arrival)
+    quick = ResponseBarrier()
+    receiver.answer = lambda arrival: (quick if arrival.sequence == finished[0] else never_respond)(arrival)
     replica = await installation.start()
     await receiver.wait_arrived(2)
     receiver.answer = accept
@@ -54,7 +54,7 @@ async def test_a_graceful_stop_finishes_or_releases_open_requests(
     await until(jobs.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
     quick.release()
     await until(jobs.connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", finished[0])
-    await replica.cut_off()
+    await replica.force_stop()
     assert await replica.ended() == 0
     assert await jobs.statuses(*finished, *cut_off) == ["done", "pending", "pending", "blocked"]
     assert await rows(jobs.connection, "SELECT sum(attempts), sum(claims) FROM outbox.job") == [(1, 2)]
@@ -64,7 +64,7 @@ async def test_the_late_result_of_a_frozen_replica_is_a_lost_lease(
     installation: Installation, jobs: Jobs, receiver: Receiver
 ) -> None:
     shop = {"shop": {"url": receiver.url()}}
-    receiver.answer = hold = Hold(first_attempt_of(1))
+    receiver.answer = hold = ResponseBarrier(first_attempt_of(1))
     # Frozen during a sweep, it would keep a lock on its own job.
     installation.configure(shop, retention={"sweep_s": 3600})
     sleeper = await installation.start("sleeper")

@@ -11,13 +11,13 @@ from relay.engine.lanes.repair import repair_stranded, skip_dead_holders
 from relay.errors import RelayError
 from relay.maintenance.deletion import prune_jobs
 from relay.operator.destinations.registry import Destinations
-from tests.support.engine.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
+from tests.support.engine.jobs import PAYLOAD_BUDGET, Jobs, claim, ranges, reclaim, webhook
 from tests.support.engine.lane import EXPIRED
 from tests.support.engine.store import Store
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
+from tests.support.queries import until
 from tests.support.receiver import Receiver
-from tests.support.table import until
 
 Open = Callable[..., Awaitable[Database]]
 ROWS = "SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job WHERE destination = 'new'"
@@ -39,7 +39,7 @@ async def test_a_replica_leaves_unknown_destinations_alone(
     await jobs.add_many(2, destination="new")
     [known] = await jobs.add_many(1, "e")
     before = await jobs.value(ROWS)
-    claimed = await store.claim(ranges("a"), payload_bytes=BUDGET)
+    claimed = await store.claim(ranges("a"), payload_bytes=PAYLOAD_BUDGET)
     assert [job.id for job in claimed.jobs] == [known]
     assert await reclaim(store, webhook("a")) == []
     assert await skip_dead_holders(store.database, ["a"], limit=10) == 0

@@ -38,7 +38,7 @@ def planner(database: str) -> Iterator[Planner]:
 def cost(planner: Planner, name: str, parameters: Parameters) -> int:
     """Returns the pages that one execution touches, and rolls it back."""
     for _ in range(2):
-        with planner.knowing("never analysed"):
+        with planner.use_statistics("never analysed"):
             touched = buffers(planner.explain(name, parameters, "generic", analyze=True))
     return touched
 

@@ -25,7 +25,7 @@ def test_every_value_has_a_comment() -> None:
 
 
 def test_the_golden_render_is_what_the_chart_renders() -> None:
-    assert golden.FILE.read_text() == golden.rendered(), "look at the difference, then run `make generate`"
+    assert golden.FILE.read_text() == golden.render(), "look at the difference, then run `make generate`"
 
 
 def test_the_chart_is_of_this_version_of_the_relay() -> None:

@@ -13,33 +13,33 @@ import pytest
 from relay import __version__
 from relay.database.schema.migration import load_migrations
 from relay.database.statements import FRAGMENTS, SQL
-from tests.support.build import ROOT, Built, build, unpack
-from tests.support.pages import prose
+from tests.support.build import ROOT, Distributions, build, unpack
+from tests.support.markdown import prose
 
 MIGRATIONS = {f"{migration.name}.sql" for migration in load_migrations()}
 STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/**/*.sql") if "testing" not in path.parts[-3:]]
 
 
-def in_wheel(built: Built) -> set[str]:
+def in_wheel(built: Distributions) -> set[str]:
     with zipfile.ZipFile(built.wheel) as wheel:
         return set(wheel.namelist())
 
 
-def in_sdist(built: Built) -> set[str]:
+def in_sdist(built: Distributions) -> set[str]:
     with tarfile.open(built.sdist) as sdist:
         return {member.name.partition("/")[2] for member in sdist if member.isfile()}
 
 
-def metadata(built: Built) -> Message:
+def metadata(built: Distributions) -> Message:
     with zipfile.ZipFile(built.wheel) as wheel:
         return message_from_bytes(wheel.read(f"outbox_relay-{__version__}.dist-info/METADATA"))
 
 
-def test_the_wheel_contains_every_migration(built: Built) -> None:
+def test_the_wheel_contains_every_migration(built: Distributions) -> None:
     assert {f"relay/_migrations/{name}" for name in MIGRATIONS} <= in_wheel(built)
 
 
-def test_the_wheel_contains_every_sql_statement(built: Built) -> None:
+def test_the_wheel_contains_every_sql_statement(built: Distributions) -> None:
     assert set(map(str, STATEMENTS)) <= in_wheel(built)
 
 
@@ -47,28 +47,28 @@ def test_no_two_sql_statements_have_the_same_name() -> None:
     assert sorted(path.stem for path in STATEMENTS) == sorted([*SQL, *FRAGMENTS])
 
 
-def test_the_wheel_contains_the_licence_and_py_typed(built: Built) -> None:
+def test_the_wheel_contains_the_licence_and_py_typed(built: Distributions) -> None:
     assert {"relay/py.typed", f"outbox_relay-{__version__}.dist-info/licenses/LICENSE"} <= in_wheel(built)
 
 
-def test_the_wheel_contains_only_the_package(built: Built) -> None:
+def test_the_wheel_contains_only_the_package(built: Distributions) -> None:
     tops = {name.partition("/")[0] for name in in_wheel(built)}
     assert tops == {"relay", f"outbox_relay-{__version__}.dist-info"}
 
 
-def test_the_sdist_can_be_built_and_tested(built: Built) -> None:
+def test_the_sdist_can_be_built_and_tested(built: Distributions) -> None:
     wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements.txt", "requirements-demo.txt",
               "requirements-dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
     assert wanted | {f"schema/migrations/{name}" for name in MIGRATIONS} <= in_sdist(built)
 
 
 @pytest.mark.long
-def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:
+def test_the_sdist_builds_the_same_wheel(built: Distributions, tmp_path: Path) -> None:
     again = build(unpack(built, tmp_path), tmp_path / "dist")
     assert again.wheel.read_bytes() == built.wheel.read_bytes()
 
 
-def test_no_link_of_the_package_page_is_relative(built: Built) -> None:
+def test_no_link_of_the_package_page_is_relative(built: Distributions) -> None:
     page = prose(metadata(built).get_payload(decode=True).decode())
     links = re.findall(r"\]\(([^)]+)\)", page)
     # test_repository.py checks the page of a release, which keeps its links.
@@ -77,7 +77,7 @@ def test_no_link_of_the_package_page_is_relative(built: Built) -> None:
     assert [link for link in links if not link.startswith("https://")] == []
 
 
-def test_the_version_is_defined_once(built: Built) -> None:
+def test_the_version_is_defined_once(built: Distributions) -> None:
     assert metadata(built)["Version"] == __version__
     sources = [ROOT / "pyproject.toml", *(ROOT / "relay").rglob("*.py")]
     quoted = re.compile(rf"""["']{re.escape(__version__)}["']""")
@@ -105,13 +105,13 @@ def test_the_requirements_files_pin_the_same_versions() -> None:
     assert {name: found for name, found in versions.items() if len(found) > 1} == {}
 
 
-def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Built) -> None:
+def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Distributions) -> None:
     [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
     assert "extra" not in exporter
     assert "otlp" in metadata(built).get_all("Provides-Extra", [])
 
 
-def test_the_requirements_pin_every_dependency_of_the_wheel(built: Built) -> None:
+def test_the_requirements_pin_every_dependency_of_the_wheel(built: Distributions) -> None:
     def name(requirement: str) -> str:
         return re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower().replace("_", "-").replace(".", "-")
 

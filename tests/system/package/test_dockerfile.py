@@ -6,7 +6,7 @@ import sys
 import tomllib
 from pathlib import Path
 
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
 

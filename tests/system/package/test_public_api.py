@@ -9,10 +9,10 @@ from relay.local.sandbox import Sandbox
 from tests.support.git import git
 from tests.support.postgres import Postgres
 from tools.generators.surfaces import scenarios
-from tools.surfaces import lists, shapes
-from tools.surfaces.declared import declared
+from tools.public_api import baseline, shapes
+from tools.public_api.declared import collect_declared
 
-RECORDED = lists.read()
+RECORDED = baseline.read()
 FIRST_RELEASE = "c051702"
 
 
@@ -20,15 +20,15 @@ FIRST_RELEASE = "c051702"
 async def test_every_surface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
-    today = declared() | await scenarios(sandbox, postgres, tmp_path)
+    today = collect_declared() | await scenarios(sandbox, postgres, tmp_path)
     missing = RECORDED.missing(today)
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 
 
 @pytest.mark.needs("git")
 def test_the_list_has_every_line_that_an_earlier_commit_had() -> None:
-    removed = lists.removed(lists.FILE, FIRST_RELEASE)
-    assert not removed, f"{lists.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
+    removed = baseline.find_removed(baseline.FILE, FIRST_RELEASE)
+    assert not removed, f"{baseline.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
 
 
 @pytest.mark.parametrize("later", ["header A\n", "header A\nheader C\n"], ids=["removed", "changed"])
@@ -40,13 +40,13 @@ def test_a_line_is_missed_even_after_its_removal_was_committed(later: str, tmp_p
         file.write_text(text)
         git(tmp_path, "add", file.name)
         git(tmp_path, *author, "commit", "--no-gpg-sign", "--message=list")
-    assert lists.removed(file, "HEAD~4") == ["header B"]
+    assert baseline.find_removed(file, "HEAD~4") == ["header B"]
 
 
 def test_adding_keeps_every_line_and_skips_what_is_implied(tmp_path: Path) -> None:
     file, replaced = tmp_path / "surfaces.txt", "exit b: 1\n    now: exit b: 2\n    why: a reason\n"
     file.write_text(f"# comment\n{replaced}exit b: 2\njson c\n")
-    assert lists.add({"exit a: 0", "exit b", "exit b: 2", "json c: id", "json c: id: number"}, file) == 2
+    assert baseline.add({"exit a: 0", "exit b", "exit b: 2", "json c: id", "json c: id: number"}, file) == 2
     assert file.read_text() == f"# comment\nexit a: 0\n{replaced}exit b: 2\njson c\njson c: id: number\n"
 
 
@@ -64,9 +64,9 @@ def test_an_entry_is_replaced_only_by_another_recorded_value() -> None:
 
 @pytest.mark.long
 def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
-    before, redrive = declared(), main.commands["dead"].commands["redrive"]
+    before, redrive = collect_declared(), main.commands["dead"].commands["redrive"]
     monkeypatch.setattr(redrive, "params", [each for each in redrive.params if each.name != "force"])
-    lost = set(RECORDED.missing(declared())) - set(RECORDED.missing(before))
+    lost = set(RECORDED.missing(collect_declared())) - set(RECORDED.missing(before))
     assert lost == {"command relay dead redrive --force: flag"}
 
 
@@ -83,15 +83,15 @@ def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_json_may_grow_but_not_change(today: object, missing: list[str], tmp_path: Path) -> None:
     file = tmp_path / "surfaces.txt"
     file.touch()
-    lists.add(set(shapes.of_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
-    assert lists.read(file).missing(shapes.of_value(today)) == missing
+    baseline.add(set(shapes.describe_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
+    assert baseline.read(file).missing(shapes.describe_value(today)) == missing
 
 
 def test_a_replacement_needs_a_reason(tmp_path: Path) -> None:
     file = tmp_path / "surfaces.txt"
     file.write_text("exit relay check: 1\n    now: exit relay check: 2\nheader Host\n")
     with pytest.raises(ValueError, match="has no reason"):
-        lists.read(file)
+        baseline.read(file)
 
 
 def test_a_command_or_route_that_the_scenario_does_not_call_is_named() -> None:
@@ -105,4 +105,4 @@ def test_a_command_or_route_that_the_scenario_does_not_call_is_named() -> None:
         "json GET /v1/jobs/ID: id: number",
         "json GET /v1/jobs?limit=1: jobs",
     }
-    assert lists.unvisited(found) == ["POST /v1/jobs", "relay job showcase"]
+    assert baseline.find_uncovered(found) == ["POST /v1/jobs", "relay job showcase"]

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import outbox_producer
 from relay import producer
-from tests.support.build import ROOT, Built
-from tests.support.table import Connection
+from tests.support.build import ROOT, Distributions
+from tests.support.queries import Connection
 
 APPLICATION = """
 import json
@@ -22,7 +22,7 @@ print(json.dumps(producer.psycopg(Job("order.paid", '{"order_id": 42}', entity_k
 
 
 async def test_an_application_inserts_a_job_with_the_wheel_and_the_standard_library_alone(
-    built: Built, connection: Connection, tmp_path: Path
+    built: Distributions, connection: Connection, tmp_path: Path
 ) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
         wheel.extractall(tmp_path)
@@ -37,7 +37,7 @@ def run_without_packages(program: str, folder: Path) -> bytes:
     return subprocess.check_output([sys.executable, "-E", "-S", "-c", program], cwd=folder)
 
 
-def test_the_wheel_has_the_source_of_the_producers_module_once(built: Built) -> None:
+def test_the_wheel_has_the_source_of_the_producers_module_once(built: Distributions) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
         assert wheel.namelist().count("relay/producer.py") == 1
         assert wheel.read("relay/producer.py") == (ROOT / "producers/python/outbox_producer/__init__.py").read_bytes()

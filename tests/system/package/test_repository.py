@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.build import Built, build, unpack
-from tests.support.pages import ROOT, prose, text
+from tests.support.build import Distributions, build, unpack
+from tests.support.markdown import ROOT, prose, text
 from tests.support.repository import WORKFLOWS
 
 REPOSITORY = "https://git.example/team/relay"
@@ -37,7 +37,7 @@ def test_each_package_is_published_from_an_environment_of_its_name() -> None:
 
 
 @pytest.fixture(scope="module")
-def released(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def released(built: Distributions, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the sources, into which the release workflow's script has written the repository's address."""
     sources = unpack(built, tmp_path_factory.mktemp("released"))
     (sources / "PKG-INFO").unlink()  # a checkout has none, and the build would take the README from it

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.git import git
-from tests.support.pages import ROOT, text
+from tests.support.markdown import ROOT, text
 
 pytestmark = pytest.mark.linux
 

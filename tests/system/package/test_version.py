@@ -4,7 +4,7 @@ import re
 
 from relay import __version__
 from relay.database.schema.migration import load_migrations
-from tests.support.pages import text
+from tests.support.markdown import text
 
 
 def test_the_changelog_begins_with_this_version_and_its_schema() -> None:

@@ -18,11 +18,19 @@ from psycopg.conninfo import conninfo_to_dict
 from outbox_producer import Job
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.upgrade import build_script
-from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
-from tests.support.pages import snippet
+from tests.support.doc_examples.producers import (
+    COMMIT_ERROR,
+    CREATED,
+    TRACEPARENT,
+    assert_created,
+    assert_paid,
+    jobs,
+    tenants,
+)
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, status
-from tests.system.producers.drivers import names
+from tests.system.producers.drivers import exec_page
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +69,7 @@ def database(dsn: str) -> dict[str, Any]:
 def test_django(shop_owner: str, page: dict[str, Any]) -> None:
     try:
         job_id = page["pay"](42, "19.99", TRACEPARENT)
-        with pytest.raises(django.db.Error, match=REFUSED):
+        with pytest.raises(django.db.Error, match=COMMIT_ERROR):
             page["pay"](13, "19.99")
         assert_paid(shop_owner, job_id)
         page["create"](CREATED)
@@ -138,7 +146,7 @@ async def test_django_wakes_after_the_outermost_commit(shop_owner: str, monkeypa
     async with Receiver(answer=status(202)) as relay:
         monkeypatch.setenv("OUTBOX_URL", relay.url(""))
         monkeypatch.setenv("WAKE_TOKEN", "the-token-that-only-wakes")
-        waking = names("waking")
+        waking = exec_page("waking")
 
         def write() -> None:
             with contextlib.closing(connections["default"]), transaction.atomic():

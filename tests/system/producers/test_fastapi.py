@@ -6,16 +6,16 @@ import httpx
 import psycopg
 import pytest
 
-from tests.support.manual.producers import jobs, tenants
-from tests.support.pages import blocks
-from tests.system.producers.drivers import names, url
+from tests.support.doc_examples.producers import jobs, tenants
+from tests.support.markdown import blocks
+from tests.system.producers.drivers import driver_url, exec_page
 
 SCOPE = ', scope="function"'
 
 
 @pytest.mark.parametrize(("scope", "status"), [(SCOPE, 500), ("", 200)], ids=["as written", "without the scope"])
 async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int) -> None:
-    monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
+    monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
     code, _ = blocks("docs/produce/fastapi.md", "python")
     assert SCOPE in code
     page: dict[str, Any] = {"__name__": "page"}
@@ -31,8 +31,8 @@ async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPat
 
 
 async def test_the_tenant_is_the_orders_customer(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("DATABASE_URL", url(shop, "postgresql+psycopg"))
-    page = names("fastapi")
+    monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
+    page = exec_page("fastapi")
     with psycopg.connect(shop, autocommit=True) as connection:
         connection.execute("ALTER TABLE orders ADD customer_id bigint DEFAULT 7")
         try:

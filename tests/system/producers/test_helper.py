@@ -20,9 +20,9 @@ from sqlalchemy.orm import Session
 
 import outbox_producer as outbox
 from outbox_producer import Job, Schedule, Unschedule
-from tests.support.manual.producers import CREATED, TRACEPARENT, jobs
-from tests.support.pages import ROOT
-from tests.system.producers.drivers import names, url
+from tests.support.doc_examples.producers import CREATED, TRACEPARENT, jobs
+from tests.support.markdown import ROOT
+from tests.system.producers.drivers import driver_url, exec_page
 
 # Unsorted and repeated keys, spaces, numbers that no float can represent, escapes.
 PAYLOAD = '{ "b":1e400, "a" : 12345678901234567890,"a":"\\u0000 \\ud83d\\ude00 ☕", "c":[ ] }'
@@ -89,7 +89,7 @@ def unlocked(shop: str, shop_owner: str) -> str:
 @pytest.fixture
 async def async_connection(unlocked: str) -> AsyncIterator[Any]:
     """A connection of asyncpg."""
-    connection = await asyncpg.connect(url(unlocked, "postgresql"))
+    connection = await asyncpg.connect(driver_url(unlocked, "postgresql"))
     yield connection
     await connection.close()
 
@@ -126,7 +126,7 @@ async def test_asyncpg_stores_every_field(async_connection: Any, shop_owner: str
 
 
 def test_sqlalchemy_stores_every_field(unlocked: str, shop_owner: str) -> None:
-    engine = create_engine(url(unlocked, "postgresql+psycopg"))
+    engine = create_engine(driver_url(unlocked, "postgresql+psycopg"))
     with engine.begin() as connection:
         ids = list(connection.execute(*outbox.sqlalchemy(FULL, BINARY)).scalars())
     engine.dispose()
@@ -134,7 +134,7 @@ def test_sqlalchemy_stores_every_field(unlocked: str, shop_owner: str) -> None:
 
 
 async def test_sqlalchemy_over_asyncpg_stores_every_field(unlocked: str, shop_owner: str) -> None:
-    engine = create_async_engine(url(unlocked, "postgresql+asyncpg"))
+    engine = create_async_engine(driver_url(unlocked, "postgresql+asyncpg"))
     async with engine.begin() as connection:
         ids = list((await connection.execute(*outbox.sqlalchemy(FULL, BINARY))).scalars())
     await engine.dispose()
@@ -228,12 +228,12 @@ def test_the_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
 
 
 async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_connection: Any) -> None:
-    page, orm = names("python"), names("sqlalchemy")
+    page, orm = exec_page("python"), exec_page("sqlalchemy")
     orm["event"].remove(Session, "after_flush", orm["announce"])
     with psycopg.connect(shop, autocommit=True) as connection:
         paid = page["pay"](connection, 42, "19.99")
     created = await page["create"](async_connection, CREATED)
-    engine = create_engine(url(shop, "postgresql+psycopg"))
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
         order = session.get_one(orm["Order"], 42)
         order.status = "shipped"
@@ -255,7 +255,7 @@ async def test_asyncpg_schedules_and_unschedules(async_connection: Any, shop_own
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 async def test_sqlalchemy_schedules_and_unschedules(unlocked: str, shop_owner: str, driver: str) -> None:
-    engine = create_async_engine(url(unlocked, f"postgresql+{driver}"))
+    engine = create_async_engine(driver_url(unlocked, f"postgresql+{driver}"))
     async with engine.begin() as connection:
         results = [list(await connection.execute(*outbox.sqlalchemy(*each))) for each in (TIMERS, TAKEN_BACK)]
     await engine.dispose()
@@ -297,7 +297,7 @@ def test_a_wrong_timer_is_refused_with_advice() -> None:
 
 
 def test_the_timers_of_the_page_run(shop: str) -> None:
-    page = names("python")
+    page = exec_page("python")
     with psycopg.connect(shop) as connection:
         page["remind"](connection, 42)
         assert [page["forget"](connection, 42) for _ in range(2)] == [True, False]

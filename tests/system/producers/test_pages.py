@@ -13,9 +13,17 @@ from sqlalchemy.orm import Session
 
 from relay.database.schema.migrate import migrate
 from relay.local.postgres import find_binaries
-from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
-from tests.support.pages import blocks, snippet
-from tests.system.producers.drivers import names, url
+from tests.support.doc_examples.producers import (
+    COMMIT_ERROR,
+    CREATED,
+    TRACEPARENT,
+    assert_created,
+    assert_paid,
+    jobs,
+    tenants,
+)
+from tests.support.markdown import blocks, snippet
+from tests.system.producers.drivers import driver_url, exec_page
 
 
 def psql(dsn: str, script: str) -> subprocess.CompletedProcess[str]:
@@ -29,7 +37,7 @@ def test_psql(shop: str, shop_owner: str) -> None:
     done = psql(shop, pay)
     assert done.returncode == 0, done.stderr
     refused = psql(shop, pay.replace("42", "13"))
-    assert REFUSED in refused.stderr
+    assert COMMIT_ERROR in refused.stderr
     assert_paid(shop_owner, done.stdout.split()[2])
     for each in create:
         done = psql(shop, each)
@@ -38,10 +46,10 @@ def test_psql(shop: str, shop_owner: str) -> None:
 
 
 def test_psycopg(shop: str, shop_owner: str) -> None:
-    page = names("psycopg")
+    page = exec_page("psycopg")
     with psycopg.connect(shop, autocommit=True) as connection:
         job_id = page["pay"](connection, 42, "19.99", TRACEPARENT)
-        with pytest.raises(psycopg.errors.RaiseException, match=REFUSED):
+        with pytest.raises(psycopg.errors.RaiseException, match=COMMIT_ERROR):
             page["pay"](connection, 13, "19.99")
         assert_paid(shop_owner, job_id)
         page["create"](connection, CREATED)
@@ -49,11 +57,11 @@ def test_psycopg(shop: str, shop_owner: str) -> None:
 
 
 async def test_asyncpg(shop: str, shop_owner: str) -> None:
-    page = names("asyncpg")
-    connection = await asyncpg.connect(url(shop, "postgresql"))
+    page = exec_page("asyncpg")
+    connection = await asyncpg.connect(driver_url(shop, "postgresql"))
     try:
         job_id = await page["pay"](connection, 42, "19.99", TRACEPARENT)
-        with pytest.raises(asyncpg.exceptions.RaiseError, match=REFUSED):
+        with pytest.raises(asyncpg.exceptions.RaiseError, match=COMMIT_ERROR):
             await page["pay"](connection, 13, "19.99")
         assert_paid(shop_owner, job_id)
         await page["create"](connection, CREATED)
@@ -63,11 +71,11 @@ async def test_asyncpg(shop: str, shop_owner: str) -> None:
 
 
 def test_sqlalchemy_core(shop: str, shop_owner: str) -> None:
-    page = names("sqlalchemy")
-    engine = create_engine(url(shop, "postgresql+psycopg"))
+    page = exec_page("sqlalchemy")
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with engine.begin() as connection:
         job_id = page["pay_core"](connection, 42, "19.99", TRACEPARENT)
-    with pytest.raises(Exception, match=REFUSED), engine.begin() as connection:
+    with pytest.raises(Exception, match=COMMIT_ERROR), engine.begin() as connection:
         page["pay_core"](connection, 13, "19.99")
     assert_paid(shop_owner, job_id)
     with engine.begin() as connection:
@@ -79,16 +87,16 @@ def test_sqlalchemy_core(shop: str, shop_owner: str) -> None:
 @pytest.fixture
 def orm() -> dict[str, Any]:
     """The names of the page for SQLAlchemy, without its event listener."""
-    page = names("sqlalchemy")
+    page = exec_page("sqlalchemy")
     page["event"].remove(Session, "after_flush", page["announce"])
     return page
 
 
 def test_sqlalchemy_orm(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
-    engine = create_engine(url(shop, "postgresql+psycopg"))
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
         job_id = orm["pay"](session, 42, "19.99", TRACEPARENT)
-    with pytest.raises(Exception, match=REFUSED), Session(engine) as session, session.begin():
+    with pytest.raises(Exception, match=COMMIT_ERROR), Session(engine) as session, session.begin():
         orm["pay"](session, 13, "19.99")
     assert_paid(shop_owner, job_id)
     with Session(engine) as session, session.begin():
@@ -99,7 +107,7 @@ def test_sqlalchemy_orm(shop: str, shop_owner: str, orm: dict[str, Any]) -> None
 
 @pytest.mark.parametrize("function", ["pay_core", "pay"])
 def test_sqlalchemy_writes_the_tenant(shop: str, shop_owner: str, orm: dict[str, Any], function: str) -> None:
-    engine = create_engine(url(shop, "postgresql+psycopg"))
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
         orm[function](session if function == "pay" else session.connection(), 42, "19.99", tenant="acme")
     engine.dispose()
@@ -107,13 +115,13 @@ def test_sqlalchemy_writes_the_tenant(shop: str, shop_owner: str, orm: dict[str,
 
 
 def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
-    engine = create_engine(url(shop, "postgresql+psycopg"))
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     orm["event"].listen(Session, "after_flush", orm["announce"])
     try:
         with Session(engine) as session, session.begin():
             session.get_one(orm["Order"], 42).status = "paid"
             session.add_all(orm["Order"](id=order, status="new") for order in reversed(CREATED))
-        with pytest.raises(Exception, match=REFUSED), Session(engine) as session, session.begin():
+        with pytest.raises(Exception, match=COMMIT_ERROR), Session(engine) as session, session.begin():
             session.get_one(orm["Order"], 13).status = "paid"
     finally:
         orm["event"].remove(Session, "after_flush", orm["announce"])
@@ -135,7 +143,7 @@ def test_triggers(shop: str, shop_owner: str) -> None:
         UPDATE orders SET status = 'paid' WHERE id = 13;
     """
     done = psql(shop, trigger + changes.replace("TRACEPARENT", TRACEPARENT))
-    assert REFUSED in done.stderr
+    assert COMMIT_ERROR in done.stderr
     assert [job[1:] for job in jobs(shop_owner) if job[0] == "search"] == [
         ("order.paid", "order-42", '{"order_id" : 42, "status" : "paid"}', TRACEPARENT),
         ("order.created", "order-1001", '{"order_id" : 1001, "status" : "new"}', None),
@@ -183,6 +191,6 @@ async def test_alembic_generates_only_the_applications_table(new_database: str, 
     engine = create_engine(new_database.replace("postgresql:", "postgresql+psycopg:"))
     with engine.connect() as connection:
         context = MigrationContext.configure(connection, opts={"include_schemas": include_schemas, **env["filters"]})
-        changes = compare_metadata(context, names("sqlalchemy")["Base"].metadata)
+        changes = compare_metadata(context, exec_page("sqlalchemy")["Base"].metadata)
     engine.dispose()
     assert [(kind, table.fullname) for kind, table in changes] == [("add_table", "orders")]

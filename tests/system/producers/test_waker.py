@@ -21,11 +21,11 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlalchemy.pool import NullPool
 
 from outbox_producer import Job, Waker
-from tests.support.manual.producers import jobs
-from tests.support.pages import ROOT, snippet
+from tests.support.doc_examples.producers import jobs
+from tests.support.markdown import ROOT, snippet
 from tests.support.ports import free_port
-from tests.support.receiver import Arrival, Connection, Receiver, receiving, status
-from tests.system.producers.drivers import names, url
+from tests.support.receiver import Arrival, Connection, Receiver, raw_receiver, status
+from tests.system.producers.drivers import driver_url, exec_page
 
 TOKEN = "the-token-that-only-wakes"
 JOB = Job("order.deleted", "{}", destination="billing")
@@ -44,7 +44,7 @@ async def relay(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
 def page(relay: Receiver) -> dict[str, Any]:
     """The names of the page."""
     del relay  # sets the variables that the page reads
-    return names("waking")
+    return exec_page("waking")
 
 
 async def sent(waker: Waker, relay: Receiver) -> list[str]:
@@ -147,7 +147,7 @@ async def test_the_token_goes_only_to_a_server_with_the_right_certificate(
         heads.append(await connection.head())
         await connection.write(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
 
-    async with receiving(answer, tls=context) as server:
+    async with raw_receiver(answer, tls=context) as server:
         waker = Waker(f"https://127.0.0.1:{server.port}", TOKEN, timeout_s=30)
         waker.wake()
         assert await asyncio.to_thread(waker.flush, 30)
@@ -223,7 +223,7 @@ async def test_psycopg_wakes(page: dict[str, Any], relay: Receiver, shop: str, s
 
 async def test_asyncpg_wakes(page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str) -> None:
     async with contextlib.AsyncExitStack() as stack:
-        connection = await asyncpg.connect(url(shop, "postgresql"))
+        connection = await asyncpg.connect(driver_url(shop, "postgresql"))
         stack.push_async_callback(connection.close)
         await page["with_asyncpg"](connection, JOB)
         assert (await sent(page["waker"], relay), len(jobs(shop_owner))) == (["/wake/north"], 1)
@@ -272,7 +272,7 @@ async def test_a_session_wakes_nothing_for_a_rollback_or_a_failed_commit(
 @pytest.mark.parametrize("is_scoped", [False, True])
 async def test_an_async_session_wakes_after_its_commit(relay: Receiver, shop: str, *, is_scoped: bool) -> None:
     waker = Waker(relay.url(""), TOKEN)
-    engine = create_async_engine(url(shop, "postgresql+asyncpg"), poolclass=NullPool)
+    engine = create_async_engine(driver_url(shop, "postgresql+asyncpg"), poolclass=NullPool)
     session = async_scoped_session(async_sessionmaker(engine), lambda: 1) if is_scoped else AsyncSession(engine)
     await session.execute(text("SELECT"))
     waker.after_commit(session)

@@ -6,11 +6,11 @@ import ssl
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.system.receivers.hostile import SHORT_CONNECT, HostileSettings
 
 
-def revoked(authority: Authority) -> tuple[ssl.SSLContext, str]:
+def revoked(authority: CertificateAuthority) -> tuple[ssl.SSLContext, str]:
     """Returns a server with a revoked certificate, and a file with its authority and the revocation list."""
     certificate = authority.ca.issue_cert("localhost")
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -32,7 +32,7 @@ def revoked(authority: Authority) -> tuple[ssl.SSLContext, str]:
     return server, str(file)
 
 
-def secure(authority: Authority, revocations: str) -> HostileSettings:
+def tls_destinations(authority: CertificateAuthority, revocations: str) -> HostileSettings:
     """Returns the settings of the destinations with TLS."""
     certificate, key = authority.client()
     trusting = {"url": "https://localhost:{port}/hook", "tls": {"ca_file": authority.file}}

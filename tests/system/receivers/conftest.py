@@ -12,36 +12,36 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.guard import network_guard
 from tests.support.installation import Installation
-from tests.support.ports import one_port, port_of
+from tests.support.ports import listen_on_same_port, port_of
 from tests.support.postgres import Postgres
-from tests.support.receiver import Receiver, receiving
+from tests.support.receiver import Receiver, raw_receiver
 from tests.system.receivers import certificates
 from tests.system.receivers.hostile import (
+    BASE_SETTINGS,
     NEW_SECRET,
     SHORT_CONNECT,
     SHORT_DEADLINE,
-    USUAL,
-    Hostile,
+    HostileDestination,
     HostileSettings,
     Receivers,
 )
-from tests.system.receivers.hosts import NAMES, filtering, has_ipv6, named
+from tests.system.receivers.hosts import DNS_RECORDS, dns_destinations, drop_connections, has_ipv6
 
 PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 101)}
 IMPATIENT: HostileSettings = {f"impatient-{number}": SHORT_DEADLINE for number in range(1, 11)}
 
 
 @pytest.fixture(scope="session")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+def authority(tmp_path_factory: pytest.TempPathFactory) -> CertificateAuthority:
     """The certificate authority that the relay trusts."""
-    return Authority(tmp_path_factory.mktemp("authority"))
+    return CertificateAuthority(tmp_path_factory.mktemp("authority"))
 
 
 @pytest.fixture(scope="session")
-def revoked(authority: Authority) -> tuple[ssl.SSLContext, str]:
+def revoked(authority: CertificateAuthority) -> tuple[ssl.SSLContext, str]:
     """A server with a revoked certificate, and a file with its authority and the revocation list."""
     return certificates.revoked(authority)
 
@@ -51,10 +51,10 @@ def listeners() -> Iterator[dict[str, list[socket.socket]]]:
     """Listening sockets for the destinations that are not just on 127.0.0.1."""
     six = ["::1"] if has_ipv6() else []
     built = {
-        "moving": one_port("127.0.0.1", "127.0.0.2"),
-        "dual": one_port("127.0.0.1", *six),
-        "literal": one_port(*(six or ["127.0.0.1"])),
-        "filtered": one_port("127.0.0.1"),
+        "moving": listen_on_same_port("127.0.0.1", "127.0.0.2"),
+        "dual": listen_on_same_port("127.0.0.1", *six),
+        "literal": listen_on_same_port(*(six or ["127.0.0.1"])),
+        "filtered": listen_on_same_port("127.0.0.1"),
     }
     yield built
     for listener in chain.from_iterable(built.values()):
@@ -63,11 +63,11 @@ def listeners() -> Iterator[dict[str, list[socket.socket]]]:
 
 @pytest.fixture(scope="session")
 def destinations(
-    authority: Authority, revoked: tuple[ssl.SSLContext, str], listeners: dict[str, list[socket.socket]]
+    authority: CertificateAuthority, revoked: tuple[ssl.SSLContext, str], listeners: dict[str, list[socket.socket]]
 ) -> Iterator[HostileSettings]:
     """The settings of every hostile destination."""
     ports = {name: port_of(sockets[0]) for name, sockets in listeners.items()}
-    with filtering(listeners["filtered"][0]):
+    with drop_connections(listeners["filtered"][0]):
         yield {
             **PLAIN,
             **IMPATIENT,
@@ -76,8 +76,8 @@ def destinations(
             "later": {"retry": {"base_s": 1.5, "cap_s": 1.5}},
             "filtered": {"url": f"http://127.0.0.1:{ports['filtered']}/"},
             "filtered-impatient": {"url": f"http://127.0.0.1:{ports['filtered']}/", **SHORT_CONNECT},
-            **named(ports),
-            **certificates.secure(authority, revoked[1]),
+            **dns_destinations(ports),
+            **certificates.tls_destinations(authority, revoked[1]),
         }
 
 
@@ -91,16 +91,16 @@ async def shared(
 ) -> AsyncIterator[Receivers]:
     """The relay process with the good destination and the hostile ones."""
     dsn, folder = postgres.create_database("receivers", template=template), tmp_path_factory.mktemp("receivers")
-    built = {name: Hostile(name) for name in destinations}
+    built = {name: HostileDestination(name) for name in destinations}
     async with contextlib.AsyncExitStack() as stack:
         good = await stack.enter_async_context(Receiver())
         for destination in built.values():
-            destination.receiver = await stack.enter_async_context(receiving(destination.serve, buffer_bytes=4096))
+            destination.receiver = await stack.enter_async_context(raw_receiver(destination.serve, buffer_bytes=4096))
         installation = Installation(sandbox, folder, dsn)
         installation.environment["NEW_SECRET"] = NEW_SECRET
         _answer_names(installation.environment, folder)
         settings = {name: _settings(own, built[name].receiver.port) for name, own in destinations.items()}
-        installation.configure({"good": {"url": good.url(), **USUAL}, **settings})
+        installation.configure({"good": {"url": good.url(), **BASE_SETTINGS}, **settings})
         stack.push_async_callback(installation.close)
         replica = await installation.start()
         connection = await stack.enter_async_context(await psycopg.AsyncConnection.connect(dsn, autocommit=True))
@@ -110,14 +110,14 @@ async def shared(
 
 
 def _answer_names(environment: dict[str, str], folder: Path) -> None:
-    (folder / "names.json").write_text(json.dumps(NAMES))
-    environment[network_guard.SETTINGS] = str(folder)
+    (folder / "names.json").write_text(json.dumps(DNS_RECORDS))
+    environment[network_guard.SETTINGS_VARIABLE] = str(folder)
 
 
 def _settings(own: Mapping[str, object], port: int) -> dict[str, object]:
     """Returns a destination's settings; `{port}` in its URL stands for the port it listens on."""
     url = str(own.get("url", "http://127.0.0.1:{port}/hook")).replace("{port}", str(port))
-    return {**USUAL, "on_dead": "skip", **own, "url": url}
+    return {**BASE_SETTINGS, "on_dead": "skip", **own, "url": url}
 
 
 @pytest.fixture(name="receivers")

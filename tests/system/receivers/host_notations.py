@@ -2,14 +2,14 @@
 
 # Notations of the loopback address, or of one that embeds it. The operating system's own connect understands the
 # first ones, so each of them could be used to reach it.
-WAYS_IN = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1", "127.1",
+LOOPBACK_V4 = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1", "127.1",
            "127.0.1", "127.255.255.254"]  # fmt: skip
-WAYS_IN_6 = ["::1", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1", "::ffff:7f00:1"]
+LOOPBACK_V6 = ["::1", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1", "::ffff:7f00:1"]
 UNSPECIFIED = ["0", "0.0.0.0", "0x0", "00", "0.0", "000.000.000.000"]
 UNSPECIFIED_6 = ["::", "::ffff:0.0.0.0", "::ffff:0:0"]
 LOOPBACK = [
-    *WAYS_IN,
-    *(f"[{address}]" for address in WAYS_IN_6),
+    *LOOPBACK_V4,
+    *(f"[{address}]" for address in LOOPBACK_V6),
     "127.0.0.1.",
     "localhost.",
     "2130706433.",
@@ -32,7 +32,7 @@ LOOPBACK = [
     "127.0.0.1%00.example",
     "loc\u00adalhost",
 ]
-NEVER = [
+ALWAYS_BLOCKED = [
     *UNSPECIFIED,
     *(f"[{address}]" for address in UNSPECIFIED_6),
     "169.254.169.254",

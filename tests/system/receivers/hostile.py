@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TypedDict, Unpack
 
 from tests.support.installation import Replica
+from tests.support.queries import Connection as Database
+from tests.support.queries import rows, until, value
 from tests.support.receiver import Connection, Handler, Receiver
-from tests.support.table import Connection as Database
-from tests.support.table import rows, until, value
 
 GROWTH_KIB = 30 * 1024  # most memory that all receivers together may add to the relay's peak
 GOOD_JOBS = 3  # jobs for the good destination with each job for a hostile one
 BUGS = ("attempt_crashed", "loop_crashed", "lane_healed", "outcomes_not_written")
-USUAL: dict[str, object] = {
+BASE_SETTINGS: dict[str, object] = {
     "deadline_s": 60,
     "connect_timeout_s": 50,
     "retry": {"base_s": 0.02, "factor": 1, "cap_s": 0.05},
@@ -49,7 +49,7 @@ class Result:
     failed: list[Attempt]
 
 
-class Hostile:
+class HostileDestination:
     """One hostile destination; `handler` runs for each connection."""
 
     def __init__(self, name: str) -> None:
@@ -71,21 +71,21 @@ class Hostile:
 class Receivers:
     """The relay process and its destinations."""
 
-    def __init__(self, replica: Replica, database: Database, destinations: Mapping[str, Hostile]) -> None:
+    def __init__(self, replica: Replica, database: Database, destinations: Mapping[str, HostileDestination]) -> None:
         self.replica = replica
         self.database = database
         self._destinations = dict(destinations)
         self._started_kib = 0
         self._seen = 0  # events of the replica that were checked after earlier tests
 
-    def destination(self, name: str | None = None, *, kind: str = "plain") -> Hostile:
+    def destination(self, name: str | None = None, *, kind: str = "plain") -> HostileDestination:
         """Returns the destination with this name, or one of this kind that no test has used."""
         if name is not None:
             return self._destinations[name]
         return self._destinations.pop(next(each for each in self._destinations if each.startswith(f"{kind}-")))
 
     async def job(
-        self, destination: Hostile, *, max_attempts: int = 1, count: int = 1, **row: Unpack[Row]
+        self, destination: HostileDestination, *, max_attempts: int = 1, count: int = 1, **row: Unpack[Row]
     ) -> list[int]:
         """Inserts `count` jobs for a destination and GOOD_JOBS for the good one; returns the ids of the former."""
         payload = row.get("payload", None if "body" in row else "{}")
@@ -128,7 +128,7 @@ class Receivers:
         return str(await value(self.database, query, job))
 
     async def deliver(
-        self, destination: Hostile, handler: Handler | None, *, max_attempts: int = 1, **row: Unpack[Row]
+        self, destination: HostileDestination, handler: Handler | None, *, max_attempts: int = 1, **row: Unpack[Row]
     ) -> Result:
         """Sends one job to a destination with this handler, and returns the result."""
         destination.handler = handler
@@ -136,7 +136,7 @@ class Receivers:
         return await self.result(job)
 
     async def delays_nobody(
-        self, destination: Hostile, handler: Handler | None, *, count: int = 1, **row: Unpack[Row]
+        self, destination: HostileDestination, handler: Handler | None, *, count: int = 1, **row: Unpack[Row]
     ) -> bool:
         """Whether a later good job is delivered before any attempt of this destination ends. Hangs up afterwards."""
         destination.handler = handler

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from tests.system.receivers.hostile import HostileSettings
 
 # The addresses that each name resolves to, in turn; the network guard answers with them.
-NAMES: dict[str, list[list[str]]] = {
+DNS_RECORDS: dict[str, list[list[str]]] = {
     "healing.test": [[], [], ["127.0.0.1"]],
     "dual.test": [["::1", "127.0.0.1"]],
     "private.test": [["10.255.255.1", "127.0.0.1", "192.168.0.1"]],
@@ -26,7 +26,7 @@ def has_ipv6() -> bool:
 
 
 @contextlib.contextmanager
-def filtering(listener: socket.socket) -> Iterator[None]:
+def drop_connections(listener: socket.socket) -> Iterator[None]:
     """Fill the socket's queue, so that it ignores connections like a firewall that drops packets."""
     listener.listen(0)
     with socket.socket(listener.family) as only_guest:
@@ -35,14 +35,14 @@ def filtering(listener: socket.socket) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def closed() -> Iterator[int]:
+def closed_port() -> Iterator[int]:
     """A port that refuses connections: it is bound, so that no other process uses it, but not listening."""
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         yield bound.getsockname()[1]
 
 
-def named(ports: Mapping[str, int]) -> HostileSettings:
+def dns_destinations(ports: Mapping[str, int]) -> HostileSettings:
     """Returns a destination for each kind of name; `ports` are those of the shared listeners."""
     return {
         "dual": _at("dual.test", ports["dual"]),

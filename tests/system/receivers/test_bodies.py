@@ -4,8 +4,8 @@ import gzip
 
 import pytest
 
-from tests.support.receiver import Connection, answering
-from tests.support.table import rows, until, value
+from tests.support.queries import rows, until, value
+from tests.support.receiver import Connection, respond_with
 from tests.system.receivers.hostile import Receivers
 
 pytestmark = pytest.mark.linux
@@ -34,7 +34,7 @@ async def test_a_response_body_of_a_gigabyte_is_not_read(receivers: Receivers) -
 async def test_only_the_first_4_kib_of_a_gzip_bomb_are_kept(receivers: Receivers) -> None:
     bomb = gzip.compress(bytes(2**26))
     head = b"HTTP/1.1 500 X\r\nContent-Encoding: gzip\r\nContent-Length: %d\r\n\r\n" % len(bomb)
-    result = await receivers.deliver(receivers.destination(), answering(head + bomb))
+    result = await receivers.deliver(receivers.destination(), respond_with(head + bomb))
     assert result.failed == [("status", 500)]
     kept = "SELECT octet_length(response) FROM outbox.attempt WHERE job_id = %s"
     assert await value(receivers.database, kept, result.job) == 4096
@@ -42,7 +42,7 @@ async def test_only_the_first_4_kib_of_a_gzip_bomb_are_kept(receivers: Receivers
 
 async def test_a_410_with_a_malformed_body_pauses_the_destination(receivers: Receivers) -> None:
     destination = receivers.destination()
-    destination.handler = answering(b"HTTP/1.1 410 X\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
+    destination.handler = respond_with(b"HTTP/1.1 410 X\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
     [job] = await receivers.job(destination)
     paused = "SELECT EXISTS (SELECT FROM outbox.destination WHERE name = %s AND paused_at IS NOT NULL)"
     await until(receivers.database, paused, destination.name)
@@ -65,13 +65,13 @@ async def test_endless_interim_responses_are_a_protocol_fault(receivers: Receive
 @pytest.mark.parametrize("status", [200, 500])
 async def test_invalid_utf_8_in_a_header_does_not_change_the_outcome(receivers: Receivers, status: int) -> None:
     answer = b"HTTP/1.1 %d \xff\r\nX: \xff\xfe\xc3\r\nRetry-After: \xb2\r\n%s" % (status, NO_BODY)
-    result = await receivers.deliver(receivers.destination(), answering(answer))
+    result = await receivers.deliver(receivers.destination(), respond_with(answer))
     assert result.failed == ([] if status == 200 else [("status", 500)])
 
 
 async def test_a_null_byte_in_the_response_is_kept(receivers: Receivers) -> None:
     result = await receivers.deliver(
-        receivers.destination(), answering(b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\na\0\xff")
+        receivers.destination(), respond_with(b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\na\0\xff")
     )
     kept = "SELECT response FROM outbox.attempt WHERE job_id = %s"
     assert await value(receivers.database, kept, result.job) == b"a\0\xff"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.receiver import OK, Connection, keep_answering
+from tests.support.receiver import OK, Connection, keep_responding
 from tests.system.receivers.hostile import Receivers, never
 
 pytestmark = pytest.mark.linux
@@ -44,7 +44,7 @@ async def test_max_in_flight_limits_the_connections(receivers: Receivers) -> Non
         opened.add(connection.number)
         most = max(most, len(opened))
         try:
-            await keep_answering(connection)
+            await keep_responding(connection)
         finally:
             opened.discard(connection.number)
 

@@ -8,9 +8,9 @@ import socket
 import pytest
 
 from tests.support.ports import port_of
-from tests.support.receiver import OK, Connection, answering, serving
+from tests.support.receiver import OK, Connection, respond_with, serve_sockets
 from tests.system.receivers.hostile import Receivers
-from tests.system.receivers.hosts import filtering, has_ipv6
+from tests.system.receivers.hosts import drop_connections, has_ipv6
 
 pytestmark = pytest.mark.linux
 
@@ -18,7 +18,7 @@ needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1"
 
 
 async def test_a_job_is_delivered_once_its_name_resolves_again(receivers: Receivers) -> None:
-    result = await receivers.deliver(receivers.destination("healing"), answering(OK), max_attempts=5)
+    result = await receivers.deliver(receivers.destination("healing"), respond_with(OK), max_attempts=5)
     assert (result.status, result.failed) == ("done", [("dns", None)] * 2)
 
 
@@ -27,35 +27,35 @@ async def test_an_unresponsive_ipv6_address_costs_no_attempt(
     receivers: Receivers, listeners: dict[str, list[socket.socket]]
 ) -> None:
     live, dead = listeners["dual"]
-    with filtering(dead):
-        async with serving(answering(OK), live):
+    with drop_connections(dead):
+        async with serve_sockets(respond_with(OK), live):
             result = await receivers.deliver(receivers.destination("dual"), None)
     assert (result.status, result.attempts, result.failed) == ("done", 1, [])
 
 
 async def test_the_public_policy_refuses_a_name_with_private_addresses(receivers: Receivers) -> None:
     destination = receivers.destination("private")
-    result = await receivers.deliver(destination, answering(OK))
+    result = await receivers.deliver(destination, respond_with(OK))
     assert result.failed == [("egress", None)]
     assert destination.connections == []
 
 
 async def test_a_name_of_the_metadata_address_is_refused(receivers: Receivers) -> None:
-    result = await receivers.deliver(receivers.destination("metadata"), answering(OK))
+    result = await receivers.deliver(receivers.destination("metadata"), respond_with(OK))
     assert result.failed == [("egress", None)]
     assert "169.254.169.254" in await receivers.detail(result.job)
 
 
 async def test_only_an_allowed_address_of_a_name_is_used(receivers: Receivers) -> None:
     destination = receivers.destination("mixed")
-    result = await receivers.deliver(destination, answering(OK))
+    result = await receivers.deliver(destination, respond_with(OK))
     assert (result.status, result.failed, len(destination.connections)) == ("done", [], 1)
 
 
 async def test_a_name_may_resolve_differently_each_time(
     receivers: Receivers, listeners: dict[str, list[socket.socket]]
 ) -> None:
-    async with serving(answering(OK), *listeners["moving"]):
+    async with serve_sockets(respond_with(OK), *listeners["moving"]):
         for _ in range(3):
             result = await receivers.deliver(receivers.destination("moving"), None)
             assert (result.status, result.failed) == ("done", [])
@@ -71,7 +71,7 @@ async def test_an_ipv6_address_has_brackets_in_the_host_header(
         heads.append((await connection.request())[0])
         await connection.write(OK)
 
-    async with serving(handler, *listeners["literal"]):
+    async with serve_sockets(handler, *listeners["literal"]):
         result = await receivers.deliver(receivers.destination("literal"), None)
     assert (result.status, result.failed) == ("done", [])
     assert b"\r\nHost: [::1]:%d\r\n" % port_of(listeners["literal"][0]) in heads[0]

@@ -14,19 +14,19 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
-from tests.support.ports import one_port, port_of
-from tests.support.receiver import HEADERS, Connection, keep_answering, serving
+from tests.support.ports import listen_on_same_port, port_of
+from tests.support.receiver import HEADERS, Connection, keep_responding, serve_sockets
 from tests.support.waiting import eventually
-from tests.system.receivers.hosts import has_ipv6
-from tests.system.receivers.notations import (
+from tests.system.receivers.host_notations import (
+    ALWAYS_BLOCKED,
     LOOPBACK,
-    NEVER,
+    LOOPBACK_V4,
+    LOOPBACK_V6,
     NOT_AN_ADDRESS,
     UNSPECIFIED,
     UNSPECIFIED_6,
-    WAYS_IN,
-    WAYS_IN_6,
 )
+from tests.system.receivers.hosts import has_ipv6
 
 pytestmark = pytest.mark.linux
 
@@ -40,7 +40,7 @@ class Listening:
 
     async def serve(self, connection: Connection) -> None:
         self.accepted.append(connection.writer.get_extra_info("sockname")[0])
-        await keep_answering(connection)
+        await keep_responding(connection)
 
     def destination(self, host: str, egress: str | tuple[str, ...]) -> Destination:
         url = f"http://{host}:{self.port}/"
@@ -50,9 +50,9 @@ class Listening:
 @pytest.fixture(scope="module")
 async def shared() -> AsyncIterator[Listening]:
     """Listeners on 127.0.0.1, 127.0.0.2 and ::1, one port."""
-    sockets = one_port("127.0.0.1", "127.0.0.2", *(["::1"] if has_ipv6() else []))
+    sockets = listen_on_same_port("127.0.0.1", "127.0.0.2", *(["::1"] if has_ipv6() else []))
     built = Listening(port_of(sockets[0]))
-    async with serving(built.serve, *sockets):
+    async with serve_sockets(built.serve, *sockets):
         yield built
     for each in sockets:
         each.close()
@@ -80,7 +80,7 @@ async def refused(sender: Sender, listening: Listening, host: str, egress: str |
     return result
 
 
-@pytest.mark.parametrize("host", [*WAYS_IN[:-1], *UNSPECIFIED, *WAYS_IN_6, *UNSPECIFIED_6[1:]])
+@pytest.mark.parametrize("host", [*LOOPBACK_V4[:-1], *UNSPECIFIED, *LOOPBACK_V6, *UNSPECIFIED_6[1:]])
 async def test_the_operating_system_would_connect(listening: Listening, host: str) -> None:
     """Otherwise the other tests could pass only because no program understands a notation."""
     if ":" in host and not has_ipv6():
@@ -99,7 +99,7 @@ async def test_loopback_is_refused_in_every_notation(
 
 
 @pytest.mark.parametrize("egress", ["any", "public", ("0.0.0.0/0", "::/0")], ids=str)
-@pytest.mark.parametrize("host", NEVER)
+@pytest.mark.parametrize("host", ALWAYS_BLOCKED)
 async def test_no_policy_allows_addresses_that_cannot_be_webhooks(
     sender: Sender, listening: Listening, host: str, egress: str | tuple[str, ...]
 ) -> None:

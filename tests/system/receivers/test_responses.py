@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.support.receiver import Connection, Handler, answering
+from tests.support.receiver import Connection, Handler, respond_with
 from tests.system.receivers.hostile import Receivers, never
 
 pytestmark = pytest.mark.linux
@@ -15,7 +15,7 @@ NO_BODY = b"Content-Length: 0\r\n\r\n"
 @pytest.mark.parametrize("status", [200, 202, 204])
 async def test_any_2xx_status_delivers_the_job(receivers: Receivers, status: int) -> None:
     result = await receivers.deliver(
-        receivers.destination(), answering(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
+        receivers.destination(), respond_with(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
     )
     assert (result.status, result.attempts, result.failed) == ("done", 1, [])
 
@@ -23,7 +23,7 @@ async def test_any_2xx_status_delivers_the_job(receivers: Receivers, status: int
 @pytest.mark.parametrize("status", [304, 404, 408, 425, 500, 599])
 async def test_any_other_status_is_a_failed_attempt(receivers: Receivers, status: int) -> None:
     result = await receivers.deliver(
-        receivers.destination(), answering(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
+        receivers.destination(), respond_with(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
     )
     assert (result.status, result.attempts, result.failed) == ("dead", 1, [("status", status)])
 
@@ -32,7 +32,7 @@ async def test_any_other_status_is_a_failed_attempt(receivers: Receivers, status
 async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Receivers, status: int) -> None:
     destination, other = receivers.destination(), receivers.destination()
     elsewhere = b"Location: http://localhost:%d/stolen?token=1\r\n" % other.receiver.port
-    result = await receivers.deliver(destination, answering(b"HTTP/1.1 %d X\r\n%s%s" % (status, elsewhere, NO_BODY)))
+    result = await receivers.deliver(destination, respond_with(b"HTTP/1.1 %d X\r\n%s%s" % (status, elsewhere, NO_BODY)))
     assert result.failed == [("status", status)]
     assert (await receivers.detail(result.job)).endswith(", redirect to host localhost not followed")
     assert other.connections == []
@@ -40,7 +40,7 @@ async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Re
 
 async def test_a_redirect_on_the_same_host_is_recorded_with_what_differs(receivers: Receivers) -> None:
     response = b"HTTP/1.1 308 X\r\nLocation: /moved\r\n%s" % NO_BODY
-    result = await receivers.deliver(receivers.destination(), answering(response))
+    result = await receivers.deliver(receivers.destination(), respond_with(response))
     assert "redirect not followed: the new URL has another path" in await receivers.detail(result.job)
 
 

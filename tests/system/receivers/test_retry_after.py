@@ -6,8 +6,8 @@ from email.utils import format_datetime
 
 import pytest
 
-from tests.support.receiver import OK, Connection, Handler, answering
-from tests.support.table import rows, until, value
+from tests.support.queries import rows, until, value
+from tests.support.receiver import OK, Connection, Handler, respond_with
 from tests.system.receivers.hostile import Receivers
 
 pytestmark = pytest.mark.linux
@@ -51,7 +51,7 @@ async def test_a_retry_after_of_up_to_a_day_holds_back_all_jobs(
     receivers: Receivers, status: int, hint: Callable[[], str], at_least_s: float, at_most_s: float
 ) -> None:
     destination = receivers.destination()
-    destination.handler = answering(b"HTTP/1.1 %d X\r\nRetry-After: %s\r\n%s" % (status, hint().encode(), NO_BODY))
+    destination.handler = respond_with(b"HTTP/1.1 %d X\r\nRetry-After: %s\r\n%s" % (status, hint().encode(), NO_BODY))
     [first] = await receivers.job(destination, max_attempts=2)
     await until(receivers.database, "SELECT count(*) = 1 FROM outbox.attempt WHERE job_id = %s", first)
     [other] = await receivers.job(destination, max_attempts=2)
@@ -78,7 +78,9 @@ async def test_an_invalid_or_past_retry_after_is_ignored(receivers: Receivers, h
 
 async def test_a_retry_after_with_a_malformed_body_is_obeyed(receivers: Receivers) -> None:
     destination = receivers.destination()
-    destination.handler = answering(b"HTTP/1.1 429 X\r\nRetry-After: 3600\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
+    destination.handler = respond_with(
+        b"HTTP/1.1 429 X\r\nRetry-After: 3600\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"
+    )
     [job] = await receivers.job(destination, max_attempts=2)
     await until(receivers.database, "SELECT run_at > now() + interval '59 min' FROM outbox.job WHERE id = %s", job)
     assert await receivers.failed(job) == [("status", 429)]
@@ -86,18 +88,18 @@ async def test_a_retry_after_with_a_malformed_body_is_obeyed(receivers: Receiver
 
 async def test_an_invalid_retry_after_is_in_the_detail(receivers: Receivers) -> None:
     result = await receivers.deliver(
-        receivers.destination(), answering(b"HTTP/1.1 429 X\r\nRetry-After: soon\r\n" + NO_BODY)
+        receivers.destination(), respond_with(b"HTTP/1.1 429 X\r\nRetry-After: soon\r\n" + NO_BODY)
     )
     assert (await receivers.detail(result.job)).endswith("Retry-After is neither seconds nor a date: 'soon'")
 
 
 async def test_all_jobs_are_delivered_after_the_breaker_was_open(receivers: Receivers) -> None:
     destination = receivers.destination()
-    destination.handler = answering(b"HTTP/1.1 503 X\r\n" + NO_BODY)
+    destination.handler = respond_with(b"HTTP/1.1 503 X\r\n" + NO_BODY)
     failing = await receivers.job(destination, max_attempts=1000, count=20)
     opened = "SELECT count(*) >= 10 FROM outbox.attempt WHERE job_id = ANY (%s)"
     await until(receivers.database, opened, failing)
-    destination.handler = answering(OK)
+    destination.handler = respond_with(OK)
     waiting = await receivers.job(destination, max_attempts=1, count=20)
     for job in [*failing, *waiting]:
         assert (await receivers.result(job)).status == "done"

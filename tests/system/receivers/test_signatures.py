@@ -11,7 +11,7 @@ from tests.support.installation import SECRET
 from tests.support.payloads import JSON
 from tests.support.receiver import OK, Connection, Handler
 from tests.system.receivers.hostile import NEW_SECRET, Receivers
-from tests.system.receivers.verifiers import Delivery, Verified, javascript, python
+from tests.system.receivers.verifiers import Delivery, Verifier, javascript, python
 
 pytestmark = pytest.mark.linux
 
@@ -51,7 +51,7 @@ def known(delivery: Delivery, secret: str = SECRET, *, now_s: float | None = Non
 
 
 @LIBRARIES
-def test_the_published_example_is_reproduced_and_verifies(verified: Verified) -> None:
+def test_the_published_example_is_reproduced_and_verifies(verified: Verifier) -> None:
     ours = signature([secret_bytes(SECRET_OF_THE_LIBRARIES)], ID, TIMESTAMP_S, BODY)
     assert ours == SIGNATURE
     headers = {"webhook-id": ID, "webhook-timestamp": str(TIMESTAMP_S), "webhook-signature": ours}
@@ -66,7 +66,7 @@ def test_the_specifications_example_has_the_same_signed_content() -> None:
 
 
 @LIBRARIES
-async def test_each_payload_verifies_and_a_changed_one_does_not(receivers: Receivers, verified: Verified) -> None:
+async def test_each_payload_verifies_and_a_changed_one_does_not(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     destination = receivers.destination()
     payloads = {**JSON, "spaces only inside a text": '"  "'}
@@ -79,7 +79,7 @@ async def test_each_payload_verifies_and_a_changed_one_does_not(receivers: Recei
 
 
 @LIBRARIES
-async def test_text_bodies_verify(receivers: Receivers, verified: Verified) -> None:
+async def test_text_bodies_verify(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     destination = receivers.destination()
     for body in (b"", b"\0", "Grüße, 🦄\r\n".encode(), b"\xef\xbb\xbf{}"):
@@ -90,7 +90,7 @@ async def test_text_bodies_verify(receivers: Receivers, verified: Verified) -> N
 
 
 @LIBRARIES
-async def test_both_secrets_verify_during_a_rotation(receivers: Receivers, verified: Verified) -> None:
+async def test_both_secrets_verify_during_a_rotation(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     assert (await receivers.deliver(receivers.destination("rotating"), recording(arrived, OK))).status == "done"
     [delivery] = arrived
@@ -100,7 +100,7 @@ async def test_both_secrets_verify_during_a_rotation(receivers: Receivers, verif
 
 
 @LIBRARIES
-async def test_each_attempt_is_signed_with_its_own_time(receivers: Receivers, verified: Verified) -> None:
+async def test_each_attempt_is_signed_with_its_own_time(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     handler = recording(arrived, b"HTTP/1.1 500 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n", OK)
     assert (await receivers.deliver(receivers.destination("later"), handler, max_attempts=2)).status == "done"

@@ -4,9 +4,9 @@ import ssl
 
 import pytest
 
-from tests.support.authority import Authority
-from tests.support.receiver import Connection, Handler, keep_answering
-from tests.system.receivers.hostile import Hostile, Receivers
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.receiver import Connection, Handler, keep_responding
+from tests.system.receivers.hostile import HostileDestination, Receivers
 
 pytestmark = pytest.mark.linux
 
@@ -16,26 +16,28 @@ def speaking(server: ssl.SSLContext) -> Handler:
 
     async def handler(connection: Connection) -> None:
         await connection.writer.start_tls(server)
-        await keep_answering(connection)
+        await keep_responding(connection)
 
     return handler
 
 
-async def refused(receivers: Receivers, destination: Hostile, server: ssl.SSLContext) -> str:
+async def refused(receivers: Receivers, destination: HostileDestination, server: ssl.SSLContext) -> str:
     """Checks that both attempts of a job fail with a TLS fault; returns the detail of the last one."""
     result = await receivers.deliver(destination, speaking(server), max_attempts=2)
     assert (result.status, result.failed) == ("dead", [("tls", None)] * 2)
     return await receivers.detail(result.job)
 
 
-async def test_the_reason_for_an_untrusted_certificate_is_stored(receivers: Receivers, authority: Authority) -> None:
+async def test_the_reason_for_an_untrusted_certificate_is_stored(
+    receivers: Receivers, authority: CertificateAuthority
+) -> None:
     detail = await refused(receivers, receivers.destination("wrong-host"), authority.server("other.example"))
     assert "Hostname mismatch" in detail
 
 
 @pytest.mark.parametrize("name", ["anonymous", "client"])
 async def test_a_configured_client_certificate_is_presented(
-    receivers: Receivers, authority: Authority, name: str
+    receivers: Receivers, authority: CertificateAuthority, name: str
 ) -> None:
     server = authority.server("localhost")
     server.maximum_version = (

@@ -6,9 +6,9 @@ import random
 import pytest
 import yaml
 
+from tests.support.markdown import snippet
 from tests.support.nginx import nginx
-from tests.support.pages import snippet
-from tests.support.table import rows, until
+from tests.support.queries import rows, until
 
 pytestmark = pytest.mark.needs("nginx")
 

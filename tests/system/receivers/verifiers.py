@@ -25,7 +25,7 @@ class Delivery:
     now_s: float = field(default_factory=time.time)
 
 
-Verified = Callable[[list[Delivery]], list[bool]]
+Verifier = Callable[[list[Delivery]], list[bool]]
 
 
 def python(deliveries: list[Delivery]) -> list[bool]:

@@ -2,4 +2,4 @@
 
 DEADLINE_S = 3
 #: The group `replica`, with the shortest lease that this deadline allows.
-SHORT = {"lease_s": 8.5, "drain_s": 8.5, "termination_grace_s": 20, "poll_s": 0.5}
+SHORT_LEASE = {"lease_s": 8.5, "drain_s": 8.5, "termination_grace_s": 20, "poll_s": 0.5}

@@ -1,6 +1,6 @@
 """Other values for the settings that an administrator may give a role or a database. pg_settings has their list."""
 
-from tests.support.table import Connection, rows
+from tests.support.queries import Connection, rows
 
 #: How long the timeouts below are. A statement that comes before the relay's own settings must still fit in.
 TIMEOUT_S = 1
@@ -91,7 +91,7 @@ VALUES = {
 ROUNDS = range(max(map(len, VALUES.values())))
 
 
-async def changed(connection: Connection, number: int) -> dict[str, str]:
+async def settings_for_round(connection: Connection, number: int) -> dict[str, str]:
     """Returns the settings of a round. Raises KeyError for a setting of this server on which nobody has decided."""
     settings = {}
     for name, category, is_boolean, setting in await rows(connection, _LISTED):

@@ -5,12 +5,12 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.databases import insert, run
 from tests.support.endpoints import tenants
 from tests.support.endpoints.installation import enable
+from tests.support.queries import until
 from tests.support.receiver import Receiver, status
-from tests.support.table import until
 
 # Each refused row uses an id up, so with only a few the tries of a replica would soon pass them.
 TURN_BACK = """
@@ -33,7 +33,7 @@ async def behind(installation, receiver: Receiver, database):
 
 
 async def test_the_jobs_of_such_a_database_are_sent(behind, receiver: Receiver):
-    behind.configure(shop(receiver), databases=named({"acme": behind.dsn}))
+    behind.configure(shop(receiver), databases=named_databases({"acme": behind.dsn}))
     await insert(behind.dsn)
     await behind.start()
     await receiver.wait_for(1)
@@ -57,7 +57,7 @@ async def test_a_command_is_refused_with_the_remedy(behind, receiver: Receiver, 
 
 async def test_a_replica_that_cannot_sync_names_the_remedy_and_sends(behind, receiver: Receiver):
     both = {**shop(receiver), "search": {"url": receiver.url(), "topics": ["*"]}}
-    behind.configure(both, databases=named({"acme": behind.dsn}), registry={"generation": 1})
+    behind.configure(both, databases=named_databases({"acme": behind.dsn}), registry={"generation": 1})
     replica = await behind.start()
     assert "relay advance-ids" in (await replica.event("database_not_synced"))["why"]
     await insert(behind.dsn)

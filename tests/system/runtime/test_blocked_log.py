@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from relay.telemetry.log_stream import MAX_BUFFER_BYTES
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 PROGRAM = """
 import os
@@ -46,14 +46,14 @@ def test_lines_beyond_the_buffer_are_dropped_whole_and_counted(size: int, blocki
 
 def test_a_process_ends_although_its_log_is_never_read() -> None:
     with logging(200, 1_000) as (process, dropped):
-        assert (process.wait(PATIENCE_S), dropped) == (0, 0)
+        assert (process.wait(WAIT_TIMEOUT_S), dropped) == (0, 0)
 
 
 def test_a_terminal_that_is_never_read_holds_up_nothing() -> None:
     argv = [sys.executable, "-c", PROGRAM.format(lines=200, size=3_000, blocking=True)]
     reader, terminal = os.openpty()
     try:
-        subprocess.run(argv, stdout=subprocess.DEVNULL, stderr=terminal, timeout=PATIENCE_S, check=True)
+        subprocess.run(argv, stdout=subprocess.DEVNULL, stderr=terminal, timeout=WAIT_TIMEOUT_S, check=True)
         assert b'"event"' in os.read(reader, 1_000)
     finally:
         os.close(reader)

@@ -8,8 +8,8 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from tests.support.installation import SECRET
-from tests.support.pages import snippet
-from tests.support.table import rows, until, value
+from tests.support.markdown import snippet
+from tests.support.queries import rows, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES (%s, 'chat', %s, %s)"
 DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
@@ -28,7 +28,7 @@ async def test_each_attempt_has_the_same_signed_body_and_no_row_changes_or_gets_
     installation.configure({"chat": {"url": receiver.url(), "key_suffix": "x", "requests": requests}})
     await installation.command("sync")
     replica = await installation.start()
-    await mode.rest()
+    await mode.wait_until_asleep()
     await connection.cursor().executemany(INSERT, [(topic, "a", '{"total": 19.90}') for topic in ("paid", "gone")])
     await until(connection, DONE)
 

@@ -9,9 +9,9 @@ import pytest
 
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows, until, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
@@ -40,7 +40,7 @@ async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_nee
     )
     try:
         assert process.stderr is not None
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
             while (started := json.loads(await process.stderr.readline()))["event"] != "replica_started":
                 pass
         assert started["connection_budget"] == 640

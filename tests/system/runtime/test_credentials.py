@@ -13,11 +13,11 @@ from relay.database.connection.login import Login
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError
 from tests.support.clock import stopped_clock
+from tests.support.environment import POOLER
 from tests.support.installation import Installation
+from tests.support.password_rotation import PasswordRotation, rotating_password
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.rotation import Rotation, rotating
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection, until
 from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', 'order-1', '{}')"
@@ -26,14 +26,14 @@ pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler has passwords o
 
 
 @pytest.fixture
-def rotation(database: str, tmp_path: Path) -> Iterator[Rotation]:
+def rotation(database: str, tmp_path: Path) -> Iterator[PasswordRotation]:
     """The server asks this user for a password, and trusts all others."""
-    with rotating(database, tmp_path / "password") as rotation:
+    with rotating_password(database, tmp_path / "password") as rotation:
         yield rotation
 
 
 @pytest.fixture
-def configured(installation: Installation, rotation: Rotation, receiver: Receiver) -> Installation:
+def configured(installation: Installation, rotation: PasswordRotation, receiver: Receiver) -> Installation:
     """An installation that reads the password from the file."""
     dsn = rotation.dsn(installation.dsn)
     database = {"dsn": dsn, "password": {"file": str(rotation.file)}}
@@ -42,7 +42,7 @@ def configured(installation: Installation, rotation: Rotation, receiver: Receive
 
 
 async def test_a_rotated_password_needs_no_restart(
-    configured: Installation, rotation: Rotation, connection: Connection, receiver: Receiver
+    configured: Installation, rotation: PasswordRotation, connection: Connection, receiver: Receiver
 ) -> None:
     replica = await configured.start()
     for _ in range(3):
@@ -60,7 +60,7 @@ async def test_a_rotated_password_needs_no_restart(
 
 
 async def test_a_refused_password_is_not_reported_as_an_outage(
-    configured: Installation, rotation: Rotation, connection: Connection, receiver: Receiver
+    configured: Installation, rotation: PasswordRotation, connection: Connection, receiver: Receiver
 ) -> None:
     # A loop reports the refusal when its wait for a connection ends. The command has to get its answer in time.
     configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "1"
@@ -85,7 +85,7 @@ async def test_a_refused_password_is_not_reported_as_an_outage(
     assert await replica.stop() == 0
 
 
-async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: Rotation, database: str) -> None:
+async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: PasswordRotation, database: str) -> None:
     old = rotation.file.read_text()
     new = rotation.change()
     dsn = rotation.dsn(database)

@@ -20,11 +20,11 @@ from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
 from relay.operator.check_result import CheckResult
+from tests.support.environment import OPTIONS
 from tests.support.installation import Installation
-from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.postgres_versions import binaries
 from tests.support.receiver import Receiver
-from tests.support.surroundings import OPTIONS
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("postgresql-15")

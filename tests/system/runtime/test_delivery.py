@@ -6,8 +6,8 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from tests.support.installation import SECRET, Installation
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, rows, until
 
 OTHER_SECRET = "whsec_" + "REVG" * 8
 

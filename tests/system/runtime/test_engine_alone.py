@@ -8,7 +8,7 @@ import sys
 from aiohttp import web
 
 from tests.support import oracle
-from tests.support.table import until
+from tests.support.queries import until
 
 # It runs as a process of its own, so that it can say which packages it has imported.
 REPLICA = """
@@ -122,6 +122,6 @@ async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(d
         imported, _ = await replica.communicate()
 
     assert len(receiver.arrivals) > 100
-    requests = oracle.seen(receiver.arrivals)
-    assert (oracle.faults(requests, range(1, 101)), oracle.duplicates(requests)) == ([], [])
+    requests = oracle.from_arrivals(receiver.arrivals)
+    assert (oracle.find_violations(requests, range(1, 101)), oracle.duplicates(requests)) == ([], [])
     assert set(json.loads(imported)) - BELOW == {"engine"}

@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.installation import Installation
 from tests.support.modes import Mode
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver, accept, status
-from tests.support.table import Connection, until
 
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 #: A database can sleep between two attempts.
@@ -25,7 +25,7 @@ async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume
     replica = await installation.start()
     paused = await replica.event("destination_paused", destination="shop")
     assert paused["why"].startswith("no delivery since")
-    await mode.rest()
+    await mode.wait_until_asleep()
 
     receiver.answer = accept
     await installation.succeed("resume", "shop")
@@ -48,7 +48,7 @@ async def test_an_outage_causes_one_event_when_it_has_lasted_and_one_when_it_end
         await connection.execute(JOB)
         await installation.start()
         await ops.wait_for(1)
-        await mode.rest()
+        await mode.wait_until_asleep()
 
         receiver.answer = accept
 

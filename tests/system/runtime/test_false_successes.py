@@ -8,9 +8,9 @@ from aiohttp import web
 
 from tests.support.modes import modes
 from tests.support.ports import free_port
+from tests.support.queries import rows, until
 from tests.support.receiver import accept, status
-from tests.support.table import rows, until
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 FAILED = "SELECT count(DISTINCT job_id) = 3 FROM outbox.attempt"
 NONE_DONE = "SELECT FROM outbox.job WHERE status = 'done'"
@@ -51,7 +51,7 @@ async def test_a_2xx_that_is_not_in_success_statuses_fails(mode, receiver, conne
 
 @modes("single", without=["run"])
 async def test_web_pages_are_counted_and_the_first_is_logged(mode, receiver):
-    server = Web(free_port())
+    server = ReplicaClient(free_port())
     await mode.configure("shop", max_in_flight=1, groups={"web": {"port": server.port}})
     receiver.answer = page
     first, *_ = await mode.insert("shop", 3)

@@ -6,8 +6,8 @@ import pytest
 import yaml
 from aiohttp import web
 
-from tests.support.pages import snippet
-from tests.support.table import rows, until, value
+from tests.support.markdown import snippet
+from tests.support.queries import rows, until, value
 
 DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
 DEAD = "SELECT bool_and(status = 'dead') FROM outbox.job"

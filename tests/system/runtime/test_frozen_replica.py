@@ -6,10 +6,10 @@ import signal
 from aiohttp import web
 
 from tests.support.installation import Installation
+from tests.support.queries import Connection, until, value
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, until, value
 from tests.support.waiting import eventually
-from tests.system.runtime.leases import DEADLINE_S, SHORT
+from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 
 # The claim of job 1, if the job is running and no other session is in the middle of a transaction.
 UNLOCKED_CLAIM = """
@@ -42,7 +42,10 @@ async def test_a_suspended_replica_cannot_write_its_late_outcome(
 ) -> None:
     # Only the first replica needs a short lease, and so a short deadline.
     installation.configure_one(
-        "suspended", {"shop": {"url": receiver.url("/suspended")}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S}
+        "suspended",
+        {"shop": {"url": receiver.url("/suspended")}},
+        replica=SHORT_LEASE,
+        defaults={"deadline_s": DEADLINE_S},
     )
     installation.configure({"shop": {"url": receiver.url("/other")}})
     may_respond = {"/suspended": asyncio.Event(), "/other": asyncio.Event()}

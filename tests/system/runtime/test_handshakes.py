@@ -13,13 +13,13 @@ import pytest
 
 from relay.http.tls_context import slow_tls_warning
 from tests.support import receiver as raw
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.handshakes import answer_and_close
+from tests.support.handshakes import respond_and_close
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
-from tests.support.table import Connection, value
-from tests.support.waiting import PATIENCE_S, eventually_sync
+from tests.support.queries import Connection, value
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually_sync
 
 pytestmark = pytest.mark.slow
 
@@ -38,11 +38,11 @@ class Storm:
         self.requests = 0
 
     async def answer(self, connection: raw.Connection) -> None:
-        await answer_and_close(connection)
+        await respond_and_close(connection)
         self.requests += 1
 
     def in_line(self) -> float:
-        with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as web:
+        with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=WAIT_TIMEOUT_S)) as web:
             web.request("GET", "/metrics")
             page = web.getresponse().read().decode()
         return sum(map(float, re.findall(r"^relay_handshakes_waiting\S* (\S+)$", page, re.MULTILINE)))
@@ -55,8 +55,8 @@ class Storm:
 
 @pytest.fixture
 async def storm(installation: Installation, connection: Connection, tmp_path: Path) -> AsyncIterator[Storm]:
-    authority, storm = Authority(tmp_path), Storm()
-    async with raw.receiving(storm.answer, tls=authority.server("127.0.0.1")) as receiver:
+    authority, storm = CertificateAuthority(tmp_path), Storm()
+    async with raw.raw_receiver(storm.answer, tls=authority.server("127.0.0.1")) as receiver:
         shop = {"url": f"https://127.0.0.1:{receiver.port}/", "tls": {"ca_file": authority.file}, "max_in_flight": JOBS}
         installation.configure({"shop": {**shop, "connect_timeout_s": 60}}, web={"port": storm.port})
         await connection.execute(

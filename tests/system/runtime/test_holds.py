@@ -2,10 +2,10 @@
 
 from aiohttp import web
 
-from tests.support.installation import UNTIL_DUE, Installation
+from tests.support.installation import NO_EARLY_TRIES, Installation
 from tests.support.modes import Mode
+from tests.support.queries import Connection, counts, rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.table import Connection, counts, rows, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 
@@ -38,7 +38,7 @@ async def test_a_410_pauses_the_destination_until_resume(
     assert receiver.arrivals[-1].path == "/fine"
     assert len(receiver.arrivals) == sent + 1
 
-    await mode.rest()
+    await mode.wait_until_asleep()
     receiver.answer = accept
     resumed = await installation.command("resume", "gone")
     assert (resumed.code, resumed.error) == (0, "")
@@ -60,7 +60,7 @@ async def test_a_retry_after_holds_the_destination_and_charges_one_job(
     await installation.start()
     await connection.execute(INSERT, ("shop", 10))
     await receiver.wait_for(1)
-    await mode.rest()
+    await mode.wait_until_asleep()
     first, *others = await receiver.wait_for(11)
     assert first.ended is not None
     assert min(arrival.started for arrival in others) - first.ended >= 2.0
@@ -76,7 +76,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     receiver.answer = status(503)
     # Failed jobs are not retried within this test.
     installation.configure(
-        {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}}
+        {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES}}}
     )
     await installation.start()
     await connection.execute(INSERT, ("shop", 200))
@@ -86,7 +86,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     # Ten failures open the breaker. A few more requests were in flight, and each probe costs one job an attempt.
     assert 10 <= failed < 40
 
-    await mode.rest()
+    await mode.wait_until_asleep()
     receiver.answer = accept
     await until(
         connection,
@@ -106,13 +106,13 @@ async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
         return web.Response(status=503, headers={"Retry-After": "3600"})
 
     receiver.answer = busy
-    hours = {"base_s": 20_000, "cap_s": 20_000, **UNTIL_DUE}
+    hours = {"base_s": 20_000, "cap_s": 20_000, **NO_EARLY_TRIES}
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 4, "retry": hours}})
     await installation.start_two()
     await connection.execute(INSERT, ("shop", 20))
     await until(connection, "SELECT count(*) > 0 FROM outbox.job WHERE attempts > 0 AND run_at > now()")
     await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
-    await mode.rest()
+    await mode.wait_until_asleep()
     receiver.answer = accept
     retried = await installation.command("job", "retry", "--destination", "shop", "--yes", *mode.option)
     assert (retried.code, retried.error) == (0, "")
@@ -130,7 +130,7 @@ async def test_an_operators_pause_holds_the_destination_until_resume(
     await connection.execute(INSERT, ("shop", 5))
     await connection.execute(INSERT, ("fine", 1))
     await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'fine'")
-    await mode.rest()
+    await mode.wait_until_asleep()
     assert [arrival.path for arrival in receiver.arrivals] == ["/fine"]
 
     await installation.succeed("resume", "shop")
@@ -141,10 +141,10 @@ async def test_failures_in_a_row_open_the_breaker_although_they_come_one_by_one(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)
-    installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}})
+    installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES}}})
     replica = await installation.start()
     for number in (4, 8, 10):
-        await mode.rest()
+        await mode.wait_until_asleep()
         assert replica.logged("breaker_opened") == []
         await connection.execute(INSERT, ("shop", number - len(receiver.arrivals)))
         await receiver.wait_for(number)

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.support.modes import modes
+from tests.support.queries import rows, until
 from tests.support.receiver import accept, status
-from tests.support.table import rows, until
 from tests.support.waiting import eventually
 
 UNROUTED = "INSERT INTO outbox.job (topic, payload) VALUES ('typo', '{}')"
@@ -23,7 +23,7 @@ async def configure(mode, failing_after_s):
 @modes("run", without=["endpoint"])
 async def test_an_incident_is_reported_once_by_two_replicas_and_across_a_restart(mode, connection, receiver):
     async def has_received(number):
-        await mode.go_on()
+        await mode.restart_if_run()
         return len({each.key for each in receiver.answered}) >= number
 
     await configure(mode, 0.5)
@@ -71,7 +71,7 @@ async def test_a_topic_that_fails_while_others_are_delivered_is_reported(mode, r
 
     async def has_received(number):
         await mode.insert("shop", topic="order.created")
-        await mode.go_on()
+        await mode.restart_if_run()
         return len(events()) >= number
 
     receiver.answer = answer

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 import pytest
 from aiohttp import web
 
-from benchmarks.kit.sides import ONE_A_LANE, SLOTS
-from benchmarks.kit.stage import OPTIONS, Stage, watched
+from benchmarks.kit.side_runner import OPTIONS, SideRunner, instrumented_postgres
+from benchmarks.kit.sides import ONE_JOB_PER_LANE, SLOTS
 from relay.config.sections import DatabaseSection
 from relay.local.sandbox import Sandbox
 from tests.support.baseline import BASELINE
@@ -59,10 +59,10 @@ class Cost:
 
 
 @pytest.fixture(scope="module")
-def stage() -> Iterator[Stage]:
+def stage() -> Iterator[SideRunner]:
     """The backlog, on a server that counts statements."""
-    with Sandbox() as sandbox, watched(sandbox, options=OPTIONS | {"fsync": "off"}) as postgres:
-        stage = Stage(sandbox, postgres, ONE_A_LANE)
+    with Sandbox() as sandbox, instrumented_postgres(sandbox, options=OPTIONS | {"fsync": "off"}) as postgres:
+        stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
         with stage.connect() as connection:
             # Some jobs remain, so that no wave sees the end of the backlog.
             connection.execute(_BACKLOG, [(WAVES + 5) * SLOTS])
@@ -71,7 +71,7 @@ def stage() -> Iterator[Stage]:
 
 
 @pytest.fixture(scope="module")
-async def cost(stage: Stage, sandbox: Sandbox, tmp_path_factory: pytest.TempPathFactory) -> Cost:
+async def cost(stage: SideRunner, sandbox: Sandbox, tmp_path_factory: pytest.TempPathFactory) -> Cost:
     folder, answers = tmp_path_factory.mktemp("cost"), asyncio.Semaphore(0)
 
     async def held(_arrival: Arrival) -> web.StreamResponse:

@@ -5,9 +5,9 @@ import signal
 
 import pytest
 
-from tests.support.proxies.counting import Counting
-from tests.support.surroundings import POOLER
-from tests.system.runtime.leases import DEADLINE_S, SHORT
+from tests.support.environment import POOLER
+from tests.support.proxies.counting import CountingProxy
+from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 
 
 @pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")
@@ -25,9 +25,11 @@ async def test_a_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(
         elif link in answered:  # the next statement shows that the replica has read that reply
             checked.set()
 
-    async with Counting(postgres.port) as proxy:
+    async with CountingProxy(postgres.port) as proxy:
         proxy.hook, installation.dsn = hold_the_settle, proxy.dsn(installation.dsn)
-        installation.configure({"shop": {"url": receiver.url()}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S})
+        installation.configure(
+            {"shop": {"url": receiver.url()}}, replica=SHORT_LEASE, defaults={"deadline_s": DEADLINE_S}
+        )
         replica = await installation.start("one")
         await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
         await asyncio.wait_for(checked.wait(), 30)

@@ -11,10 +11,10 @@ from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
 from relay.tasks import background_task
-from tests.support.clock import jump_an_hour
+from tests.support.clock import jump_wall_clock
 from tests.support.configuration import write
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.table import Connection, rows, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 DELIVERED_ELSEWHERE = """
@@ -50,7 +50,7 @@ async def test_they_are_not_sent_although_the_clock_was_compared_again(
     await connection.execute(INSERT, ("shop", 20))
     async with process.senders.open(), background_task(Replica(process).run(), "replica"):
         await found.wait()
-        jump_an_hour(monkeypatch)
+        jump_wall_clock(monkeypatch)
         # The claim of this job first compares the clock.
         await connection.execute(INSERT, ("other", 1))
         await until(connection, f"{ALL_DONE} WHERE destination = 'other'")

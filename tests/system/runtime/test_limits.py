@@ -8,8 +8,8 @@ from aiohttp import web
 
 from tests.support.installation import Installation
 from tests.support.modes import Mode
+from tests.support.queries import Connection, until, value
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.table import Connection, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 RETRIES = 3_000
@@ -66,7 +66,7 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
     await until(
         connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 AND max(attempts) > 0 FROM outbox.job"
     )
-    await mode.rest()
+    await mode.wait_until_asleep()
     open_now = answered = most = 0
     together: list[tuple[int, int]] = []
     full = asyncio.Event()
@@ -122,7 +122,7 @@ async def test_a_rate_holds_however_long_the_pauses_between_its_requests_are(
     began_s = time.monotonic()
     await connection.execute(INSERT, ("shop", 3))
     await receiver.wait_for(1)
-    await mode.rest()
+    await mode.wait_until_asleep()
     arrivals = await receiver.wait_for(3)
     # A busy machine can only lower the rate.
     assert len(arrivals) <= 1 + (arrivals[-1].started - began_s)

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from tests.support.environment import POOLER
 from tests.support.installation import Installation, Replica
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection, until
 
 
 @asynccontextmanager

@@ -8,14 +8,14 @@ import httpx
 import pytest
 import yaml
 
-from tests.support.databases import dbname, insert, origins, run
+from tests.support.databases import database_headers, dbname, insert, run
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 from tests.support.web.dashboard import log_in
-from tests.support.web.portal import BASE, ORIGIN, customer_of
+from tests.support.web.portal import BASE, ORIGIN, open_session
 
 PAGE = "docs/deploy/several-databases.md"
 NAMES = ("north", "south", "west")
@@ -51,9 +51,9 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
         for replica in replicas:
             await replica.event("database_served", database=name)
         await insert(dsn, 20, entities=4)
-    assert Counter(origins(await receiver.wait_for(60))) == dict.fromkeys(NAMES, 20)
+    assert Counter(database_headers(await receiver.wait_for(60))) == dict.fromkeys(NAMES, 20)
 
-    options = {"timeout": PATIENCE_S, "trust_env": False}
+    options = {"timeout": WAIT_TIMEOUT_S, "trust_env": False}
     bearer = {"Authorization": f"Bearer {TOKEN}", "Origin": f"http://127.0.0.1:{web_port}"}
     async with (
         httpx.AsyncClient(base_url=f"http://127.0.0.1:{web_port}/admin", headers=bearer, **options) as admin,
@@ -70,7 +70,7 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
             arrival = (await receiver.wait_for(60 + number))[-1]
             assert (arrival.path, json.loads(arrival.body)) == (f"/{name}", f"for-{name}")
             assert "Relay-Database" not in arrival.headers
-            customer = await customer_of(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
+            customer = await open_session(portal, (await admin.post(f"{tenant}/portal/link", json={})).json()["url"])
             [event] = set(re.findall(r'(/events/[\w-]{8,})"', (await customer.get("/events")).text))
             assert f"for-{name}" in await customer.read(event)
 
@@ -88,7 +88,7 @@ async def test_a_listed_database_is_added_and_removed_without_a_restart(installa
         await run(control, "INSERT INTO tenants VALUES (%s, %s)", name, dbname(dsn))
         await installation.succeed("migrate", "--database", name)
         await insert(dsn)
-        assert origins(await receiver.wait_for(number))[-1] == name
+        assert database_headers(await receiver.wait_for(number))[-1] == name
 
     await run(control, "DELETE FROM tenants WHERE name = 'acme'")
     for replica in replicas:

@@ -10,12 +10,12 @@ import pytest
 from aiohttp import web
 
 from relay.database.schema.migrate import migrate
-from tests.support.configuration import named
-from tests.support.databases import connected, dbname, insert, origins, run
+from tests.support.configuration import named_databases
+from tests.support.databases import connected, database_headers, dbname, insert, run
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.ports import free_port
+from tests.support.queries import until
 from tests.support.receiver import Receiver
-from tests.support.table import until
 from tests.support.waiting import eventually
 
 JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
@@ -53,17 +53,17 @@ async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_o
 
 async def test_a_job_whose_transaction_is_open_during_the_first_sync_arrives(installation, receiver: Receiver, several):
     dsn = several("acme")["acme"]
-    installation.configure(shop(receiver), databases=named({"acme": dsn}))
+    installation.configure(shop(receiver), databases=named_databases({"acme": dsn}))
     async with await psycopg.AsyncConnection.connect(dsn) as producer:
         await producer.execute(JOB)
         replica = await installation.start()
         await eventually(lambda: replica.logged("database_synced") or run(dsn, WAITS_FOR_TRANSACTIONS))
-    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
 async def test_a_forgotten_transaction_does_not_keep_a_new_database_unserved(installation, receiver: Receiver, several):
     dsn = several("acme")["acme"]
-    installation.configure(shop(receiver), databases=named({"acme": dsn}))
+    installation.configure(shop(receiver), databases=named_databases({"acme": dsn}))
     await insert(dsn)
     async with await psycopg.AsyncConnection.connect(dsn) as forgotten:
         await forgotten.execute(JOB)
@@ -75,7 +75,7 @@ async def test_a_forgotten_transaction_does_not_keep_a_new_database_unserved(ins
 async def test_a_locked_registry_is_synced_once_the_lock_is_gone(installation, receiver: Receiver, several, lock):
     dsn = several("acme")["acme"]
     both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
-    installation.configure(both, databases=named({"acme": dsn}))
+    installation.configure(both, databases=named_databases({"acme": dsn}))
     await run(dsn, "INSERT INTO outbox.destination (name) VALUES ('shop')")
     await insert(dsn)
     async with await psycopg.AsyncConnection.connect(dsn) as holder:
@@ -110,7 +110,7 @@ async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation
     assert await run(dsns["leaves"], "SELECT status FROM outbox.job") == [("done",)]
     await run(control.dsn, f'DROP DATABASE "{dbname(dsns["leaves"])}"')
     await insert(dsns["stays"])
-    assert origins(await receiver.wait_for(2)) == ["leaves", "stays"]
+    assert database_headers(await receiver.wait_for(2)) == ["leaves", "stays"]
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_r
     await replica.event("database_left", database="leaves", unfinished=True, level="warning")
     await run(dsns["leaves"], "UPDATE outbox.job SET run_at = now(); UPDATE outbox.timer SET run_at = now()")
     await control.add("leaves", dsns["leaves"])
-    assert origins(await receiver.wait_for(1)) == ["leaves"]
+    assert database_headers(await receiver.wait_for(1)) == ["leaves"]
 
 
 async def test_a_second_signal_cuts_off_the_requests_of_every_database(installation, receiver: Receiver, several):
@@ -146,7 +146,7 @@ async def test_a_second_signal_cuts_off_the_requests_of_every_database(installat
         return web.Response(status=204)
 
     receiver.answer = held
-    installation.configure(shop(receiver), databases=named(dsns))
+    installation.configure(shop(receiver), databases=named_databases(dsns))
     replica = await installation.start()
     for name, dsn in dsns.items():
         await replica.event("database_served", database=name)
@@ -154,7 +154,7 @@ async def test_a_second_signal_cuts_off_the_requests_of_every_database(installat
     await receiver.wait_arrived(2)
     stopping = asyncio.create_task(replica.stop())
     await replica.event("stopping")
-    await replica.cut_off()
+    await replica.force_stop()
     assert await stopping == 0
     for dsn in dsns.values():
         assert await run(dsn, "SELECT status, attempts FROM outbox.job") == [("pending", 0)]
@@ -176,7 +176,7 @@ async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
     await run(control.dsn, change)
     assert why in (await replica.event("database_list_refused"))["why"]
     await insert(dsn)
-    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert database_headers(await receiver.wait_for(1)) == ["acme"]
     assert replica.logged("database_left") == []
 
 
@@ -184,7 +184,7 @@ async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
 async def test_a_reload_between_one_database_and_several_is_refused_and_deliveries_go_on(
     installation, receiver: Receiver, begins_with_several
 ):
-    one, many = {}, {"databases": named({"acme": installation.dsn})}
+    one, many = {}, {"databases": named_databases({"acme": installation.dsn})}
     before, after = (many, one) if begins_with_several else (one, many)
     installation.configure(shop(receiver), **before)
     await installation.succeed("sync")
@@ -200,14 +200,14 @@ async def test_a_reload_from_named_databases_to_an_empty_list_keeps_them(
     installation, receiver: Receiver, control, several
 ):
     dsns = several("acme")
-    installation.configure(shop(receiver), databases=named(dsns))
+    installation.configure(shop(receiver), databases=named_databases(dsns))
     replica = await installation.start()
     await replica.event("database_served", database="acme")
     installation.configure(shop(receiver), databases=control.section)
     replica.signal(signal.SIGHUP)
     await replica.event("database_list_refused")
     await insert(dsns["acme"])
-    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert database_headers(await receiver.wait_for(1)) == ["acme"]
     assert replica.logged("database_left") == []
 
 
@@ -221,12 +221,12 @@ async def test_a_silent_database_and_an_unreachable_one_fail_neither_the_start_n
             "away": f"host=127.0.0.1 port={free_port()}",
             **several("works"),
         }
-        installation.configure(shop(receiver), databases=named(dsns), web={"port": port})
+        installation.configure(shop(receiver), databases=named_databases(dsns), web={"port": port})
         replica = await installation.start()
         await replica.event("database_unserved", database="away", state="unreachable")
         await replica.event("database_served", database="works")
         await insert(dsns["works"])
-        assert origins(await receiver.wait_for(1)) == ["works"]
+        assert database_headers(await receiver.wait_for(1)) == ["works"]
         async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False, timeout=30) as client:
             assert [(await client.get(path)).text for path in ("/startupz", "/readyz", "/livez")] == ["ok\n"] * 3
         assert await replica.stop() == 0
@@ -244,32 +244,32 @@ async def test_the_same_database_under_two_names_is_served_under_the_first(
     assert "the same database as first" in refusal["why"]
     await replica.event("database_served", database="first")
     await insert(dsn)
-    assert origins(await receiver.wait_for(1)) == ["first"]
+    assert database_headers(await receiver.wait_for(1)) == ["first"]
     await control.remove("first")
     await replica.event("database_left", database="first")
     await insert(dsn)
-    assert origins(await receiver.wait_for(2)) == ["first", "alias"]
+    assert database_headers(await receiver.wait_for(2)) == ["first", "alias"]
 
 
 async def test_a_name_that_is_put_before_another_takes_its_database_over(installation, receiver: Receiver, several):
     [dsn] = several("acme").values()
-    installation.configure(shop(receiver), databases=named({"old": dsn}))
+    installation.configure(shop(receiver), databases=named_databases({"old": dsn}))
     replica = await installation.start()
     await replica.event("database_served", database="old")
-    installation.configure(shop(receiver), databases=named({"new": dsn, "old": dsn}))
+    installation.configure(shop(receiver), databases=named_databases({"new": dsn, "old": dsn}))
     replica.signal(signal.SIGHUP)
     await replica.event("database_unserved", database="old", state="duplicate")
     await insert(dsn)
-    assert origins(await receiver.wait_for(1)) == ["new"]
+    assert database_headers(await receiver.wait_for(1)) == ["new"]
 
 
 async def test_a_reload_adds_a_database_and_a_destination(installation, receiver: Receiver, several):
     dsns = several("north", "south")
-    installation.configure(shop(receiver), databases=named({"north": dsns["north"]}))
+    installation.configure(shop(receiver), databases=named_databases({"north": dsns["north"]}))
     replica = await installation.start()
     await replica.event("database_served", database="north")
     both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
-    installation.configure(both, databases=named(dsns), registry={"generation": 1})
+    installation.configure(both, databases=named_databases(dsns), registry={"generation": 1})
     replica.signal(signal.SIGHUP)
     gap = await replica.event("database_synced", database="north", generation=1)
     assert (gap["level"], gap["destinations"]) == ("warning", ["search"])
@@ -286,7 +286,7 @@ async def test_a_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
 ):
     dsns = several("acme")
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics, generation) VALUES ('old', '{*}', 5)")
-    installation.configure(shop(receiver), databases=named(dsns), registry={"generation": generation})
+    installation.configure(shop(receiver), databases=named_databases(dsns), registry={"generation": generation})
     replica = await installation.start()
     await replica.event("database_served", database="acme")
     found = await run(dsns["acme"], "SELECT name FROM outbox.destination WHERE retired_at IS NULL ORDER BY 1")
@@ -298,12 +298,12 @@ async def test_a_database_whose_sync_is_refused_is_synced_once_the_cause_is_gone
 ):
     dsns = several("acme")
     installation.environment["ENDPOINT_KEY"] = KEY
-    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    installation.configure(shop(receiver), databases=named_databases(dsns), endpoints=SECTION)
     replica = await installation.start()
     assert "two more indexes" in (await replica.event("database_not_synced", database="acme"))["why"]
     await insert(dsns["acme"])
     await migrate(dsns["acme"], endpoints=True)
-    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
 async def test_a_missing_catalogue_is_written_at_the_same_generation(installation, receiver: Receiver, several):
@@ -311,7 +311,7 @@ async def test_a_missing_catalogue_is_written_at_the_same_generation(installatio
     await migrate(dsns["acme"], endpoints=True)
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{other}')")
     installation.environment["ENDPOINT_KEY"] = KEY
-    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    installation.configure(shop(receiver), databases=named_databases(dsns), endpoints=SECTION)
     await (await installation.start()).event("database_served", database="acme")
     assert await run(dsns["acme"], "SELECT count(*) FROM outbox.topic") == [(len(SECTION["topics"]),)]
     assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
@@ -321,12 +321,14 @@ async def test_a_reloaded_generation_is_synced_with_the_reloaded_catalogue(insta
     dsns = several("acme")
     await migrate(dsns["acme"], endpoints=True)
     installation.environment["ENDPOINT_KEY"] = KEY
-    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    installation.configure(shop(receiver), databases=named_databases(dsns), endpoints=SECTION)
     replica = await installation.start()
     await replica.event("database_served", database="acme")
 
     changed = {**SECTION, "topics": {"refund.made": {}}, "max_per_tenant": 77}
-    installation.configure(shop(receiver), databases=named(dsns), endpoints=changed, registry={"generation": 1})
+    installation.configure(
+        shop(receiver), databases=named_databases(dsns), endpoints=changed, registry={"generation": 1}
+    )
     replica.signal(signal.SIGHUP)
     await replica.event("database_synced", database="acme", generation=1)
     assert await run(dsns["acme"], "SELECT name FROM outbox.topic") == [("refund.made",)]
@@ -353,7 +355,7 @@ async def test_a_database_that_is_dropped_and_created_again_is_synced(
     installation, receiver: Receiver, several, postgres, template
 ):
     dsns = several("acme")
-    installation.configure(shop(receiver), databases=named(dsns))
+    installation.configure(shop(receiver), databases=named_databases(dsns))
     replica = await installation.start()
     await replica.event("database_served")
     await run(postgres.dsn(), f'DROP DATABASE "{dbname(dsns["acme"])}" WITH (FORCE)')
@@ -361,13 +363,13 @@ async def test_a_database_that_is_dropped_and_created_again_is_synced(
     await replica.event("database_replaced", database="acme")
     await eventually(lambda: run(dsns["acme"], "SELECT name FROM outbox.destination"))
     await insert(dsns["acme"])
-    assert origins(await receiver.wait_for(1)) == ["acme"]
+    assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
 async def test_a_replica_names_the_topics_that_its_sync_drops(installation, receiver: Receiver, several):
     dsns = several("acme")
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{a.b, c}')")
     destinations = {"shop": {"url": receiver.url(), "topics": ["a.*"]}}
-    installation.configure(destinations, databases=named(dsns), registry={"generation": 1})
+    installation.configure(destinations, databases=named_databases(dsns), registry={"generation": 1})
     replica = await installation.start()
     assert (await replica.event("topics_dropped", database="acme", destination="shop"))["topics"] == ["c"]

@@ -10,12 +10,12 @@ from aiohttp import web
 
 from tests.support import oracle
 from tests.support.cases import long_except
+from tests.support.environment import POOLER
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
+from tests.support.queries import counts, rows, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.surroundings import POOLER
-from tests.support.table import counts, rows, until
-from tests.system.runtime.leases import DEADLINE_S, SHORT
+from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 
 ENTITIES, JOBS, SLOTS = 16, 400, 4
 OUTAGE_S = 10.0
@@ -90,7 +90,9 @@ async def test_an_outage_loses_and_reorders_nothing(
     receiver.answer = work
     # A claim whose result is lost is reclaimed only when its lease expires.
     installation.configure(
-        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S}
+        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}},
+        replica=SHORT_LEASE,
+        defaults={"deadline_s": DEADLINE_S},
     )
     replicas = await installation.start_two()
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
@@ -116,7 +118,7 @@ async def test_an_outage_loses_and_reorders_nothing(
         await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
         await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS + 1)
     assert [replica.process.poll() for replica in replicas] == [None, None]
-    requests = oracle.seen(receiver.arrivals)
+    requests = oracle.from_arrivals(receiver.arrivals)
     assert (oracle.lost(requests, range(1, JOBS + 1)), oracle.inversions(requests)) == ([], [])
     # No more jobs arrive twice than were in flight.
     assert len(requests) - (JOBS + 1) <= 2 * SLOTS * 5

@@ -16,14 +16,14 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import MAX_CONNECTIONS
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.endpoints.installation import SECTION, enable
 from tests.support.endpoints.rows import job
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
-from tests.support.table import rows
-from tests.support.waiting import PATIENCE_S, eventually
-from tests.support.web.portal import BASE, ORIGIN, Customer, ServedPortal, customer_of, event, text
+from tests.support.queries import rows
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
+from tests.support.web.portal import BASE, ORIGIN, Customer, ServedPortal, event, open_session, text
 
 TOKEN = "endpoints-token-0123456789"
 CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal' AND datname = current_database()"
@@ -60,13 +60,13 @@ class Running:
 @pytest.fixture
 async def dsns(installation, several):
     found = several("north", "south")
-    await enable(installation, databases=named(found))
+    await enable(installation, databases=named_databases(found))
     return found
 
 
 @pytest.fixture
 async def start(installation):
-    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False, limits=httpx.Limits()) as client:
+    async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False, limits=httpx.Limits()) as client:
 
         async def started(databases, database={}, **portal) -> Running:  # noqa: B006 - never changed
             port, section = free_port(), {"url": ORIGIN + BASE, "name": "Shop", **portal}
@@ -84,7 +84,7 @@ async def connect(dsn):
 
 
 async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, receiver):
-    portal = await start(named(dsns))
+    portal = await start(named_databases(dsns))
     north, south = [await portal.enter(*each) for each in dsns.items()]
     fields = {"url": receiver.url("/n"), "topics": "*", "description": "the first one", "database": "south"}
     added = await north.post("/endpoints/new?database=south", fields)
@@ -105,7 +105,7 @@ async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, rece
 
 
 async def test_the_url_of_an_event_opens_nothing_in_another_database(start, dsns, receiver):
-    portal, customers, ids = await start(named(dsns)), {}, set()
+    portal, customers, ids = await start(named_databases(dsns)), {}, set()
     for name, dsn in dsns.items():
         customers[name] = await portal.enter(name, dsn)
         await customers[name].post("/endpoints/new", {"url": receiver.url("/"), "topics": "*"})
@@ -119,7 +119,7 @@ async def test_the_url_of_an_event_opens_nothing_in_another_database(start, dsns
 
 
 async def test_a_tenant_does_not_use_up_the_rate_of_its_namesake(start, dsns):
-    portal = await start(named(dsns), requests_per_minute=10)
+    portal = await start(named_databases(dsns), requests_per_minute=10)
     north, south = [await portal.enter(*each) for each in dsns.items()]
     while (await north.get("/topics")).status_code != 429:
         north = await portal.enter("north", dsns["north"])
@@ -127,7 +127,7 @@ async def test_a_tenant_does_not_use_up_the_rate_of_its_namesake(start, dsns):
 
 
 async def test_a_link_for_an_unknown_database_looks_like_an_invented_one(start, dsns):
-    portal = await start(named(dsns))
+    portal = await start(named_databases(dsns))
     async with portal.site("north", dsns["north"]) as site:
         customer, tokens = await site.enter(), ["invented", portal.keys.token("west"), portal.keys.token()]
         assert "north" not in await site.link() + customer.home + customer.token + (await customer.get("/")).text
@@ -139,7 +139,9 @@ async def test_a_link_for_an_unknown_database_looks_like_an_invented_one(start, 
 async def test_a_silent_database_holds_few_connections_and_delays_no_other(start, dsns):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         west = f"host=127.0.0.1 port={silent.getsockname()[1]} dbname=west"
-        portal = await start(named(dsns | {"west": west}), {"connect_timeout_s": 600}, requests_per_minute=10_000)
+        portal = await start(
+            named_databases(dsns | {"west": west}), {"connect_timeout_s": 600}, requests_per_minute=10_000
+        )
         north = await portal.enter("north", dsns["north"])
         stuck = dataclasses.replace(north, token=portal.keys.token("west"))
         flood = [asyncio.create_task(stuck.get("/")) for _ in range(MAX_CONNECTIONS // 4)]
@@ -162,7 +164,7 @@ async def test_old_sessions_are_forgotten_in_every_database_and_no_connection_st
                 " VALUES ('a', 'acme', false, '', now() - interval '2 d')"
             )
         gone = f"host=127.0.0.1 port={free_port()} dbname=gone"
-        portal = await start(named({"gone": gone} | dsns), {"connect_timeout_s": 1})
+        portal = await start(named_databases({"gone": gone} | dsns), {"connect_timeout_s": 1})
         await portal.process.event("portal_unavailable", database="gone")
 
         async def all_gone():
@@ -200,9 +202,11 @@ async def test_a_replica_issues_links_and_serves_the_portal_and_the_endpoints_of
     api, port = free_port(), free_port()
     installation.environment["TOKEN"] = TOKEN
     web, portal = {"port": api, "endpoints_token": {"env": "TOKEN"}}, {"url": ORIGIN + BASE, "port": port}
-    installation.configure({}, endpoints=SECTION, databases=named(dsns), web=web, portal=portal)
+    installation.configure({}, endpoints=SECTION, databases=named_databases(dsns), web=web, portal=portal)
     replica = await installation.start()
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S, trust_env=False) as client:
+    async with httpx.AsyncClient(
+        base_url=f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_S, trust_env=False
+    ) as client:
 
         async def call(name, verb):
             url = f"http://127.0.0.1:{api}/admin/api/v1/databases/{name}/tenants/acme/portal/{verb}"
@@ -211,7 +215,7 @@ async def test_a_replica_issues_links_and_serves_the_portal_and_the_endpoints_of
         customers = []
         for name, dsn in dsns.items():
             await replica.event("database_served", database=name)
-            customers.append(await customer_of(client, (await call(name, "link"))["url"]))
+            customers.append(await open_session(client, (await call(name, "link"))["url"]))
             await customers[-1].post("/endpoints/new", {"url": receiver.url(f"/{name}"), "topics": "*"})
             async with await connect(dsn) as connection:
                 await job(connection, "acme", entity_key=f"of-{name}")

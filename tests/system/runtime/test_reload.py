@@ -12,13 +12,13 @@ from aiohttp import web
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.support import oracle
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.installation import SECRET, Installation, Replica
 from tests.support.modes import Mode
 from tests.support.ports import free_port
-from tests.support.receiver import Arrival, Receiver, accept, keep_answering, receiving, status
-from tests.support.table import Connection, counts, rows, until, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.queries import Connection, counts, rows, until, value
+from tests.support.receiver import Arrival, Receiver, accept, keep_responding, raw_receiver, status
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
 ROTATED = "whsec_" + "REVG" * 8
@@ -54,7 +54,7 @@ async def test_a_rotated_secret_is_used_without_a_signal(
     replica = await installation.start()
     await connection.execute(ONE)
     [before] = await receiver.wait_for(1)
-    await mode.rest()
+    await mode.wait_until_asleep()
     file.write_text(ROTATED)
     await replica.event("configuration_read", changed=["destinations.shop.secrets"])
     await connection.execute(ONE)
@@ -89,10 +89,10 @@ async def test_a_configmap_whose_symlink_is_swapped_is_reloaded(
 async def test_the_next_attempt_trusts_a_replaced_authority(
     installation: Installation, connection: Connection, tmp_path: Path
 ) -> None:
-    old, new = (Authority(tmp_path / name) for name in ("old", "new"))
+    old, new = (CertificateAuthority(tmp_path / name) for name in ("old", "new"))
     file = tmp_path / "ca.pem"
     old.ca.cert_pem.write_to_path(str(file))
-    async with receiving(keep_answering, tls=new.server("localhost")) as receiver:
+    async with raw_receiver(keep_responding, tls=new.server("localhost")) as receiver:
         shop = {"url": f"https://localhost:{receiver.port}/", "tls": {"ca_file": str(file)}}
         installation.configure({"shop": {**shop, "retry": {"max_attempts": 1_000}}})
         replica = await installation.start()
@@ -121,7 +121,7 @@ async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
     )
     await connection.execute(ONE)
     assert [arrival.path for arrival in await receiver.wait_for(1)] == ["/hook"]
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S) as client:
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_S) as client:
         assert (await client.get("/readyz")).status_code == 200
         assert "\nrelay_config_outdated 1.0\n" in (await client.get("/metrics")).text
         installation.configure({"shop": {"url": receiver.url("/changed")}})
@@ -151,7 +151,7 @@ async def test_a_file_that_cannot_be_parsed_is_refused(
         ),
         "[" * 5_000: "1: not YAML: while increasing flow level, exceeded maximum nesting depth",
     }
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S) as client:
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_S) as client:
         for text, why in invalid.items():
             file.write_text(text)
             replica.signal(signal.SIGHUP)
@@ -269,7 +269,7 @@ async def test_changes_under_load_lose_and_reorder_nothing(
     await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", 2 * JOBS)
     assert await counts(connection) == {"done": 2 * JOBS}
     assert len(receiver.arrivals) == 2 * JOBS
-    assert oracle.faults(oracle.seen(receiver.arrivals), range(1, 2 * JOBS + 1)) == []
+    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), range(1, 2 * JOBS + 1)) == []
     for replica in replicas:
         assert len(replica.logged("configuration_read")) > 1
         assert replica.logged("configuration_refused") == replica.logged("job_reclaimed") == []
@@ -284,7 +284,7 @@ async def test_a_changed_destination_keeps_its_retry_after(
     await connection.execute(ONE)
     await receiver.wait_for(1)
     await until(connection, "SELECT status = 'pending' FROM outbox.job")
-    await mode.rest()
+    await mode.wait_until_asleep()
     receiver.answer = accept
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": 3}, "mail": {"url": receiver.url("/mail")}}

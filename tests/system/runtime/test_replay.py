@@ -3,8 +3,8 @@
 import json
 
 from tests.support.installation import Installation
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, until
 
 
 async def test_a_replay_sends_delivered_jobs_once_more(

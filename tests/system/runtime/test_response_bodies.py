@@ -6,10 +6,10 @@ import pytest
 import yaml
 from aiohttp import web
 
+from tests.support.markdown import snippet
 from tests.support.modes import modes
 from tests.support.nginx import nginx
-from tests.support.pages import snippet
-from tests.support.table import rows, until
+from tests.support.queries import rows, until
 
 PAGE = "docs/receive/responses.md"
 RETRIES = {"base_s": 0.3, "max_attempts": 100}

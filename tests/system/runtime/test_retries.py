@@ -1,4 +1,4 @@
-"""Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/promises shows that they recover."""
+"""Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/guarantees shows that they recover."""
 
 import json
 import re
@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from tests.support.answers import never
 from tests.support.modes import modes
+from tests.support.queries import counts, rows, until, value
 from tests.support.receiver import accept, status
+from tests.support.responders import never_respond
 from tests.support.retries import insert_planned, insert_waiting
-from tests.support.table import counts, rows, until, value
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
             SELECT %s, 'shop', %s, '{}' FROM generate_series(1, %s)"""
@@ -117,7 +117,7 @@ async def test_an_expired_job_is_not_sent(shop, installation, connection, receiv
 async def test_an_early_try_that_is_cut_off_keeps_its_plan_and_waits_out_the_deadline(
     installation, connection, receiver
 ):
-    receiver.answer = never
+    receiver.answer = never_respond
     await insert_planned(connection)
     await connection.execute("UPDATE outbox.job SET run_at = now()")
     before = await rows(connection, PLAN)
@@ -125,7 +125,7 @@ async def test_an_early_try_that_is_cut_off_keeps_its_plan_and_waits_out_the_dea
     await receiver.wait_arrived(1)
 
     replica.signal(signal.SIGTERM)
-    await replica.cut_off()
+    await replica.force_stop()
     await replica.ended()
 
     assert await rows(connection, PLAN) == before
@@ -169,10 +169,10 @@ async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connec
     await insert_planned(connection, jobs=3, kind="rejected", failing_s=3_000)
     before = await rows(connection, PLAN)
     replica = await mode.start()
-    await (replica.ended() if mode.name == "run" else mode.rest())
+    await (replica.ended() if mode.name == "run" else mode.wait_until_asleep())
 
     await mode.installation.succeed("resume", "--now", "shop")
-    await mode.go_on()
+    await mode.restart_if_run()
 
     await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE claim = 4")
     assert await rows(connection, PLAN) == before

@@ -7,10 +7,10 @@ import pytest
 
 from tests.support.installation import Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Receiver, status
-from tests.support.table import Connection, rows, until, value
 from tests.support.telemetry.collector import Collector
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 FINISHED = "SELECT bool_and(status IN ('done', 'discarded')) FROM outbox.job"
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
@@ -59,7 +59,7 @@ async def test_each_rule_ends_its_job_unsent_and_is_reported(
         " VALUES ('shop', 'e', 'application/json', %s, %s, %s, %s)",
         [(f"00-{TRACE}-00f067aa0ba902b7-01", *each) for each in jobs],
     )
-    web = Web(free_port())
+    web = ReplicaClient(free_port())
     installation.environment |= {
         "RELAY_WEB_PORT": str(web.port),
         "OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint,
@@ -78,7 +78,7 @@ async def test_each_rule_ends_its_job_unsent_and_is_reported(
     spans = {span.attributes["outbox.discard_reason"]: span for span in collector.named("discard shop")}
     assert spans["superseded"].attributes["outbox.superseded_by"] == "2"
     assert {span.links[0].trace_id for span in spans.values()} == {TRACE}
-    scrape = await web.scraped(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 3)
+    scrape = await web.wait_for_scrape(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 3)
     assert [scrape.value("relay_jobs_discarded_total", destination="shop", reason=each) for each in spans] == [1, 1, 1]
     await until(connection, "SELECT sum(expired + superseded + filtered) = 3 FROM outbox.traffic WHERE step = 'minute'")
     [shop] = json.loads((await installation.command("status", "--json")).output)["destinations"]

@@ -12,14 +12,14 @@ from psycopg.conninfo import make_conninfo
 from relay.local.sandbox import Sandbox
 from relay.multidb.listing import read_list
 from tests.support.installation import Installation
-from tests.support.pages import text
+from tests.support.markdown import text
 from tests.support.pooler import pgbouncer
-from tests.support.table import Connection, rows
-from tests.support.waiting import PATIENCE_S, eventually
-from tests.system.runtime.server_settings import ROUNDS, TIMEOUT_S, changed
-from tools.surfaces import commands
-from tools.surfaces.observed import RUNNING_REPLAYS, TABLES
-from tools.surfaces.outbox import Outbox
+from tests.support.queries import Connection, rows
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
+from tests.system.runtime.server_settings import ROUNDS, TIMEOUT_S, settings_for_round
+from tools.public_api import commands
+from tools.public_api.observed import RUNNING_REPLAYS, TABLES
+from tools.public_api.outbox import Outbox
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -45,7 +45,7 @@ async def dsns(request, number, sandbox, new_database):
     """How a role with the changed settings reaches an empty database: as the test asks, and directly."""
     role = f"tuned_{uuid.uuid4().hex}"
     async with await Connection.connect(new_database, autocommit=True) as connection:
-        settings = await changed(connection, number)
+        settings = await settings_for_round(connection, number)
         if request.param == "pooled":
             # It ends the pooler's own sessions, which no client can prevent.
             settings.pop("idle_session_timeout", None)
@@ -115,7 +115,7 @@ async def test_a_migration_a_replica_its_listener_and_the_commands(dsns, sandbox
 
 async def test_the_list_of_databases(dsns):
     query = f"SELECT 'nörth ☃' AS name FROM pg_sleep({LONGER_S})"  # noqa: S608
-    assert await read_list(dsns[0], query, limit=1, timeout_s=PATIENCE_S) == (["name"], [("nörth ☃",)])
+    assert await read_list(dsns[0], query, limit=1, timeout_s=WAIT_TIMEOUT_S) == (["name"], [("nörth ☃",)])
 
 
 def test_the_plugin(dsns, new_database):
@@ -128,7 +128,7 @@ def test_the_plugin(dsns, new_database):
         database_lock(dsns[0]),
         contextlib.closing(testing.Outbox(dsns[0], sandbox, {"test": ["*"]})) as outbox,
     ):
-        outbox.timeout_s = PATIENCE_S
+        outbox.timeout_s = WAIT_TIMEOUT_S
         outbox.begin()
         with psycopg.connect(new_database, autocommit=True) as application:
             application.execute(f"{INSERT}; {TIMER}")

@@ -8,10 +8,10 @@ from itertools import groupby
 import psycopg
 from aiohttp import web
 
-from tests.support.configuration import named
-from tests.support.databases import connected, dbname, insert, origins, run
+from tests.support.configuration import named_databases
+from tests.support.databases import connected, database_headers, dbname, insert, run
+from tests.support.queries import until
 from tests.support.receiver import Receiver, status
-from tests.support.table import until
 
 FINISHED = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"
 
@@ -36,7 +36,9 @@ class Gate:
 
 
 async def serve(installation, receiver, dsns, **limits):
-    installation.configure({"shop": {"url": receiver.url(), "topics": ["*"], **limits}}, databases=named(dsns))
+    installation.configure(
+        {"shop": {"url": receiver.url(), "topics": ["*"], **limits}}, databases=named_databases(dsns)
+    )
     replica = await installation.start()
     for name in dsns:
         await replica.event("database_served", database=name)
@@ -72,7 +74,7 @@ async def test_max_in_flight_counts_for_all_databases_and_the_slots_go_round(ins
     gate.let(1_200)
     arrivals = await receiver.wait_for(1_200)
     assert gate.most == 4
-    first_half = Counter(origins(arrivals[:600]))
+    first_half = Counter(database_headers(arrivals[:600]))
     assert min(first_half[name] for name in dsns) >= 60, first_half
 
 
@@ -84,7 +86,7 @@ async def test_backlogs_are_claimed_in_batches_and_not_job_by_job(installation, 
         await insert(dsn, 500)
     gate.let(2_000)
     arrivals = await receiver.wait_for(2_000)
-    assert len(list(groupby(origins(arrivals)))) < 2_000 / 3
+    assert len(list(groupby(database_headers(arrivals)))) < 2_000 / 3
     claims = [(await run(dsn, "SELECT sum(claims) FROM outbox.job"))[0][0] for dsn in dsns.values()]
     assert sum(claims) < 2_000 * 1.5
 
@@ -99,8 +101,10 @@ async def test_the_job_of_a_quiet_database_does_not_wait_for_the_backlog_of_anot
     await receiver.wait_arrived(4)
     await insert(dsns["quiet"])
     gate.let(3_001)
-    arrivals = await receiver.wait_until(lambda arrivals: "quiet" in origins(arrivals[-50:]) or len(arrivals) > 3_000)
-    assert origins(arrivals).index("quiet") < 1_000
+    arrivals = await receiver.wait_until(
+        lambda arrivals: "quiet" in database_headers(arrivals[-50:]) or len(arrivals) > 3_000
+    )
+    assert database_headers(arrivals).index("quiet") < 1_000
 
 
 async def test_the_rate_counts_for_all_databases(installation, receiver: Receiver, several):
@@ -125,7 +129,7 @@ async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays
     await insert(dsns["south"])
     for dsn in dsns.values():
         await wait(dsn, "SELECT EXISTS (SELECT FROM outbox.replica WHERE state -> 'shop' ->> 'breaker' = 'held')")
-    assert origins(receiver.arrivals) == ["north"]
+    assert database_headers(receiver.arrivals) == ["north"]
     error = "SELECT state -> 'shop' ? 'error' FROM outbox.replica"
     assert [await run(dsn, error) for dsn in dsns.values()] == [[(True,)], [(False,)]]
 
@@ -141,9 +145,9 @@ async def test_a_locked_database_keeps_neither_its_turn_nor_slots(installation, 
         await locker.execute("LOCK TABLE outbox.job")
         gate.let(600)
         await wait(dsns["free"], FINISHED)
-        assert origins(receiver.arrivals).count("locked") < 300
+        assert database_headers(receiver.arrivals).count("locked") < 300
     await wait(dsns["locked"], FINISHED)
-    assert Counter(origins(receiver.arrivals)) == {"locked": 300, "free": 300}
+    assert Counter(database_headers(receiver.arrivals)) == {"locked": 300, "free": 300}
 
 
 async def test_payloads_of_all_databases_arrive_through_a_budget_for_one(installation, receiver: Receiver, several):
@@ -153,7 +157,7 @@ async def test_payloads_of_all_databases_arrive_through_a_budget_for_one(install
     large = """INSERT INTO outbox.job (topic, payload)
                SELECT 'file', to_jsonb(repeat('x', 600000)) FROM generate_series(1, 8)"""
     await asyncio.gather(*(run(dsn, large) for dsn in dsns.values()))
-    assert Counter(origins(await receiver.wait_for(24))) == dict.fromkeys(dsns, 8)
+    assert Counter(database_headers(await receiver.wait_for(24))) == dict.fromkeys(dsns, 8)
 
 
 async def test_a_stop_releases_the_waiting_jobs_of_every_database(installation, receiver: Receiver, several):
@@ -169,5 +173,5 @@ async def test_a_stop_releases_the_waiting_jobs_of_every_database(installation, 
     assert await stopping == 0
     for name, dsn in dsns.items():
         found = dict(await run(dsn, "SELECT status, count(*) FROM outbox.job GROUP BY 1"))
-        assert (found.get("done", 0), found.get("running")) == (origins(receiver.arrivals).count(name), None)
+        assert (found.get("done", 0), found.get("running")) == (database_headers(receiver.arrivals).count(name), None)
         assert await run(dsn, "SELECT name FROM outbox.replica") == []

@@ -4,8 +4,8 @@ import json
 import signal
 
 from tests.support.installation import Installation
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, rows, until
 
 INVALID = {"headers": {"Host": "other.example"}}
 REGISTERED = "SELECT name, topics, retired_at IS NULL FROM outbox.destination ORDER BY name"

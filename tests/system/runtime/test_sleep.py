@@ -5,9 +5,9 @@ import signal
 import pytest
 
 from relay.database.schema.migrate import migrate
-from tests.support.configuration import named
-from tests.support.databases import insert, origins, run
-from tests.support.table import until, value
+from tests.support.configuration import named_databases
+from tests.support.databases import database_headers, insert, run
+from tests.support.queries import until, value
 
 QUICK = {"sleep_after_s": 0.1, "visit_s": 0.5}
 NO_VISIT = {"sleep_after_s": 0.1, "visit_s": 365 * 86_400}
@@ -68,14 +68,16 @@ async def test_a_database_that_leaves_in_its_sleep_is_reported_with_its_unfinish
 
 async def test_a_sleeping_database_with_two_names_is_served_under_the_first(installation, receiver, several):
     dsn = several("one")["one"]
-    installation.configure(shop(receiver), database=QUICK, databases=named({"first": dsn, "second": dsn}), log=DEBUG)
+    installation.configure(
+        shop(receiver), database=QUICK, databases=named_databases({"first": dsn, "second": dsn}), log=DEBUG
+    )
     replica = await installation.start()
     await replica.event("database_unserved", database="second", state="duplicate")
     await replica.event("database_asleep", database="first")
 
     await insert(dsn, 3)
 
-    assert origins(await receiver.wait_for(3)) == ["first"] * 3
+    assert database_headers(await receiver.wait_for(3)) == ["first"] * 3
 
 
 async def test_a_destination_that_a_reload_adds_gets_its_waiting_job_without_a_visit(installation, receiver):

@@ -6,15 +6,15 @@ import pytest
 
 from relay.web.admin.templating import REFRESH_HEADER
 from tests.support.cases import long_except
-from tests.support.configuration import serving
+from tests.support.configuration import database_settings
 from tests.support.databases import insert, run
 from tests.support.endpoints.installation import enable
 from tests.support.ports import free_port
-from tests.support.proxies.counting import Counting
+from tests.support.proxies.counting import CountingProxy
 from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in
-from tests.support.web.portal import BASE, ORIGIN, customer_of
-from tests.support.web.server import client, origin_of
+from tests.support.web.portal import BASE, ORIGIN, open_session
+from tests.support.web.server import client, local_origin
 
 pytestmark = pytest.mark.slow
 
@@ -32,10 +32,10 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
     within = f"/databases/{name}" if name else ""
     installation.environment["ADMIN"] = TOKENS["admin"]
     async with (
-        Counting(postgres.port) as proxy,
-        client(origin_of(web), Origin=origin_of(web), Authorization=f"Bearer {TOKENS['admin']}") as admin,
-        client(origin_of(beside)) as at_replica,
-        client(origin_of(alone)) as at_portal,
+        CountingProxy(postgres.port) as proxy,
+        client(local_origin(web), Origin=local_origin(web), Authorization=f"Bearer {TOKENS['admin']}") as admin,
+        client(local_origin(beside)) as at_replica,
+        client(local_origin(alone)) as at_portal,
     ):
         proxied = proxy.dsn(dsn)
         await enable(
@@ -43,7 +43,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
             destinations={"billing": {"url": receiver.url("/billing"), "topics": ["bill"]}},
             web={"port": web, "admin_token": {"env": "ADMIN"}},
             portal={"url": ORIGIN + BASE, "port": beside},
-            **serving({name: proxied}, **SLEEP),
+            **database_settings({name: proxied}, **SLEEP),
         )
         portal = await installation.spawn("portal", ["portal", "--port", str(alone)])
         replica = await installation.start()
@@ -56,7 +56,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
 
         async def enter(port):
             link = await admin.post(f"/admin/api/v1{within}/tenants/acme/portal/link", json={})
-            return await customer_of(port, link.json()["url"])
+            return await open_session(port, link.json()["url"])
 
         await enter(at_replica)
         await run(dsn, FORGOTTEN)

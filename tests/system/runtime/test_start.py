@@ -14,10 +14,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from tests.support.installation import SECRET, Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
-from tests.support.program import Done
-from tests.support.proxies.silencing import Proxy
+from tests.support.program import CommandResult
+from tests.support.proxies.silencing import SilencingProxy
+from tests.support.queries import Connection, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, until
 from tests.support.waiting import eventually
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}
@@ -38,7 +38,7 @@ sys.addaudithook(on_event)
 """
 
 
-def assert_refused(done: Done, code: int, *words: str) -> None:
+def assert_refused(done: CommandResult, code: int, *words: str) -> None:
     """Asserts the exit code, and exactly one line `relay: …` for each of `words`, which contains it."""
     lines = done.error.splitlines()
     assert (done.code, done.output, len(lines)) == (code, "", len(words)), done
@@ -101,7 +101,7 @@ async def test_a_start_waits_for_the_database(installation: Installation, databa
     installation.configure(HOOK)
     replica = await installation.spawn()
     await replica.event("database_awaited")
-    async with Proxy(int(str(parts["port"])), port):
+    async with SilencingProxy(int(str(parts["port"])), port):
         await replica.event("replica_started")
         assert await replica.stop() == 0
 

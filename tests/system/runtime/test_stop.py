@@ -14,11 +14,11 @@ from aiohttp import web
 
 from tests.support.cases import long_except
 from tests.support.guard import network_guard
-from tests.support.installation import UNTIL_DUE, Installation, Replica
+from tests.support.installation import NO_EARLY_TRIES, Installation, Replica
 from tests.support.postgres import Postgres
-from tests.support.proxies.silencing import Proxy
+from tests.support.proxies.silencing import SilencingProxy
+from tests.support.queries import Connection, counts, rows, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, counts, rows, until
 from tests.support.telemetry.collector import Collector
 from tests.support.waiting import eventually
 
@@ -86,7 +86,7 @@ async def test_a_second_sigterm_cuts_requests_off_without_charge(
     replica = await busy()
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
-    await replica.cut_off()
+    await replica.force_stop()
     # No attempt has failed: the requests were cut off long before their deadline.
     assert await replica.ended() == 0
     assert await rows(connection, "SELECT * FROM outbox.attempt") == []
@@ -102,7 +102,7 @@ async def test_a_signal_within_a_second_of_the_first_is_the_same_one(busy: Busy)
     began_s = time.monotonic()
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
-    await replica.cut_off()
+    await replica.force_stop()
     assert time.monotonic() - began_s >= 1.0
 
 
@@ -135,7 +135,7 @@ async def test_with_ten_seconds_of_grace_a_job_that_is_cut_off_holds_its_lane_un
 async def test_sigterm_waits_no_longer_than_the_deadline(
     busy: Busy, connection: Connection, receiver: Receiver
 ) -> None:
-    replica = await busy(deadline_s=1, retry={"base_s": 60, "cap_s": 60, **UNTIL_DUE})
+    replica = await busy(deadline_s=1, retry={"base_s": 60, "cap_s": 60, **NO_EARLY_TRIES})
     replica.signal(signal.SIGTERM)
     assert await replica.ended() == 0
     assert not replica.logged("drain_cut_off")
@@ -155,7 +155,7 @@ async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, ans
     assert (await counts(connection))["done"] == SLOTS
 
 
-class Frozen(Proxy):
+class Frozen(SilencingProxy):
     """Once it is silenced, it does not answer on new connections either, such as those that cancel a statement."""
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -211,7 +211,7 @@ def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[
     pipe, ends = tmp_path / "aliases", []
     os.mkfifo(pipe)
     (tmp_path / "names.json").write_text('{"hanging": []}')
-    installation.environment |= {"HOSTALIASES": str(pipe), network_guard.SETTINGS: str(tmp_path)}
+    installation.environment |= {"HOSTALIASES": str(pipe), network_guard.SETTINGS_VARIABLE: str(tmp_path)}
 
     def open_pipe() -> list[int]:
         with contextlib.suppress(OSError):  # the pipe has no reader yet

@@ -5,8 +5,8 @@ import signal
 import pytest
 from aiohttp import web
 
+from tests.support.queries import until
 from tests.support.receiver import Receiver, accept
-from tests.support.table import until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 IS_STORED = "SELECT EXISTS (SELECT FROM outbox.replica WHERE state -> 'shop' ->> 'breaker' = 'held')"

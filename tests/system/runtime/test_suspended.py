@@ -16,8 +16,8 @@ from relay.runtime.senders import Senders
 from relay.tasks import background_task
 from tests.support.configuration import write
 from tests.support.installation import SECRET
+from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.table import Connection, rows, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 INSERT_ORDERED = """

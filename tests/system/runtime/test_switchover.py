@@ -7,8 +7,8 @@ from tests.support.databases import connected
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
 from tests.support.ports import free_port
-from tests.support.standby import pair
-from tests.support.table import rows, until
+from tests.support.queries import rows, until
+from tests.support.standby import replication_pair
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -22,7 +22,7 @@ TOKEN = "endpoints-token-0123456789"
 @pytest.fixture
 async def cluster(sandbox, tmp_path):
     """An installation that lists two servers, and connections to the primary and its standby."""
-    with pair(synchronous=True) as servers:
+    with replication_pair(synchronous=True) as servers:
         async with (
             Installation(sandbox, tmp_path, servers.dsn("postgres")) as installation,
             connected(servers.primary.dsn()) as old,

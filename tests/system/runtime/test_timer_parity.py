@@ -12,10 +12,10 @@ from psycopg import errors, sql
 
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.pages import snippet, table
+from tests.support.markdown import snippet, table
+from tests.support.queries import Connection, column, rows, until, value
 from tests.support.receiver import Receiver, status
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column, rows, until, value
 
 PASS_TIME = """
 UPDATE outbox.job SET run_at = run_at - {0}, scheduled_at = scheduled_at - {0}, created_at = created_at - {0};

@@ -2,10 +2,10 @@
 
 import json
 
-from tests.support.configuration import serving
-from tests.support.databases import origins, run
+from tests.support.configuration import database_settings
+from tests.support.databases import database_headers, run
 from tests.support.endpoints.installation import enable
-from tests.support.table import until, value
+from tests.support.queries import until, value
 
 SCHEDULE = "SELECT outbox.schedule('order.reminder', %s, now() + %s::interval, '{}', entity_key => 'order-42')"
 PAY = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')"
@@ -70,7 +70,7 @@ async def test_a_visit_finds_a_timer_that_was_scheduled_during_the_sleep(install
 
 async def test_a_run_fires_the_due_timers_of_all_databases_and_leaves_the_later_ones(installation, receiver, several):
     dsns = several("north", "south")
-    installation.configure(shop(receiver), **serving(dsns))
+    installation.configure(shop(receiver), **database_settings(dsns))
     await installation.command("sync")
     for dsn in dsns.values():
         await run(dsn, SCHEDULE, "due", "0 s")
@@ -79,5 +79,5 @@ async def test_a_run_fires_the_due_timers_of_all_databases_and_leaves_the_later_
     done = await installation.command("run", "--until-idle", "--json")
 
     assert json.loads(done.output).items() >= {"ended": "idle", "delivered": 2, "missed": []}.items()
-    assert sorted(origins(receiver.arrivals)) == ["north", "south"]
+    assert sorted(database_headers(receiver.arrivals)) == ["north", "south"]
     assert [await run(dsn, "SELECT name FROM outbox.timer") for dsn in dsns.values()] == [[("later",)]] * 2

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.modes import modes
-from tests.support.table import rows, until
+from tests.support.queries import rows, until
 
 WRITE_EVENT = "SELECT outbox.write_event(%s, 'shop', %s)"
 JOBS = "SELECT topic, status FROM outbox.job ORDER BY id"

@@ -12,13 +12,13 @@ from aiohttp import web
 
 from relay.model.fleet import HEARTBEAT_S
 from tests.support import databases
-from tests.support.configuration import serving
+from tests.support.configuration import database_settings
+from tests.support.database_list import ControlDatabase
 from tests.support.endpoints.installation import enable
-from tests.support.installation import UNTIL_DUE, Installation
-from tests.support.listing import Control
+from tests.support.installation import NO_EARLY_TRIES, Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection, counts, rows, until
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.table import Connection, counts, rows, until
 
 Several = Callable[..., dict[str, str]]
 
@@ -26,7 +26,7 @@ INSERT = (
     "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
     " SELECT 't', %s, 'entity-' || n %% nullif(%s, 0), '{}' FROM generate_series(1, %s) n"
 )
-LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}
+LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}
 WAITED = """UPDATE outbox.job
                SET (run_at, planned_at, created_at) = (SELECT t, t, t FROM (VALUES (now() - %s::interval)) v (t))"""
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
@@ -220,7 +220,7 @@ async def test_a_retry_after_outlasts_runs_in_all_databases_until_a_resume(
 
     receiver.answer, dsns = busy, several("north", "south")
     destinations = {name: {"url": receiver.url(f"/{name}")} for name in ("shop", "other")}
-    installation.configure(destinations, **serving(dsns))
+    installation.configure(destinations, **database_settings(dsns))
     await installation.command("sync")
     await databases.run(dsns["south"], INSERT, "shop", 0, 1)
     assert (await run(installation))["held"] == ["shop"]
@@ -247,7 +247,7 @@ async def test_the_failing_jobs_of_one_database_do_not_starve_another(
     receiver.answer, dsns = refuse_north, several("north", "south")
     shop = {"url": receiver.url(), "retry": LATE_RETRY}
     # With one place, north often gets the first probe.
-    installation.configure({"shop": shop}, **serving(dsns, max_awake=1))
+    installation.configure({"shop": shop}, **database_settings(dsns, max_awake=1))
     await installation.command("sync")
     await databases.run(dsns["north"], "UPDATE outbox.destination SET failing_since = now(), failing_why = '500'")
     await databases.run(dsns["north"], INSERT, "shop", 0, 50)
@@ -259,7 +259,7 @@ async def test_a_run_serves_the_other_databases_and_names_the_one_that_it_missed
     installation: Installation, receiver: Receiver, several: Several, new_database: str
 ) -> None:
     dsns = several("north") | {"empty": new_database}
-    installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}}, **serving(dsns))
+    installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}}, **database_settings(dsns))
     await installation.command("sync", "--database", "north")
     await databases.insert(dsns["north"], 3)
     summary = await run(installation, code=7)
@@ -269,13 +269,13 @@ async def test_a_run_serves_the_other_databases_and_names_the_one_that_it_missed
 
 @pytest.mark.long
 async def test_a_run_empties_more_listed_databases_than_may_be_awake(
-    installation: Installation, receiver: Receiver, several: Several, control: Control
+    installation: Installation, receiver: Receiver, several: Several, control: ControlDatabase
 ) -> None:
     dsns = several(*(f"tenant{number}" for number in range(12)))
     for name, dsn in dsns.items():
         await control.add(name, dsn)
     shop = {"url": receiver.url(), "topics": ["order.*"], "rate_per_s": 20}
-    installation.configure({"shop": shop}, **serving({}, control.section["listed"], max_awake=2))
+    installation.configure({"shop": shop}, **database_settings({}, control.section["listed"], max_awake=2))
     await installation.command("sync")
     for dsn in dsns.values():
         await databases.insert(dsn, 6, entities=2)
@@ -403,7 +403,7 @@ async def test_one_failed_attempt_that_waits_for_the_next_run_is_no_finding_but_
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503)
-    shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35, **UNTIL_DUE}}
+    shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35, **NO_EARLY_TRIES}}
     installation.configure({"shop": shop}, database={"visit_s": "1h"})
     await installation.command("sync")
     await connection.execute(INSERT, ("shop", 0, 1))

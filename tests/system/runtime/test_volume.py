@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.installation import Installation, Replica
-from tests.support.sink import ANSWER, Sink, header, listening
-from tests.support.table import Connection, until
+from tests.support.queries import Connection, until
+from tests.support.sink import RESPONSE, Sink, header, listening
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,7 @@ async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Instal
 
     def take(sink: Sink, head: bytes, _request: bytes) -> None:
         nonlocal requests
-        sink.transport.write(ANSWER)
+        sink.transport.write(RESPONSE)
         requests += 1
         jobs.add(int(header(head, b"relay-sequence")))
         if milestones and len(jobs) >= milestones[0]:

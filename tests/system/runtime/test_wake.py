@@ -3,10 +3,10 @@
 import psycopg
 import pytest
 
+from tests.support.environment import POOLER
 from tests.support.installation import Installation
+from tests.support.queries import Connection, until, value
 from tests.support.receiver import Receiver
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection, until, value
 
 # With such rare sweeps, only claims use the pool.
 QUIET = {"sweep_s": 3600}

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from outbox_producer import Waker
-from tests.support.configuration import named
+from tests.support.configuration import named_databases
 from tests.support.databases import insert
 from tests.support.installation import Installation
 from tests.support.ports import free_port
@@ -24,7 +24,7 @@ async def test_a_wake_request_delivers_the_job_of_a_sleeping_database(
             {"shop": {"url": receiver.url(), "topics": ["order.*"]}},
             database={"sleep_after_s": 0.2, "visit_s": 86_400},
             web={"port": port},
-            **({"databases": named({name: database})} if name else {}),
+            **({"databases": named_databases({name: database})} if name else {}),
         )
         await installation.succeed("sync")
         await insert(database)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import WAIT_TIMEOUT_S
 
 # The grace period is shorter than any that the configuration allows.
 PROGRAM = """
@@ -36,7 +36,7 @@ def stopped(body: str, before: str = "") -> tuple[int, str]:
         try:
             process.stdout.readline()
             process.send_signal(signal.SIGTERM)
-            return process.wait(PATIENCE_S), process.stderr.read()
+            return process.wait(WAIT_TIMEOUT_S), process.stderr.read()
         finally:
             process.kill()
 
@@ -67,7 +67,7 @@ def test_a_signal_that_an_older_thread_receives_stops_in_order() -> None:
         [sys.executable, "-c", PROGRAM.format(body=body, before=before).replace("Watchdog(1.3)", "Watchdog(60)")],
         capture_output=True,
         text=True,
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=False,
     )
     assert done.returncode == 0
@@ -77,6 +77,6 @@ def test_a_signal_that_an_older_thread_receives_stops_in_order() -> None:
 def test_a_run_that_hangs_beyond_its_time_limit_fails() -> None:
     program = PROGRAM.format(body="forever()", before="").replace("Watchdog(1.3)", "Watchdog(1.3, 0.1)")
     argv = [sys.executable, "-c", program]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False)
     assert done.returncode == 3
     assert '"event": "run_cut_off"' in done.stderr

@@ -5,17 +5,17 @@ from collections.abc import AsyncIterator
 import psycopg
 import pytest
 
-from tests.support.raw_requests import Wire
+from tests.support.queries import Connection
+from tests.support.raw_requests import RawRecorder
 from tests.support.sink import listening
-from tests.support.table import Connection
 
 LOGIN = "security_producer"
 
 
 @pytest.fixture
-async def wire() -> AsyncIterator[Wire]:
+async def wire() -> AsyncIterator[RawRecorder]:
     """A receiver that answers every request with 204."""
-    found = Wire()
+    found = RawRecorder()
     async with listening(found.take) as port:
         found.url = f"http://127.0.0.1:{port}/hook?of=the-operator"
         yield found

@@ -4,7 +4,7 @@ import re
 import tomllib
 from pathlib import Path
 
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 THREATS: dict[str, dict[str, list[str]]] = tomllib.loads(Path(__file__).with_name("threats.toml").read_text())
 

@@ -7,9 +7,9 @@ import pytest
 from psycopg import errors
 
 from tests.support.installation import Installation, Replica
-from tests.support.raw_requests import Wire, differences
+from tests.support.queries import Connection, column, value
+from tests.support.raw_requests import RawRecorder, differences
 from tests.support.schema.rows import insert, subscribe
-from tests.support.table import Connection, column, value
 
 SQL_TEXT = "'); DROP TABLE outbox.job; --"
 BREAKS = "a\r\nX-Injected: 1\r\n\r\nPOST /admin HTTP/1.1\r\n"
@@ -30,14 +30,14 @@ HOSTILE: dict[str, dict[str, object]] = {
 }  # fmt: skip
 
 
-async def running(installation: Installation, wire: Wire, **settings: object) -> Replica:
+async def running(installation: Installation, wire: RawRecorder, **settings: object) -> Replica:
     """Starts a replica that delivers to `shop`."""
     installation.configure({"shop": {"url": wire.url, "secrets": [], "signed": False, **settings}})
     return await installation.start()
 
 
 async def test_hostile_values_are_sent_unchanged_and_have_no_effect(
-    installation: Installation, producer: Connection, connection: Connection, wire: Wire
+    installation: Installation, producer: Connection, connection: Connection, wire: RawRecorder
 ) -> None:
     given = {}
     for hostile in HOSTILE.values():
@@ -54,7 +54,7 @@ async def test_hostile_values_are_sent_unchanged_and_have_no_effect(
 
 
 async def test_a_producer_cannot_replace_the_operators_credentials(
-    installation: Installation, producer: Connection, wire: Wire
+    installation: Installation, producer: Connection, wire: RawRecorder
 ) -> None:
     installation.environment["TOKEN"] = "Bearer the-operators"
     own = {"AUTHORIZATION": "Bearer stolen", "authorization": "Basic x", "X-Kept": "1"}
@@ -66,7 +66,7 @@ async def test_a_producer_cannot_replace_the_operators_credentials(
 
 
 async def test_two_jobs_with_the_same_idempotency_key_are_both_sent(
-    installation: Installation, producer: Connection, connection: Connection, wire: Wire
+    installation: Installation, producer: Connection, connection: Connection, wire: RawRecorder
 ) -> None:
     # A receiver that deduplicates by key drops the second job: producers are trusted not to reuse keys.
     theirs = await insert(connection, idempotency_key="order-42", payload='"theirs"')
@@ -76,7 +76,7 @@ async def test_two_jobs_with_the_same_idempotency_key_are_both_sent(
 
 
 async def test_jobs_for_paused_retired_or_unknown_destinations_wait(
-    installation: Installation, producer: Connection, connection: Connection, wire: Wire
+    installation: Installation, producer: Connection, connection: Connection, wire: RawRecorder
 ) -> None:
     for name in ("shop", "paused", "retired"):
         await subscribe(connection, name)
@@ -148,7 +148,7 @@ async def test_a_producer_cannot_change_roles_rules_or_table_locks(
 
 
 async def test_locks_and_notifications_of_a_producer_delay_nothing(
-    installation: Installation, producer: Connection, connection: Connection, wire: Wire
+    installation: Installation, producer: Connection, connection: Connection, wire: RawRecorder
 ) -> None:
     # Producers can know these numbers: they are the locks of migrations, of the sample and of an entity.
     await producer.execute("SELECT pg_advisory_lock(122550254464888), pg_advisory_lock(122550254464889)")
@@ -182,7 +182,7 @@ async def test_a_value_far_above_its_limit_is_refused_at_insert(producer: Connec
 
 
 async def test_a_deeply_nested_payload_is_refused_or_sent_unchanged(
-    installation: Installation, producer: Connection, wire: Wire
+    installation: Installation, producer: Connection, wire: RawRecorder
 ) -> None:
     with pytest.raises((errors.StatementTooComplex, errors.InvalidTextRepresentation)):
         await insert(producer, payload="[" * 500_000 + "]" * 500_000)

@@ -13,8 +13,8 @@ from psycopg.conninfo import make_conninfo
 from tests.support.installation import Installation
 from tests.support.leaks import ADMIN_TOKEN, INSERT, read_pages
 from tests.support.ports import free_port
+from tests.support.queries import Connection, column, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, column, until
 
 SECRETS = {
     "SIGNING": "whsec_" + "c2lnbmluZy1z" * 3,

@@ -10,17 +10,17 @@ import httpx
 import pytest
 from aiohttp import web
 
-from tests.support.answers import never
-from tests.support.configuration import SINGLE, merged, serving, write
+from tests.support.configuration import SINGLE, database_settings, merge_groups, write
 from tests.support.databases import connected, dbname, run
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Event, Installation, Replica
-from tests.support.ports import free_port, listens
-from tests.support.proxies.counting import Counting
+from tests.support.ports import free_port, wait_for_port
+from tests.support.proxies.counting import CountingProxy
+from tests.support.queries import until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import until
+from tests.support.responders import never_respond
 from tests.support.telemetry.scrape import Scrape
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 TOKEN = "the-token-that-only-wakes"
 #: As `visit_s`, no regular visit falls into a test.
@@ -28,7 +28,7 @@ NEVER_S = 30_000_000
 SLEEP_AFTER_S = 0.2
 RETRY_S = 1.5
 #: As the group `database`, no database sleeps.
-SLEEPLESS = {"sleep_after_s": None}
+NO_SLEEP = {"sleep_after_s": None}
 
 INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run_at, payload)
             VALUES (%s, %s, %s, %s, now() + make_interval(secs => %s), %s)"""
@@ -56,10 +56,10 @@ class Job:
         return self.accepted[0]
 
 
-class Sleepers:
+class SleepHarness:
     """Databases that sleep, and their jobs. The replicas reach them through `proxy`, and the test directly."""
 
-    def __init__(self, installation: Installation, proxy: Counting, receiver: Receiver, client: httpx.AsyncClient):
+    def __init__(self, installation: Installation, proxy: CountingProxy, receiver: Receiver, client: httpx.AsyncClient):
         self.installation = installation
         self.proxy = proxy
         self.receiver = receiver
@@ -87,15 +87,15 @@ class Sleepers:
         proxied = {name: self.proxy.dsn(dsn) for name, dsn in dsns.items()}
         self.installation.environment["WAKE_TOKEN"] = TOKEN
         usual = {
-            **serving(proxied, sleep_after_s=SLEEP_AFTER_S, visit_s=NEVER_S),
+            **database_settings(proxied, sleep_after_s=SLEEP_AFTER_S, visit_s=NEVER_S),
             "replica": {"idle_poll_s": 0.5},
             "defaults": {"retry": {"base_s": RETRY_S, "factor": 1, "cap_s": RETRY_S, "jitter": 0}},
             "log": {"level": "debug"},
             "web": {"wake_token": {"env": "WAKE_TOKEN"}},
         }
-        content = merged(usual, groups)
+        content = merge_groups(usual, groups)
         shop = {"url": self.receiver.url(), "topics": ["order.*"]}
-        destinations = merged({"shop": shop}, destinations)
+        destinations = merge_groups({"shop": shop}, destinations)
         if endpoints is None:
             self.installation.configure(destinations, **content)
             await self.command(SINGLE, "sync")
@@ -119,7 +119,7 @@ class Sleepers:
         port = free_port()
         self.installation.environment["RELAY_WEB_PORT"] = str(port)
         replica = await self.installation.start(name)
-        await listens(port)
+        await wait_for_port(port)
         self.replicas[name], self._ports[name] = replica, port
 
         async def is_ready() -> bool:
@@ -217,19 +217,19 @@ class Sleepers:
         job = self.jobs[json.loads(arrival.body)]
         job.arrivals.append(arrival)
         if job.hangs and len(job.arrivals) == 1:
-            await never(arrival)
+            await never_respond(arrival)
         return web.Response(status=500 if len(job.arrivals) <= job.failures else 204)
 
 
 @pytest.fixture
 async def proxy(postgres):
     """Records the replicas' connections."""
-    async with Counting(postgres.port) as proxy:
+    async with CountingProxy(postgres.port) as proxy:
         yield proxy
 
 
 @pytest.fixture
 async def sleepers(proxy, receiver, installation):
     """The replicas end before the proxy does, since the fixtures end in reverse order."""
-    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
-        yield Sleepers(installation, proxy, receiver, client)
+    async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
+        yield SleepHarness(installation, proxy, receiver, client)

@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from tests.support.beats import beating
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.waiting import eventually
 
 # Without prepared statements, the proxy sees the text of each.
@@ -65,7 +65,7 @@ async def untidy_beside(sleepers, destination):
     other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
                VALUES ('other', '1', now(), now(), %s)"""
     await run(sleepers.dsns[SINGLE], other, [destination])
-    async with beating(sleepers.dsns[SINGLE]):
+    async with keep_replicas_alive(sleepers.dsns[SINGLE]):
         yield
 
 

@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 
 from tests.support.cases import long_except
-from tests.support.databases import insert, origins, run
+from tests.support.databases import database_headers, insert, run
 from tests.support.receiver import Receiver, accept, status
 from tests.support.waiting import eventually
 
@@ -56,7 +56,7 @@ class Mail:
         if self._way == "breaker":
             await self.sleepers.replicas["one"].event("breaker_opened", destination="mail")
         elif self._way == "retry-after":
-            [first, *_] = origins(await self.receiver.wait_for(1))
+            [first, *_] = database_headers(await self.receiver.wait_for(1))
             await self.sleepers.until(first, "SELECT EXISTS (SELECT FROM outbox.attempt)")
         else:
             await self.receiver.wait_arrived(1)
@@ -71,7 +71,7 @@ class Mail:
         )
 
     def without_a_request(self, databases):
-        sending = origins([each for each in self.receiver.arrivals if each.ended is None])
+        sending = database_headers([each for each in self.receiver.arrivals if each.ended is None])
         return [name for name in databases if name not in sending]
 
     def repair(self):
@@ -87,7 +87,7 @@ class Mail:
             return [each for each in self.receiver.arrivals if each.status == 204]
 
         await eventually(lambda: len(accepted()) >= jobs, f"{jobs} jobs of mail are delivered")
-        return Counter(origins(accepted()))
+        return Counter(database_headers(accepted()))
 
     async def _hang(self, arrival):
         await self._repaired.wait()

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from tests.support.database_list import ControlDatabase
 from tests.support.databases import run
-from tests.support.listing import Control
 from tests.support.receiver import status
 from tests.support.waiting import eventually
 
@@ -96,7 +96,7 @@ async def test_a_database_that_waits_for_its_turn_has_a_finding_for_the_job_that
 
 async def test_a_short_fault_of_the_list_leaves_no_finding_in_a_database_that_was_visited_meanwhile(sleepers, several):
     dsns = several("north", "west", "control")
-    control = Control(dsns["control"])
+    control = ControlDatabase(dsns["control"])
     await control.create()
     await control.add("west", dsns["west"])
     await sleepers.configure({"north": dsns["north"]}, endpoints=None, databases=control.section)

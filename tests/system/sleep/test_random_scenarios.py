@@ -17,7 +17,7 @@ from tests.support import oracle
 from tests.support.databases import run
 from tests.support.scenario import Length
 from tests.support.waiting import eventually
-from tests.system.sleep.sleepers import RETRY_S, SLEEP_AFTER_S, Job, Sleepers
+from tests.system.sleep.sleepers import RETRY_S, SLEEP_AFTER_S, Job, SleepHarness
 
 NAMES = ("north", "south", "east", "west")
 REPLICAS = ("one", "two")
@@ -33,7 +33,7 @@ FINAL_STATUS = "SELECT status FROM outbox.job WHERE max_attempts = 1 AND status 
 class History:
     """The stories of one database. `due` has each story's first job, with the time from which nothing held it back."""
 
-    def __init__(self, sleepers: Sleepers, name: str, seed: int, *, min_followers: int = 0) -> None:
+    def __init__(self, sleepers: SleepHarness, name: str, seed: int, *, min_followers: int = 0) -> None:
         self.sleepers = sleepers
         self.min_followers = min_followers
         self.name = name
@@ -123,7 +123,7 @@ class History:
         return job, self.killed_at + LEASE_S
 
 
-def requests(sleepers: Sleepers) -> list[oracle.Request]:
+def requests(sleepers: SleepHarness) -> list[oracle.Request]:
     """All jobs have the same entity key. An endpoint is not told a job's id, so the test's own number stands for it."""
     return [
         oracle.Request(number, (job.database, arrival.path), arrival.started)
@@ -132,7 +132,7 @@ def requests(sleepers: Sleepers) -> list[oracle.Request]:
     ]
 
 
-async def told(sleepers: Sleepers, several, seed: int) -> list[History]:
+async def told(sleepers: SleepHarness, several, seed: int) -> list[History]:
     """Returns the histories of all databases when they have ended, and all their jobs have arrived."""
     await sleepers.configure(
         several(*NAMES),

@@ -5,10 +5,10 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
-from tests.support.majors import binaries
+from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
-from tests.support.proxies.counting import Serverless
-from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.postgres_versions import binaries
+from tests.support.proxies.counting import ServerlessProxy
 from tests.support.waiting import eventually
 from tests.system.sleep.sleepers import NEVER_S
 
@@ -23,7 +23,7 @@ def own():
 
 @pytest.fixture
 async def proxy(own):
-    async with Serverless(own) as proxy:
+    async with ServerlessProxy(own) as proxy:
         yield proxy
     if own.pid is None:
         own.start()

@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from tests.support.databases import run
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
-LONG_S = 2 * PATIENCE_S
+LONG_S = 2 * WAIT_TIMEOUT_S
 
 
 async def test_a_request_for_a_silent_database_yields_its_place_and_is_not_lost(sleepers, several):

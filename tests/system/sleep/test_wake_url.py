@@ -7,8 +7,8 @@ import pytest
 from tests.support.configuration import SINGLE
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
-from tests.support.web.portal import BASE, ORIGIN, customer_of
-from tests.support.web.server import client, origin_of
+from tests.support.web.portal import BASE, ORIGIN, open_session
+from tests.support.web.server import client, local_origin
 
 API_TOKEN = "endpoints-token-0123456789"
 
@@ -38,10 +38,10 @@ async def test_a_resend_in_the_portal_wakes_the_database(sleepers, several):
     await portal.event("portal_started")
     async with (
         client(sleepers.address(), Authorization=f"Bearer {API_TOKEN}") as api,
-        client(origin_of(port)) as browser,
+        client(local_origin(port)) as browser,
     ):
         link = await api.post("/admin/api/v1/databases/north/tenants/acme/portal/link", json={})
-        customer = await customer_of(browser, link.json()["url"])
+        customer = await open_session(browser, link.json()["url"])
         await sleepers.asleep()
         [event] = set(re.findall(r'(/events/[\w-]+)"', (await customer.get("/events")).text))
         assert (await customer.post(f"{event}/resend")).is_redirect

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 
 def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:

@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 import outbox_receiver
 from relay.database.schema.migrate import migrate
-from tests.support.pages import blocks, snippet
+from tests.support.markdown import blocks, snippet
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
 from tests.system.testing.application import run_pytest

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.system.testing.application import run_pytest
 
 # If each request or each call read all jobs, they would be read at least JOBS / 2 times.

@@ -10,9 +10,9 @@ from relay.config.changes import Configuration, changed_keys
 from relay.cooperative import run_blocking
 from relay.rules.diagnosis.fingerprints import fingerprint_input
 from relay.rules.requests.body import render_body
-from tests.support.manual.wire import JOB
-from tests.support.pages import inline_code, snippet, text
-from tests.unit.config.texts import entry
+from tests.support.doc_examples.wire import JOB
+from tests.support.markdown import inline_code, snippet, text
+from tests.unit.config.snippets import entry
 
 
 @pytest.mark.parametrize(

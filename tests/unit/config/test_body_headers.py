@@ -3,8 +3,8 @@
 import pytest
 
 from relay.config import warnings
-from tests.support.loading import Load
-from tests.unit.config.texts import entry
+from tests.support.config_loading import Load
+from tests.unit.config.snippets import entry
 
 
 @pytest.mark.parametrize(

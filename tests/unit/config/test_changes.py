@@ -14,7 +14,7 @@ from relay.config.changes import (
     merge_reloadable,
 )
 from relay.errors import ConfigError
-from tests.support.loading import SECRET, Load
+from tests.support.config_loading import SECRET, Load
 
 PLAIN = """
 replica: {lease_s: 60}

@@ -17,8 +17,8 @@ from relay.config.errors import NON_INHERITED_KEYS
 from relay.config.resolve import file_digest
 from relay.config.warnings import overlap_warnings
 from relay.model import destination as model
-from tests.support.calls import calls, cpu_us
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.profiling import count_calls, cpu_us
 
 
 def test_a_minimal_destination_has_the_defaults_of_the_model(loaded: Load) -> None:
@@ -112,7 +112,7 @@ def test_a_secret_reference_replaces_an_inherited_one(loaded: Load) -> None:
     assert loaded(text, T="Bearer t").resolved_destinations()[0].headers == (("Authorization", "Bearer t"),)
 
 
-def test_a_problem_in_the_defaults_is_reported_once(refused: Refused) -> None:
+def test_a_problem_in_the_defaults_is_reported_once(refused: LoadErrors) -> None:
     both = "destinations: {a: {url: 'https://a.example'}, b: {url: 'https://b.example'}}"
     assert refused(f"defaults: {{signed: false, deadline_s: -1}}\n{both}") == [
         "relay.yaml:1: defaults.deadline_s: -1: must be greater than 0"
@@ -204,7 +204,9 @@ def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cost", [calls, pytest.param(partial(cpu_us, rounds=2), marks=pytest.mark.timed, id="time")])
+@pytest.mark.parametrize(
+    "cost", [count_calls, pytest.param(partial(cpu_us, rounds=2), marks=pytest.mark.timed, id="time")]
+)
 def test_the_cost_of_warnings_grows_linearly(cost: Callable[..., float]) -> None:
     def cost_of(number: int) -> float:
         destinations = {

@@ -9,7 +9,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import load, warnings
 from relay.errors import ConfigError
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 READABLE = [
     "postgresql:///app",
@@ -86,7 +86,7 @@ def test_a_dsn_that_libpq_reads_correctly_is_accepted(loaded: Load, dsn: str) ->
 
 
 @pytest.mark.parametrize("key", ["sslpassword", "oauth_client_secret", "pass%77ord"])
-def test_a_secret_parameter_of_libpq_is_refused_in_the_file(refused: Refused, key: str) -> None:
+def test_a_secret_parameter_of_libpq_is_refused_in_the_file(refused: LoadErrors, key: str) -> None:
     [line] = refused(f"database: {{listen_dsn: 'postgresql://relay@h/app?{key}=hunter2'}}")
     assert line.startswith("relay.yaml:1: database.listen_dsn: contains a password; use a secret reference")
 
@@ -148,7 +148,7 @@ def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
         ("postgresql+psycopg://relay:hunter2@ss@h/app", "percent-encode"),
     ],
 )
-def test_the_advice_names_the_real_cause(refused: Refused, dsn: str, sentence: str) -> None:
+def test_the_advice_names_the_real_cause(refused: LoadErrors, dsn: str, sentence: str) -> None:
     [line] = refused("", RELAY_DATABASE_DSN=dsn)
     assert sentence in line
     assert "hunter2" not in line

@@ -4,7 +4,7 @@ import pytest
 
 from relay.config import Settings
 from relay.text.times import parse_duration
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 DURATIONS = {"30s": 30, "5m": 300, "1h": 3_600, "7d": 604_800, "2w": 1_209_600, "250ms": 0.25, "86400s": 86_400}
 DURATIONS |= {"1.5h": 5_400, "1h30m": 5_400, "1 h 20 min": 4_800, "5 minutes": 300, "1 day": 86_400, "1m0.5s": 60.5}
@@ -31,18 +31,18 @@ def test_every_key_in_seconds_takes_a_duration():
 @pytest.mark.parametrize(
     "text", ["5M", "1h30", "1,5h", "-5s", "s", "1y", "1:30", "5 moons", "1s" * 20_000 + "x"], ids=lambda text: text[:9]
 )
-def test_an_unclear_duration_is_refused_with_examples(refused: Refused, text):
+def test_an_unclear_duration_is_refused_with_examples(refused: LoadErrors, text):
     [line] = refused(f"retention:\n  dead_s: {text}")
     assert line.startswith("relay.yaml:2: retention.dead_s: ")
     assert line.endswith("expected seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 7d")
 
 
 @pytest.mark.parametrize(("text", "limit"), [("0s", "greater than 0"), ("366d", "less than or equal to 31536000")])
-def test_the_limits_apply_to_a_duration(refused: Refused, text, limit):
+def test_the_limits_apply_to_a_duration(refused: LoadErrors, text, limit):
     [line] = refused(f"retention: {{dead_s: {text}}}")
     assert line.endswith(f"must be {limit}")
 
 
-def test_a_rate_is_not_a_duration(refused: Refused):
+def test_a_rate_is_not_a_duration(refused: LoadErrors):
     [line] = refused("defaults: {rate_per_s: 5m}")
     assert "must be a valid number" in line

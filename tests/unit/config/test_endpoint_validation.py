@@ -7,13 +7,13 @@ import pytest
 from relay.endpoints.validation import validate_filter, validate_headers, validate_secret, validate_url
 from relay.errors import InvalidFieldError
 from relay.model.endpoints import EndpointPolicy
-from tests.support.loading import Load
-from tests.unit.config.texts import policy_of
+from tests.support.config_loading import Load
+from tests.unit.config.snippets import load_policy
 
 
 @pytest.fixture
 def policy(loaded: Load) -> EndpointPolicy:
-    return policy_of(loaded, {"signatures": [{"header": "X-Sig", "timestamp_header": "X-At", "id_header": "X-Id"}]})
+    return load_policy(loaded, {"signatures": [{"header": "X-Sig", "timestamp_header": "X-At", "id_header": "X-Id"}]})
 
 
 def assert_refused(field: str, check: Callable[[], object]) -> None:
@@ -64,7 +64,7 @@ def test_an_invalid_or_private_url_is_refused(policy: EndpointPolicy, start: str
 
 
 def test_the_operator_can_allow_http_and_a_private_network(loaded: Load) -> None:
-    policy = policy_of(loaded, {"insecure_http": True, "egress": ["10.0.0.0/8"]})
+    policy = load_policy(loaded, {"insecure_http": True, "egress": ["10.0.0.0/8"]})
     assert validate_url("http://10.0.0.1/hooks", policy) == "http://10.0.0.1/hooks"
     assert_refused("url", lambda: validate_url("http://192.168.0.1/hooks", policy))
 

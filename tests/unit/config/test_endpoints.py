@@ -7,9 +7,9 @@ import pytest
 from relay.config import warnings
 from relay.errors import ConfigError
 from relay.model.endpoints import CatalogTopic
+from tests.support.config_loading import Load
 from tests.support.endpoints.installation import KEY
-from tests.support.loading import Load
-from tests.unit.config.texts import SMALLEST, policy_of
+from tests.unit.config.snippets import MINIMAL_ENDPOINTS, load_policy
 
 
 def test_without_the_section_there_is_no_policy(loaded: Load) -> None:
@@ -17,19 +17,19 @@ def test_without_the_section_there_is_no_policy(loaded: Load) -> None:
 
 
 def test_endpoints_alone_cause_no_warning(loaded: Load) -> None:
-    assert warnings(loaded(json.dumps({"endpoints": SMALLEST}), KEY=KEY)) == []
+    assert warnings(loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS}), KEY=KEY)) == []
 
 
 def test_endpoints_inherit_nothing_from_the_defaults(loaded: Load) -> None:
     defaults = {"egress": "any", "deadline_s": 3, "proxy": "http://proxy.example:3128", "retry": {"max_attempts": 2}}
-    policy = policy_of(loaded, {}, defaults=defaults)
-    assert policy == policy_of(loaded, {})
+    policy = load_policy(loaded, {}, defaults=defaults)
+    assert policy == load_policy(loaded, {})
     assert (policy.template.egress, policy.insecure_http, policy.reveal) == ("public", False, frozenset())
 
 
 def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
     topics = {"order.paid": {"description": "Paid.", "example": {"id": 1}}, "order.sent": {}}
-    assert policy_of(loaded, {"topics": topics}).topics == (
+    assert load_policy(loaded, {"topics": topics}).topics == (
         CatalogTopic("order.paid", "Paid.", '{"id": 1}'),
         CatalogTopic("order.sent", "", None),
     )
@@ -67,19 +67,19 @@ def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
 )
 def test_an_invalid_key_is_named(loaded: Load, section: dict[str, object], expected: str) -> None:
     with pytest.raises(ConfigError) as refused:
-        policy_of(loaded, section)
+        load_policy(loaded, section)
     assert expected in str(refused.value)
 
 
 @pytest.mark.parametrize(("section", "key"), [({"keys": [KEY]}, KEY), ({}, KEY[:20])], ids=["in the file", "too short"])
 def test_a_refused_key_is_not_shown(loaded: Load, section: dict[str, object], key: str) -> None:
     with pytest.raises(ConfigError, match=r"endpoints\.keys") as refused:
-        policy_of(loaded, section, key)
+        load_policy(loaded, section, key)
     assert KEY[:20] not in str(refused.value)
 
 
 def test_no_repr_shows_a_key(loaded: Load) -> None:
-    settings = loaded(json.dumps({"endpoints": SMALLEST}), KEY=KEY)
+    settings = loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS}), KEY=KEY)
     shown = f"{settings!r} {settings.resolved_endpoints()!r}"
     assert KEY not in shown
     assert repr(bytes(range(32))) not in shown

@@ -10,7 +10,7 @@ from relay import config
 from relay.cli.name_completion import NameCompleter
 from relay.config import Settings, load
 from relay.errors import ConfigError
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 
 def test_variables_override_the_file_and_the_file_the_defaults(loaded: Load) -> None:
@@ -42,7 +42,7 @@ def test_lists_and_mappings_in_variables_are_json(loaded: Load) -> None:
     assert (settings.defaults.retry.max_attempts, settings.defaults.retry.base_s) == (3, 5)
 
 
-def test_a_variable_with_invalid_json_is_refused(refused: Refused) -> None:
+def test_a_variable_with_invalid_json_is_refused(refused: LoadErrors) -> None:
     assert refused("", RELAY_DEFAULTS_RETRY="{3") == [
         "RELAY_DEFAULTS_RETRY: defaults.retry: is text; must be a mapping"
     ]
@@ -52,24 +52,24 @@ def test_an_empty_variable_is_not_set(loaded: Load) -> None:
     assert loaded("log: {level: debug}", RELAY_LOG_LEVEL="").log.level == "debug"
 
 
-def test_a_variable_does_not_hide_an_invalid_section(refused: Refused) -> None:
+def test_a_variable_does_not_hide_an_invalid_section(refused: LoadErrors) -> None:
     assert refused("log: loud", RELAY_LOG_LEVEL="info")[0].endswith("log: is text; must be a mapping")
 
 
-def test_an_error_names_the_variable_with_the_wrong_value(refused: Refused) -> None:
+def test_an_error_names_the_variable_with_the_wrong_value(refused: LoadErrors) -> None:
     assert refused("database: {pool_size: 9}", RELAY_DATABASE_POOL_SIZE="1") == [
         "RELAY_DATABASE_POOL_SIZE: database.pool_size: '1': must be greater than or equal to 2"
     ]
 
 
-def test_a_misspelt_variable_is_refused_with_a_suggestion(refused: Refused) -> None:
+def test_a_misspelt_variable_is_refused_with_a_suggestion(refused: LoadErrors) -> None:
     assert refused("", RELAY_DATABSE_DSN="x") == [
         "RELAY_DATABSE_DSN: unknown variable; did you mean RELAY_DATABASE_DSN? PostgreSQL (libpq) connection string."
     ]
 
 
 @pytest.mark.parametrize("name", ["RELAY_FOO", "RELAY_DESTINATIONS"])
-def test_an_unknown_variable_is_refused(refused: Refused, name: str) -> None:
+def test_an_unknown_variable_is_refused(refused: LoadErrors, name: str) -> None:
     assert refused("", **{name: "{}"}) == [f"{name}: unknown variable; no setting has this name; unset it"]
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.loading import Load, Refused
-from tests.unit.config.texts import entry
+from tests.support.config_loading import Load, LoadErrors
+from tests.unit.config.snippets import entry
 
 pytestmark = pytest.mark.slow
 
@@ -29,7 +29,7 @@ def repeated(value: str, levels: int) -> str:
     ids=["text", "keys", "constant", "secrets", "fields"],
 )
 def test_a_body_that_no_job_could_send_is_refused_in_little_memory(
-    refused: Refused, value: str, levels: int, sentence: str
+    refused: LoadErrors, value: str, levels: int, sentence: str
 ) -> None:
     tracemalloc.start()
     try:
@@ -48,7 +48,7 @@ def test_a_file_that_aliases_name_many_times_is_held_once(loaded: Load, tmp_path
     assert (len(body.secrets), len({id(secret) for _, secret in body.secrets})) == (111, 1)
 
 
-def test_a_mistake_that_aliases_repeat_does_not_flood_the_terminal(refused: Refused) -> None:
+def test_a_mistake_that_aliases_repeat_does_not_flood_the_terminal(refused: LoadErrors) -> None:
     first = "destinations:\n  d: &d {url: 'https://a.example/', signed: false, tipics: []}\n"
     lines = refused(first + "".join(f"  d{n}: *d\n" for n in range(299)))
     assert (len(lines), lines[-1]) == (101, "and 200 more problems")

@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import load
 from relay.errors import ConfigError
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 DATABASE = {"RELAY_DATABASE_DSN": "postgresql:///app"}
 CONTROL = "control character; write it as an escape in double quotes"
@@ -95,12 +95,12 @@ def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_an_invalid_document_is_refused_with_its_line(refused: Refused, text: str | bytes, line: str) -> None:
+def test_an_invalid_document_is_refused_with_its_line(refused: LoadErrors, text: str | bytes, line: str) -> None:
     assert refused(text) == [line]
 
 
 @pytest.mark.slow
-def test_aliases_that_expand_without_bound_are_refused(refused: Refused) -> None:
+def test_aliases_that_expand_without_bound_are_refused(refused: LoadErrors) -> None:
     bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
     for level in range(1, 12):
         bomb += f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 9)}]\n"
@@ -127,7 +127,7 @@ def test_yaml_1_1_booleans_are_accepted_for_switches(loaded: Load) -> None:
 
 
 @pytest.mark.parametrize(("word", "shown"), [("no", "'no'"), ("false", "false"), ("drop", "'drop'")])
-def test_on_dead_accepts_only_block_and_skip(refused: Refused, word: str, shown: str) -> None:
+def test_on_dead_accepts_only_block_and_skip(refused: LoadErrors, word: str, shown: str) -> None:
     assert refused(f"defaults:\n  on_dead: {word}") == [
         f"relay.yaml:2: defaults.on_dead: {shown}: must be 'block' or 'skip'"
     ]

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.support.loading import Refused
+from tests.support.config_loading import LoadErrors
 
 
 @pytest.mark.parametrize("key", ["a\\r\\nb", "\\e[2J", "\\u2028", "\\x85"])
-def test_an_error_about_a_key_with_a_line_break_is_one_line(refused: Refused, key: str) -> None:
+def test_an_error_about_a_key_with_a_line_break_is_one_line(refused: LoadErrors, key: str) -> None:
     [line] = refused(f'database: {{"{key}": 1}}')
     assert line.startswith("relay.yaml:1: database.")
     assert line.isprintable()
@@ -20,7 +20,7 @@ def test_an_error_about_a_key_with_a_line_break_is_one_line(refused: Refused, ke
         'destinations: {a: {url: "https://a.example", topics: ["*", "\\U00110000"]}}',
     ],
 )
-def test_an_invalid_unicode_escape_is_refused(refused: Refused, text: str) -> None:
+def test_an_invalid_unicode_escape_is_refused(refused: LoadErrors, text: str) -> None:
     [line] = refused(text)
     assert line == (
         "relay.yaml:1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
@@ -28,11 +28,11 @@ def test_an_invalid_unicode_escape_is_refused(refused: Refused, text: str) -> No
     )
 
 
-def test_a_secret_variable_must_be_utf_8(refused: Refused) -> None:
+def test_a_secret_variable_must_be_utf_8(refused: LoadErrors) -> None:
     [line] = refused("database: {listen_dsn: {env: L}}", L="host=\udcff")
     assert line == "relay.yaml:1: database.listen_dsn: environment variable L is not UTF-8 text"
 
 
-def test_a_setting_variable_must_be_utf_8(refused: Refused) -> None:
+def test_a_setting_variable_must_be_utf_8(refused: LoadErrors) -> None:
     [line] = refused("log: {}", RELAY_WEB_HOST="a\udcff")
     assert line == "RELAY_WEB_HOST: web.host: is not UTF-8 text"

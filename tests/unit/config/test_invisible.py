@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import warnings
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 FILE = """\
 destinations:
@@ -19,7 +19,7 @@ log:
 SPACE, NOTHING = "type an ordinary space instead", "delete it"
 
 
-def test_a_no_break_space_in_the_place_of_any_space_is_found(refused: Refused):
+def test_a_no_break_space_in_the_place_of_any_space_is_found(refused: LoadErrors):
     places = [index for index, each in enumerate(FILE) if each == " " and FILE[index - 1] != "#"]
     for index in places:
         line, column = FILE.count("\n", 0, index) + 1, index - FILE.rfind("\n", 0, index)
@@ -41,7 +41,7 @@ def test_a_no_break_space_in_the_place_of_any_space_is_found(refused: Refused):
         ("\x85", "invisible character (U+0085)", NOTHING),
     ],
 )
-def test_its_kin_are_named_with_the_remedy(refused: Refused, character, name, remedy):
+def test_its_kin_are_named_with_the_remedy(refused: LoadErrors, character, name, remedy):
     assert refused(FILE.replace("signed:", f"sig{character}ned:").encode()) == [
         f"relay.yaml:4: {name} in column 8; {remedy}, or put text that needs it in quotes"
     ]
@@ -54,11 +54,11 @@ def test_a_file_that_is_valid_with_one_gets_a_warning(loaded: Load):
     assert "relay.yaml:7: no-break space (U+00A0) in column 22" in warning
 
 
-def test_in_quotes_and_comments_they_hide_no_other_error(refused: Refused):
+def test_in_quotes_and_comments_they_hide_no_other_error(refused: LoadErrors):
     [line] = refused('#\xa0a\nweb: {host: \'a\xa0b\'} # c\xa0d\nlog: {level: "\\"\xa0"}')
     assert line.startswith("relay.yaml:3: log.level: ")
 
 
-def test_a_control_character_after_other_scripts_has_its_own_line(refused: Refused):
+def test_a_control_character_after_other_scripts_has_its_own_line(refused: LoadErrors):
     [line] = refused(f"# {'ж' * 40}\nlog: \x01\n" + "#\n" * 40)
     assert line.startswith("relay.yaml:2: control character")

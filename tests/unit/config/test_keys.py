@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 SUFFIX = "expected at most 64 characters from A-Z a-z 0-9 _ -, on each side of an optional {database}"
 TOPIC = (
@@ -75,7 +75,7 @@ UNSIGNED = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n
          "defaults.tls.client_key_file: k has no certificate; defaults.tls.client_certificate_file is not set"),
     ],
 )  # fmt: skip
-def test_an_error_shows_the_value_and_what_is_allowed(refused: Refused, text: str, line: str) -> None:
+def test_an_error_shows_the_value_and_what_is_allowed(refused: LoadErrors, text: str, line: str) -> None:
     [error] = refused(text)
     assert error.removeprefix("relay.yaml:1: ").removeprefix("relay.yaml: ") == line
 
@@ -102,7 +102,7 @@ def test_an_error_shows_the_value_and_what_is_allowed(refused: Refused, text: st
         ("secrets: [{env: S}]", "secrets", "1 listed, but destinations.a.signed is false; remove one of the two"),
     ],
 )
-def test_an_error_in_a_destination_names_its_line(refused: Refused, text: str, path: str, sentence: str) -> None:
+def test_an_error_in_a_destination_names_its_line(refused: LoadErrors, text: str, path: str, sentence: str) -> None:
     assert f"relay.yaml:5: destinations.a.{path}: {sentence}" in refused(f"{UNSIGNED}    {text}\n")
 
 
@@ -132,13 +132,13 @@ def test_an_error_in_a_destination_names_its_line(refused: Refused, text: str, p
         ),
     ],
 )
-def test_an_unusable_url_is_refused(refused: Refused, url: str, sentence: str) -> None:
+def test_an_unusable_url_is_refused(refused: LoadErrors, url: str, sentence: str) -> None:
     assert refused(f"destinations: {{a: {{url: '{url}', signed: false}}}}") == [
         f"relay.yaml:1: destinations.a.url: {sentence}"
     ]
 
 
-def test_a_url_that_the_egress_policy_refuses_names_both_keys(refused: Refused, loaded: Load) -> None:
+def test_a_url_that_the_egress_policy_refuses_names_both_keys(refused: LoadErrors, loaded: Load) -> None:
     text = "destinations: {a: {url: 'https://10.0.0.1', signed: false, egress: %s}}"
     outside = "10.0.0.1 is outside the destination's egress policy (public); destinations.a.egress does not allow it"
     assert refused(text % "public") == [f"relay.yaml:1: destinations.a.url: {outside}"]
@@ -156,13 +156,13 @@ def test_insecure_http_allows_plain_http_to_other_hosts(loaded: Load) -> None:
     loaded("destinations: {a: {url: 'http://a.svc', insecure_http: true, signed: false}}")
 
 
-def test_a_destination_without_secrets_must_set_signed_to_false(refused: Refused) -> None:
+def test_a_destination_without_secrets_must_set_signed_to_false(refused: LoadErrors) -> None:
     assert refused("destinations: {a: {url: 'https://a.example'}}") == [
         "relay.yaml:1: destinations.a.secrets: no signing secret: list one, or set defaults.signed to false"
     ]
 
 
-def test_all_errors_are_reported_together(refused: Refused) -> None:
+def test_all_errors_are_reported_together(refused: LoadErrors) -> None:
     assert len(refused("log: {level: loud, format: xml}\ndatabase: {pool_size: 1}\nnope: 1")) == 4
 
 

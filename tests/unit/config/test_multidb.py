@@ -6,7 +6,7 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.config.multidb import section as databases
 from relay.config.multidb.list_validation import ListedRow
 from relay.errors import ConfigError
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 
 SEVERAL = {"RELAY_DATABASE_DSN": "", "COMMON": "common-password", "OWN": "own-password"}
 NORTH = "databases: {named: {north: {dsn: host=north}}}\n"

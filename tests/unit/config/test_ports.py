@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 WEB = "web: {port: {env: PORT}}"
 
@@ -16,11 +16,11 @@ def test_without_the_variable_nothing_is_served(loaded: Load) -> None:
 
 
 @pytest.mark.parametrize("text", ["65536", "-1", "hunter2"])
-def test_a_variable_that_is_no_port_is_named_and_not_quoted(refused: Refused, text: str) -> None:
+def test_a_variable_that_is_no_port_is_named_and_not_quoted(refused: LoadErrors, text: str) -> None:
     [line] = refused(WEB, PORT=text)
     assert line.endswith("web.port: env PORT: expected a port from 0 to 65535")
 
 
-def test_a_missing_file_with_a_port_is_an_error(refused: Refused) -> None:
+def test_a_missing_file_with_a_port_is_an_error(refused: LoadErrors) -> None:
     [line] = refused("web: {port: {file: /nowhere}}")
     assert "file /nowhere cannot be read" in line

@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import load, warnings
 from tests.support.repository import ROOT
-from tools.generators.reference import PAGE, everyday, reference
+from tools.generators.reference import PAGE, common_settings, reference
 
 pytestmark = pytest.mark.slow
 
@@ -35,4 +35,4 @@ def test_the_example_configuration_is_valid(tmp_path: Path) -> None:
 def test_the_reference_begins_with_destinations_and_marks_each_everyday_setting() -> None:
     page = reference()
     assert page.split("\n## ")[1].startswith("`destinations.NAME`")
-    assert page.count("**Common.**") == len(everyday())
+    assert page.count("**Common.**") == len(common_settings())

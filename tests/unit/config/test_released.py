@@ -4,7 +4,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import warnings
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 OLD = "%YAML 1.1\n---\n"
 SHOP = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n    "
@@ -91,7 +91,7 @@ def test_ipv6_networks_need_no_quotes(loaded: Load):
         ("log: {format: xml}", "2: log.format: 'xml': must be 'auto', 'json' or 'text'"),
     ],
 )
-def test_an_error_after_syntax_of_yaml_1_2_has_its_own_line(refused: Refused, rest, line):
+def test_an_error_after_syntax_of_yaml_1_2_has_its_own_line(refused: LoadErrors, rest, line):
     assert refused(f"defaults: {{egress: [::1/128]}}\n{rest}") == [f"relay.yaml:{line}"]
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from relay.config import warnings
 from relay.config.filter_text import read_filter
-from tests.support.loading import Load
-from tests.unit.config.texts import HEAD, entry
+from tests.support.config_loading import Load
+from tests.unit.config.snippets import HEAD, entry
 
 
 def in_body(*lines: str) -> str:

@@ -7,8 +7,8 @@ from relay.config.filter_text import read_filter
 from relay.errors import ConfigError
 from relay.rules.matching.discard import enabled_rules
 from relay.rules.matching.filters import evaluate
-from tests.support.loading import Load, Refused
-from tests.support.pages import snippet
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.markdown import snippet
 
 SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
 
@@ -27,7 +27,7 @@ def test_the_example_of_the_page_is_valid(loaded: Load) -> None:
     assert [evaluate(shop.filter, each) for each in payloads] == [True, False, True]
 
 
-def test_a_bad_filter_is_refused_with_its_line(refused: Refused) -> None:
+def test_a_bad_filter_is_refused_with_its_line(refused: LoadErrors) -> None:
     [line] = refused(
         f"{SHOP}    filter:\n      all:\n        - {{path: $.a, eq: 1}}\n        - path: $.b\n          gt: []\n"
     )
@@ -43,7 +43,7 @@ def test_a_bad_filter_is_refused_with_its_line(refused: Refused) -> None:
     ],
 )
 def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a_payload(
-    refused: Refused, number: str, sentence: str
+    refused: LoadErrors, number: str, sentence: str
 ) -> None:
     written = f"{{path: $.a, in: [1, {number}]}}"
     [line] = refused(f"{SHOP}    filter: {written}\n")
@@ -59,7 +59,7 @@ def test_a_value_of_a_filter_equals_the_same_characters_in_a_payload(loaded: Loa
     assert evaluate(shop.filter, number.encode()) is True
 
 
-def test_a_secret_is_no_value_of_a_filter(refused: Refused) -> None:
+def test_a_secret_is_no_value_of_a_filter(refused: LoadErrors) -> None:
     [line] = refused(f"{SHOP}    filter: {{path: $.a, eq: {{env: S}}}}\n")
     assert line.startswith("relay.yaml:5: destinations.shop.filter.eq: expected text")
 

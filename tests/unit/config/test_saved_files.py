@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.config import database_file_errors, warnings
 from relay.errors import ConfigError
 from relay.http.sender import Sender
-from tests.support.loading import SECRET, Load
+from tests.support.config_loading import SECRET, Load
 
 WAYS = {
     "bom": lambda text: text.encode("utf-8-sig"),

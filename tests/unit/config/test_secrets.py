@@ -10,7 +10,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import load, warnings
 from relay.errors import ConfigError
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 from tools.generators.reference import reference
 
 SECRET = "whsec_" + "QUJD" * 8
@@ -38,7 +38,7 @@ def test_a_trailing_newline_is_not_part_of_a_secret(loaded: Load, tmp_path: Path
     assert settings.database.listen_dsn.get_secret_value() == "postgresql://u:p@h/app"
 
 
-def test_each_unreadable_secret_is_reported(refused: Refused, tmp_path: Path) -> None:
+def test_each_unreadable_secret_is_reported(refused: LoadErrors, tmp_path: Path) -> None:
     (tmp_path / "empty").write_text("\n")
     (tmp_path / "latin").write_bytes(b"\xe9")
     lines = refused(
@@ -86,14 +86,14 @@ def test_an_overridden_reference_is_not_read(loaded: Load) -> None:
 
 
 @pytest.mark.parametrize("dsn", ["postgresql://u:hunter2@h/app", "host=h password=hunter2"])
-def test_a_password_in_the_file_is_refused_and_not_shown(refused: Refused, dsn: str) -> None:
+def test_a_password_in_the_file_is_refused_and_not_shown(refused: LoadErrors, dsn: str) -> None:
     [line] = refused(f"database: {{listen_dsn: '{dsn}'}}")
     assert line.startswith("relay.yaml:1: database.listen_dsn: contains a password; use a secret reference")
     assert "hunter2" not in line
 
 
 @pytest.mark.parametrize("value", ["Bearer hunter2", "aHVudGVyMg==hunter2", "hunter2/+", "relay:hunter2"])
-def test_a_value_instead_of_a_variables_name_is_not_shown(refused: Refused, value: str) -> None:
+def test_a_value_instead_of_a_variables_name_is_not_shown(refused: LoadErrors, value: str) -> None:
     text = "destinations: {a: {url: 'https://a.example', signed: false, headers: {Authorization: {env: '%s'}}}}"
     [line] = refused(text % value)
     assert line.endswith("contains a value instead of a name: write {env: NAME} or {file: PATH}")
@@ -203,7 +203,7 @@ def test_a_connection_string_in_a_file_is_read_again(loaded: Load, tmp_path: Pat
         database.current_listen_dsn()
 
 
-def test_only_one_of_password_and_dsn_may_contain_a_password(refused: Refused) -> None:
+def test_only_one_of_password_and_dsn_may_contain_a_password(refused: LoadErrors) -> None:
     [line] = refused(
         "database: {password: {env: P}, listen_dsn: {env: L}}",
         P="p", L="postgresql://u:hunter2@h/app", RELAY_DATABASE_DSN=NO_PASSWORD,

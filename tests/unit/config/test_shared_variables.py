@@ -8,10 +8,10 @@ from relay.config import Settings, warnings
 from relay.config.environment import setting_variables
 from relay.config.released_keys import KEYS_BY_RELEASE
 from relay.config.shared_variables import reference_only_variables
+from tests.support.config_loading import Load
 from tests.support.endpoints.installation import KEY
 from tests.support.git import git
-from tests.support.loading import Load
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 URL = "https://portal.example/hooks"
 ENDPOINTS = "endpoints: {keys: [{env: KEY}], topics: {order.paid: {}}}\n"

@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 DESTINATIONS = """
 destinations:
@@ -32,7 +32,7 @@ broken = pytest.mark.parametrize(("settings", "why"), BROKEN.values(), ids=BROKE
 
 
 @broken
-def test_one_invalid_destination_prevents_loading(refused: Refused, settings: str, why: str) -> None:
+def test_one_invalid_destination_prevents_loading(refused: LoadErrors, settings: str, why: str) -> None:
     [line] = refused(DESTINATIONS % settings)
     assert line.startswith(f"relay.yaml:4: destinations.bad.{why}")
 

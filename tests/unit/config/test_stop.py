@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.loading import Load
+from tests.support.config_loading import Load
 
 SLOW = "destinations: {a: {url: 'https://a.example', signed: false, deadline_s: 50}}\n"
 
@@ -12,7 +12,7 @@ def test_a_short_grace_period_shortens_the_drain_and_nothing_else(
     loaded: Load, grace_s: float, drain_s: float, settle_s: float
 ) -> None:
     settings = loaded(f"replica: {{termination_grace_s: {grace_s}}}")
-    assert settings.stop_times() == (drain_s, settle_s)
+    assert settings.shutdown_deadlines() == (drain_s, settle_s)
     assert (settings.defaults.deadline_s, settings.replica.lease_s) == (15, 60)
 
 
@@ -28,11 +28,11 @@ def test_a_short_grace_period_shortens_the_drain_and_nothing_else(
 def test_a_grace_period_with_room_keeps_the_drain_and_five_seconds_for_closing(
     loaded: Load, text: str, times: tuple[float, float]
 ) -> None:
-    assert loaded(text).stop_times() == times
+    assert loaded(text).shutdown_deadlines() == times
 
 
 @pytest.mark.parametrize(("grace_s", "drain_s"), [(40, 30), (90, 55)])
 def test_an_unset_drain_grows_with_the_longest_deadline_as_far_as_it_fits(
     loaded: Load, grace_s: float, drain_s: float
 ) -> None:
-    assert loaded(SLOW, RELAY_REPLICA_TERMINATION_GRACE_S=str(grace_s)).stop_times().drain_s == drain_s
+    assert loaded(SLOW, RELAY_REPLICA_TERMINATION_GRACE_S=str(grace_s)).shutdown_deadlines().drain_s == drain_s

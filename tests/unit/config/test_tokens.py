@@ -8,7 +8,7 @@ import pytest
 from relay.config import warnings
 from relay.errors import ConfigError
 from relay.model.multidb import WakeAddress
-from tests.support.loading import Load
+from tests.support.config_loading import Load
 
 ONE, TWO = "0123456789abcdef0123456789", "fedcba98765432109876543210"
 BOTH = "web: {port: 8080, admin_token: {env: ONE}, viewer_token: {env: TWO}}"

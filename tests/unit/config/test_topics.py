@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.config.value_types import VALID_TOPIC_PATTERN
-from tests.support.loading import Load, Refused
-from tests.support.table import Connection
+from tests.support.config_loading import Load, LoadErrors
+from tests.support.queries import Connection
 
 EXPECTED = (
     "expected a topic (1 to 255 characters from A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), "
@@ -25,7 +25,7 @@ def test_a_topic_is_exact_a_prefix_or_a_star(loaded: Load, topic: str) -> None:
 
 
 @pytest.mark.parametrize("topic", ["order paid", "order*", "*.paid", "a.*.b", ".*", "", "a" * 256])
-def test_a_malformed_topic_is_refused(refused: Refused, topic: str) -> None:
+def test_a_malformed_topic_is_refused(refused: LoadErrors, topic: str) -> None:
     [line] = refused(f"destinations: {{a: {{url: 'https://a.example', signed: false, topics: ['{topic}']}}}}")
     assert line.startswith("relay.yaml:1: destinations.a.topics[0]: ")
     assert line.endswith(EXPECTED)

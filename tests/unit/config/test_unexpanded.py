@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import warnings
-from tests.support.loading import Load
+from tests.support.config_loading import Load
 
 SHOP = "destinations:\n  shop:\n    url: https://a.example/\n    secrets: [{env: S}]\n"
 

@@ -5,7 +5,7 @@ import pytest
 from relay.config import warnings
 from relay.errors import ConfigError
 from tests.support.endpoints.installation import KEY
-from tests.unit.config.texts import HEAD, entry
+from tests.unit.config.snippets import HEAD, entry
 
 ARGUMENT = HEAD.replace("requests:\n      a.*:\n", "httpx: {auth: 'httpx:DigestAuth', arguments: {account: VALUE}}")
 EXAMPLE = "endpoints: {keys: [{env: KEY}], topics: {order.paid: {example: {account: VALUE}}}}"

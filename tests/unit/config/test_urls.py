@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from relay.errors import ConfigError
 from relay.http.connections import dial
 from relay.rules.access.egress import host_error
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 NO_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"
 NO_PROXY = (
@@ -38,7 +38,7 @@ def with_url(url: str) -> str:
     ],
     ids=lambda value: value[:24],
 )
-def test_a_url_that_cannot_be_sent_to_is_refused_with_advice(refused: Refused, url: str, sentence: str) -> None:
+def test_a_url_that_cannot_be_sent_to_is_refused_with_advice(refused: LoadErrors, url: str, sentence: str) -> None:
     assert refused(with_url(url)) == [f"relay.yaml:1: destinations.a.url: {sentence}"]
 
 
@@ -88,7 +88,7 @@ def test_the_sender_can_parse_every_accepted_url(loaded: Load, url: str) -> None
         "ftp://hunter2",
     ],
 )
-def test_a_proxy_password_must_be_percent_encoded(refused: Refused, proxy: str) -> None:
+def test_a_proxy_password_must_be_percent_encoded(refused: LoadErrors, proxy: str) -> None:
     [line] = refused("destinations: {a: {url: 'https://a.example', signed: false, proxy: {env: P}}}", P=proxy)
     assert line == f"relay.yaml:1: destinations.a.proxy: {NO_PROXY}"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.loading import Load, Refused
+from tests.support.config_loading import Load, LoadErrors
 
 DIRECTIVE = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
@@ -67,14 +67,14 @@ LEVEL = "log:\n  level: "
     ids=lambda value: str(value)[:24],
 )
 def test_a_yaml_error_is_one_sentence_without_the_value(
-    refused: Refused, recwarn: pytest.WarningsRecorder, text: str, line: str
+    refused: LoadErrors, recwarn: pytest.WarningsRecorder, text: str, line: str
 ) -> None:
     assert refused(text) == ["relay.yaml:" + line.format("quote it if it is text")]
     assert not recwarn.list
 
 
 @pytest.mark.parametrize("value", ["*", "[*]", "*.paid", "*order", "[a, *]"])
-def test_an_unquoted_star_is_refused_with_advice(refused: Refused, value: str) -> None:
+def test_an_unquoted_star_is_refused_with_advice(refused: LoadErrors, value: str) -> None:
     [line] = refused(f"destinations:\n  a:\n    topics: {value}")
     assert line.startswith("relay.yaml:3: ")
     assert line.endswith('put text that begins with * in quotes, as in "*"')
@@ -91,7 +91,7 @@ def test_an_unquoted_star_is_refused_with_advice(refused: Refused, value: str) -
         ("order.*", "topics: is text; must be a list; write [order.*]"),
     ],
 )
-def test_topics_must_be_a_list_of_text(refused: Refused, topics: str, line: str) -> None:
+def test_topics_must_be_a_list_of_text(refused: LoadErrors, topics: str, line: str) -> None:
     text = f"destinations:\n  a:\n    url: https://a.example\n    signed: false\n    topics: {topics}"
     assert refused(text) == [f"relay.yaml:5: destinations.a.{line}"]
 
@@ -113,14 +113,14 @@ def test_a_yaml_1_2_directive_is_accepted(loaded: Load) -> None:
     assert loaded("# ours\n%YAML 1.2 # indeed\n---\nlog: {level: debug}").log.level == "debug"
 
 
-def test_deeply_nested_merges_are_refused(refused: Refused) -> None:
+def test_deeply_nested_merges_are_refused(refused: LoadErrors) -> None:
     text = "a0: &a0 {x: 1}\n" + "".join(f"a{n}: &a{n} {{<<: *a{n - 1}}}\n" for n in range(1, 900))
     [line] = refused(text)
     assert line.startswith("relay.yaml:")
     assert "aliases (*…) expand to more than 20 levels or 200000 values" in line
 
 
-def test_a_mappings_own_keys_override_merged_ones(refused: Refused) -> None:
+def test_a_mappings_own_keys_override_merged_ones(refused: LoadErrors) -> None:
     text = """\
         defaults: {signed: false}
         destinations:
@@ -132,14 +132,14 @@ def test_a_mappings_own_keys_override_merged_ones(refused: Refused) -> None:
     assert refused(text) == ["relay.yaml:5: destinations.b.deadline_s: -1: must be greater than 0"]
 
 
-def test_deeply_nested_json_in_a_variable_is_refused(refused: Refused) -> None:
+def test_deeply_nested_json_in_a_variable_is_refused(refused: LoadErrors) -> None:
     [line] = refused("", RELAY_DEFAULTS_RETRY="[" * 100_000 + "]" * 100_000)
     assert line == "RELAY_DEFAULTS_RETRY: defaults.retry: is text; must be a mapping"
     [line] = refused("", RELAY_DEFAULTS_HEADERS='{"a":' * 900 + "1" + "}" * 900)
     assert line == "RELAY_DEFAULTS_HEADERS: defaults.headers: is text; must be a mapping"
 
 
-def test_a_huge_number_in_a_variable_is_refused(refused: Refused) -> None:
+def test_a_huge_number_in_a_variable_is_refused(refused: LoadErrors) -> None:
     [line] = refused("", RELAY_DATABASE_POOL_SIZE="9" * 5_000)
     assert line.startswith("RELAY_DATABASE_POOL_SIZE: database.pool_size: ")
     assert len(line) < 200

@@ -6,7 +6,7 @@ import pytest
 
 from relay.database.statements import SQL
 from relay.model.fleet import HEARTBEAT_TTL_S
-from tests.support.pages import text
+from tests.support.markdown import text
 
 ALIVE = "seen_at BETWEEN now() - {0} AND statement_timestamp() + {0}"
 PARAMETER, LITERAL = "%(alive)s::interval", f"interval '{HEARTBEAT_TTL_S:g} s'"

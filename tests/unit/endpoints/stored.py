@@ -7,6 +7,6 @@ from tests.support.installation import SECRET
 KEYRING = Keyring([bytes(32)])
 
 
-def stored(name: str = "ep.1", url: str = "https://acme.invalid/") -> StoredEndpoint:
+def stored_endpoint(name: str = "ep.1", url: str = "https://acme.invalid/") -> StoredEndpoint:
     sealed = KEYRING.seal(name, "acme", Credentials(url, (), (SigningSecret(SECRET),)))
     return StoredEndpoint(name, "acme", 1, "skip", None, *sealed)

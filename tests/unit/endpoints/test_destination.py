@@ -9,7 +9,7 @@ from relay.model.endpoints import Credentials, SigningSecret
 from relay.rules.requests.signing import hmac_headers
 from tests.support.endpoints.policy import policy
 from tests.support.installation import SECRET
-from tests.unit.endpoints.stored import stored
+from tests.unit.endpoints.stored import stored_endpoint
 
 NEW = "whsec_" + "REVG" * 8
 
@@ -18,6 +18,6 @@ NEW = "whsec_" + "REVG" * 8
 def test_a_header_has_the_hmacs_of_both_secrets_only_with_a_separator(separator, signing) -> None:
     credentials = Credentials("https://acme.invalid/", (), (SigningSecret(NEW), SigningSecret(SECRET, 1.0)))
     rules = policy(signatures=[{"header": "X-Signature", "separator": separator}])
-    [signature] = to_destination(stored(), credentials, None, rules, 0.0).signatures
+    [signature] = to_destination(stored_endpoint(), credentials, None, rules, 0.0).signatures
     expected = ",".join(hmac.digest(each.encode(), b"{}", "sha256").hex() for each in signing)
     assert list(hmac_headers(signature, "key", 0, b"{}")) == [("X-Signature", expected)]

@@ -16,14 +16,14 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.fleet import Peer
 from relay.model.notification import CommitLatency
-from tests.support.engine.policy import MIB, SHOP, Surroundings
+from tests.support.engine.policy import MIB, SHOP, PolicyHarness
 
 _JOB = Job(0, "", "t", None, "key", "x/y", b"{}", {}, attempts=1, claims=1)
 # Ordered jobs take so many statements to settle.
 _SETTLE = 2
 
 
-class Replica(Surroundings):
+class Replica(PolicyHarness):
     """The loops around a claim policy. It claims no job ahead of its slots."""
 
     #: How far its reading of the database's clock is ahead.

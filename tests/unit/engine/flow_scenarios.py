@@ -46,7 +46,7 @@ _NOISES = (
 
 
 @dataclass(frozen=True)
-class World:
+class FlowScenario:
     """A receiver that works on `size` requests at once, each for `takes_s`. `jobs_per_s` is None for a backlog."""
 
     seed: int
@@ -61,7 +61,7 @@ class World:
     slow_s: float = 8.0
 
 
-def drawn(seed):
+def random_scenario(seed):
     """Returns the world of a seed."""
     pick = random.Random(seed).choice
     limit = pick(["none", "none", "at_once", "per_s", "workers"])
@@ -71,7 +71,7 @@ def drawn(seed):
     if limit == "none" and not is_steady:
         takes_s = 1  # a quicker receiver would only make the simulation long
     jobs_per_s = min(3.5, 0.3 * size / takes_s) if is_steady else None
-    return World(seed, limit, takes_s, size, replicas, refusal, noise, incident, jobs_per_s)
+    return FlowScenario(seed, limit, takes_s, size, replicas, refusal, noise, incident, jobs_per_s)
 
 
 class _Receiver:
@@ -154,7 +154,7 @@ class _Job:
     uncharged: int = 0
 
 
-class Life:
+class ScenarioRun:
     """One sender's way through a world. Jobs have no entities, and no early tries."""
 
     def __init__(self, world, *, is_ideal=False):
@@ -234,9 +234,9 @@ class Life:
         recent.record(ended.settlement, now_s)
 
 
-def miss(world):
+def find_shortfall(world):
     """Says how flow control misses a world; None if it does not."""
-    ideal, real = Life(world, is_ideal=True), Life(world)
+    ideal, real = ScenarioRun(world, is_ideal=True), ScenarioRun(world)
     if world.jobs_per_s is None:
         share = real.delivered / ideal.delivered
         return f"delivers {share:.2f} of the ideal" if share < 0.6 else None

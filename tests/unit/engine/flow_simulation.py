@@ -27,7 +27,7 @@ def at(value, now_s):
 
 
 @dataclass
-class AtOnce:
+class ConcurrencyLimited:
     """Works on `slots` requests at a time, and refuses the others. `spread` is the share by which its times vary."""
 
     slots: object
@@ -49,7 +49,7 @@ class AtOnce:
 
 
 @dataclass
-class Bucket:
+class RateLimited:
     """Takes `per_s` requests a second with bursts of `burst`, and refuses the others."""
 
     per_s: object
@@ -71,7 +71,7 @@ class Bucket:
 
 
 @dataclass
-class Quota:
+class FixedWindow:
     """Takes `per_s` requests in each second of the clock, and refuses the others."""
 
     per_s: int
@@ -89,7 +89,7 @@ class Quota:
 
 
 @dataclass
-class Workers:
+class WorkerPool:
     """Has `workers` behind a queue without an end. It also works on requests whose sender has given up."""
 
     workers: object
@@ -109,7 +109,7 @@ class Workers:
 
 
 @dataclass
-class Large:
+class Unlimited:
     """Takes any number of requests, and answers the share `failing` of them with `status`."""
 
     takes_s: object

@@ -5,8 +5,8 @@ import random
 from statistics import fmean
 from typing import NamedTuple
 
-from tests.support.troubles import REPLIES, Trouble, burst, by_chance
-from tests.unit.engine.recoveries import lived
+from tests.support.failure_scenarios import REPLIES, FailureScenario, burst, random_inserts
+from tests.unit.engine.recovery_simulation import simulate_recovery
 
 
 class Result(NamedTuple):
@@ -30,12 +30,12 @@ def drawn(seed):
     def keyed(jobs, first):
         return [each._replace(entity=first + rng.randrange(entities)) for each in jobs] if entities else jobs
 
-    jobs, repaired_s = keyed(by_chance(every_s, length_s + 420, rng) + burst(125), 0), 120 + length_s
+    jobs, repaired_s = keyed(random_inserts(every_s, length_s + 420, rng) + burst(125), 0), 120 + length_s
     reply, kind = rng.choice(REPLIES), rng.choice(["outage", "outage", "returns", "part", "part", "outage and bad"])
     fields = {"flaky": rng.choice([0, 0, 0.05, 0.3])}
     if kind == "part":
         at_once = burst(121, rng.choice([1, 5]), is_bad=True)
-        jobs += keyed(at_once + by_chance(every_s * rng.choice([2, 10, 1e9]), repaired_s, rng, is_bad=True), 100)
+        jobs += keyed(at_once + random_inserts(every_s * rng.choice([2, 10, 1e9]), repaired_s, rng, is_bad=True), 100)
         fields |= {"bad": reply, "bad_until_s": repaired_s}
     else:
         halves = (120, 120 + length_s / 2), (160 + length_s / 2, 160 + length_s)
@@ -43,12 +43,12 @@ def drawn(seed):
     if kind == "outage and bad":
         jobs += burst(10, rng.choice([1, 10, 100]), is_bad=True)
         fields["bad"] = rng.choice(REPLIES)
-    return Trouble(jobs, **fields), repaired_s + max(1_500, length_s), rng.choice([1, 2, 3])
+    return FailureScenario(jobs, **fields), repaired_s + max(1_500, length_s), rng.choice([1, 2, 3])
 
 
-def result(seed):
+def run_seed(seed):
     trouble, end_s, replicas = drawn(seed)
-    receiver = lived(trouble, end_s, replicas=replicas, seed=seed)
+    receiver = simulate_recovery(trouble, end_s, replicas=replicas, seed=seed)
     curable = [
         (job.at_s, min(at_s, end_s))
         for job, at_s in zip(trouble.inserts, receiver.accepted_s, strict=True)

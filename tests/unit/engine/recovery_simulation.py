@@ -20,7 +20,7 @@ from relay.model.delivery import RetryState
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.fleet import HEARTBEAT_S
 from relay.rules.backoff import MIN_EARLY_DELAY_S
-from tests.support.troubles import HANGS, Troubled, result_of
+from tests.support.failure_scenarios import HANGS, SimulatedReceiver, to_send_result
 from tests.unit.engine.attempts import job
 
 _TAKES_S = 0.05
@@ -47,14 +47,14 @@ class _Replica:
         self.outage = Outage()
 
 
-def lived(trouble, until_s, *, replicas=1, early=True, seed=1):
+def simulate_recovery(trouble, until_s, *, replicas=1, early=True, seed=1):
     """Returns the receiver after the replicas have served it for so long."""
     return _Fleet(trouble, replicas, early, seed).run(until_s)
 
 
 class _Fleet:
     def __init__(self, trouble, replicas, early, seed):
-        self._receiver, self._rng = Troubled(trouble, seed), random.Random(seed)
+        self._receiver, self._rng = SimulatedReceiver(trouble, seed), random.Random(seed)
         self._shop = Destination("shop", "http://127.0.0.1:1/", retry=RetryPolicy(trouble.max_attempts, early=early))
         self._replicas = [_Replica() for _ in range(replicas)]
         self._events, self._serials, self._now_s = [], itertools.count(), 0.0
@@ -152,7 +152,7 @@ class _Fleet:
         flow, recent, now_s, rng = replica.flow, replica.recent, self._now_s, self._rng.random()
         took_s, observed = now_s - request.began_s, recent.recent_results(sent, now_s, replica.delivered_s)
         ended = decide_outcome(
-            sent, result_of(reply), self._shop, duration_s=took_s, jitter=rng, now_epoch_s=0, recent=observed
+            sent, to_send_result(reply), self._shop, duration_s=took_s, jitter=rng, now_epoch_s=0, recent=observed
         )
         settlement = add_early_try(
             ended.settlement,

@@ -4,7 +4,14 @@ import pytest
 
 from relay.engine.flow.adaptive_rate import LIMIT_TTL_S
 from relay.engine.flow.flow_control import FlowControl
-from tests.unit.engine.simulation import AtOnce, Bucket, Large, Quota, Simulation, Workers
+from tests.unit.engine.flow_simulation import (
+    ConcurrencyLimited,
+    FixedWindow,
+    RateLimited,
+    Simulation,
+    Unlimited,
+    WorkerPool,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -25,19 +32,19 @@ def share(*arguments, **settings):
 
 
 SMALL = {
-    "8 at once": lambda: AtOnce(8, 0.1),
-    "8 at once, uneven": lambda: AtOnce(8, 0.1, spread=0.9),
-    "4 at once, slow, 503": lambda: AtOnce(4, 1.0, status=503),
-    "20 a second": lambda: Bucket(20, burst=20),
-    "20 a second, small bursts": lambda: Bucket(20, burst=5),
-    "2 a second": lambda: Bucket(2, burst=2),
-    "20 in each second": lambda: Quota(20),
+    "8 at once": lambda: ConcurrencyLimited(8, 0.1),
+    "8 at once, uneven": lambda: ConcurrencyLimited(8, 0.1, spread=0.9),
+    "4 at once, slow, 503": lambda: ConcurrencyLimited(4, 1.0, status=503),
+    "20 a second": lambda: RateLimited(20, burst=20),
+    "20 a second, small bursts": lambda: RateLimited(20, burst=5),
+    "2 a second": lambda: RateLimited(2, burst=2),
+    "20 in each second": lambda: FixedWindow(20),
 }
 CHANGING = {
-    "fewer at once": lambda: AtOnce(step(8, 3), 0.1),
-    "more at once": lambda: AtOnce(step(3, 8), 0.1),
-    "fewer a second": lambda: Bucket(step(50, 10), burst=10),
-    "more a second": lambda: Bucket(step(10, 40), burst=10),
+    "fewer at once": lambda: ConcurrencyLimited(step(8, 3), 0.1),
+    "more at once": lambda: ConcurrencyLimited(step(3, 8), 0.1),
+    "fewer a second": lambda: RateLimited(step(50, 10), burst=10),
+    "more a second": lambda: RateLimited(step(10, 40), burst=10),
 }
 FLEETS = [(replicas, retry_after_s) for replicas in (1, 2, 3) for retry_after_s in (None, 1)]
 
@@ -63,7 +70,7 @@ def test_replicas_on_a_busy_machine_use_most_of_a_small_receiver(replicas):
 @pytest.mark.parametrize("replicas", [1, 2, 3])
 @pytest.mark.parametrize("workers", [4, step(8, 3), step(3, 8)], ids=["4", "fewer", "more"])
 def test_workers_behind_a_queue_are_kept_busy_after_the_first_minute(workers, replicas):
-    assert share(lambda: Workers(workers, 1.0), 60, 300, replicas=replicas) >= 0.7
+    assert share(lambda: WorkerPool(workers, 1.0), 60, 300, replicas=replicas) >= 0.7
 
 
 @pytest.mark.parametrize("name", ["8 at once", "20 a second"])
@@ -73,17 +80,17 @@ def test_one_replica_has_at_most_a_quarter_refused_once_it_knows_the_limit(name)
 
 @pytest.mark.parametrize("status", [502, 503])
 def test_a_receiver_that_is_full_without_saying_429_has_as_few_refused(status):
-    assert max(each.refused for each in results(lambda: AtOnce(8, 0.1, status=status), 5, 45)) <= 0.25
+    assert max(each.refused for each in results(lambda: ConcurrencyLimited(8, 0.1, status=status), 5, 45)) <= 0.25
 
 
 @pytest.mark.parametrize(
     "receiver",
     [
-        pytest.param(lambda: Large(6.0), id="always 6 s"),
-        pytest.param(lambda: Large(12.0), id="always 12 s"),
-        pytest.param(lambda: Large(0.5, failing=0.05, status=500), id="1 in 20 gets 500"),
-        pytest.param(lambda: Large(0.5, failing=0.05), id="1 in 20 gets 503"),
-        pytest.param(lambda: Large(6.0, failing=0.05), id="both"),
+        pytest.param(lambda: Unlimited(6.0), id="always 6 s"),
+        pytest.param(lambda: Unlimited(12.0), id="always 12 s"),
+        pytest.param(lambda: Unlimited(0.5, failing=0.05, status=500), id="1 in 20 gets 500"),
+        pytest.param(lambda: Unlimited(0.5, failing=0.05), id="1 in 20 gets 503"),
+        pytest.param(lambda: Unlimited(6.0, failing=0.05), id="both"),
     ],
 )
 def test_a_large_receiver_keeps_its_rate(receiver):
@@ -93,9 +100,9 @@ def test_a_large_receiver_keeps_its_rate(receiver):
 @pytest.mark.parametrize(
     "receiver",
     [
-        pytest.param(lambda: Large(1.0, failing=0.33), id="one server in three is down"),
-        pytest.param(lambda: Large(1.0, failing=0.33, status=429), id="one job in three gets 429"),
-        pytest.param(lambda: Large(step(1.0, 8.0)), id="becomes slow"),
+        pytest.param(lambda: Unlimited(1.0, failing=0.33), id="one server in three is down"),
+        pytest.param(lambda: Unlimited(1.0, failing=0.33, status=429), id="one job in three gets 429"),
+        pytest.param(lambda: Unlimited(step(1.0, 8.0)), id="becomes slow"),
     ],
 )
 def test_signs_that_load_does_not_cause_leave_no_limit(receiver):
@@ -103,12 +110,12 @@ def test_signs_that_load_does_not_cause_leave_no_limit(receiver):
 
 
 def test_a_large_receiver_has_its_rate_again_soon_after_a_restart():
-    assert share(lambda: Large(0.5, failing=lambda now_s: float(10 <= now_s < 12)), 20, 30) >= 0.9
+    assert share(lambda: Unlimited(0.5, failing=lambda now_s: float(10 <= now_s < 12)), 20, 30) >= 0.9
 
 
 def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
     assert FlowControl(64).free(0) == 64
-    [flow] = Simulation(Bucket(20, burst=20)).run(0, 20).flows
+    [flow] = Simulation(RateLimited(20, burst=20)).run(0, 20).flows
     assert 10 < flow.learned(20).per_s < 40
     assert (flow.learned(20 + LIMIT_TTL_S), flow.free(20 + LIMIT_TTL_S) + flow.in_flight) == (None, 64)
 
@@ -123,7 +130,7 @@ def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is
 
 
 def test_max_in_flight_remains_a_ceiling():
-    assert max(each.share for each in results(lambda: AtOnce(8, 0.1), max_in_flight=4)) <= 0.5
+    assert max(each.share for each in results(lambda: ConcurrencyLimited(8, 0.1), max_in_flight=4)) <= 0.5
 
 
 def test_a_receiver_that_was_slow_and_then_hangs_is_not_reported_as_full():
@@ -137,7 +144,7 @@ def test_a_receiver_that_was_slow_and_then_hangs_is_not_reported_as_full():
 
 
 def test_a_small_receiver_that_goes_down_is_not_reported_as_full():
-    [flow] = Simulation(Bucket(20, burst=20)).run(0, 20).flows
+    [flow] = Simulation(RateLimited(20, burst=20)).run(0, 20).flows
     flow.finish(flow.take(21), "healthy", 21, 0.0)
     assert flow.learned(45)
     flow.finish(flow.take(22), "no_token", 22, 0.0)

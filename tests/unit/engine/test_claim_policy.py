@@ -11,8 +11,8 @@ from relay.engine.claim.policy import BatchClaim, FastClaim
 from relay.model.claim import START, ClaimResult, Cursor, FirstDue, ScannedRange
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from tests.support.calls import calls
-from tests.support.engine.policy import MAIL, MIB, SHOP, Surroundings
+from tests.support.engine.policy import MAIL, MIB, SHOP, PolicyHarness
+from tests.support.profiling import count_calls
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATE = Cursor(NOW - timedelta(minutes=1), 3)
@@ -34,7 +34,7 @@ def start(claim: BatchClaim) -> Cursor:
     return after
 
 
-class Replica(Surroundings):
+class Replica(PolicyHarness):
     """Gives the policy the results that the test states."""
 
     def plan(self) -> FastClaim | BatchClaim:
@@ -92,7 +92,7 @@ def about(*seconds: float) -> list[object]:
 
 
 def test_the_pause_doubles_up_to_poll_s_while_claims_find_nothing() -> None:
-    replica = Replica(hears=False)
+    replica = Replica(is_listening=False)
     replica.announce()
     replica.claim()
     assert replica.pauses_s() == about(0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0)
@@ -202,7 +202,7 @@ def test_a_claim_follows_soon_while_others_use_the_limit_of_the_fleet(left: int 
 
 
 def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
-    replica = Replica([replace(SHOP, name=f"{number:03}") for number in range(120)], hears=False)
+    replica = Replica([replace(SHOP, name=f"{number:03}") for number in range(120)], is_listening=False)
     claimed = []
     for _ in range(3):
         claim = replica.plan()
@@ -228,7 +228,7 @@ def test_dormant_destinations_add_no_call_to_a_step() -> None:
     def step_calls(number: int) -> int:
         policy = resting(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
         assert (list(policy.due_claims()), policy.next_claim_in_s()) == ([], math.inf)
-        return calls(lambda: (list(policy.due_claims()), policy.next_claim_in_s()))
+        return count_calls(lambda: (list(policy.due_claims()), policy.next_claim_in_s()))
 
     assert step_calls(2_000) < 2 * step_calls(10)
 

@@ -10,13 +10,13 @@ from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import RequestTemplate
 from relay.rules.requests.body_syntax import parse_body
 from tests.support.engine.standalone import new_deliverer
-from tests.support.receiver import answering, receiving
+from tests.support.receiver import raw_receiver, respond_with
 from tests.support.samples import traced_job
 
 
 async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
     expired = replace(traced_job(1, None), expires_s=time.monotonic())
-    async with Sender() as sender, receiving(answering()) as receiver:
+    async with Sender() as sender, raw_receiver(respond_with()) as receiver:
         result = await new_deliverer(sender.send).deliver(expired, receiver.destination())
     assert result == AttemptResult(Settlement(expired, "pending", counts_as_attempt=False), "neutral")
     assert receiver.connections == []
@@ -24,7 +24,7 @@ async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
 
 async def test_a_job_whose_lease_runs_out_while_its_body_is_made_is_released() -> None:
     wide, lease_s = replace(traced_job(1, None), body=json.dumps([0] * 1_000).encode()), [60.0]
-    async with Sender() as sender, receiving(answering()) as receiver:
+    async with Sender() as sender, raw_receiver(respond_with()) as receiver:
         destination = receiver.destination(requests=(RequestTemplate("*", body=parse_body("{$[-1]}")),))
         deliverer = new_deliverer(sender.send, remaining_s=lambda _job: lease_s[-1])
         asyncio.get_running_loop().call_soon(lease_s.append, 0.0)

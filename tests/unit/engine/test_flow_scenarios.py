@@ -1,8 +1,16 @@
-"""Flow control in steady traffic and with several troubles at once, in the simulation of worlds.py."""
+"""Flow control in steady traffic and with several troubles at once, in the simulation of flow_scenarios.py."""
 
 import pytest
 
-from tests.unit.engine.worlds import HANGS, INCIDENT_UNTIL_S, Life, Noise, World, drawn, miss
+from tests.unit.engine.flow_scenarios import (
+    HANGS,
+    INCIDENT_UNTIL_S,
+    FlowScenario,
+    Noise,
+    ScenarioRun,
+    find_shortfall,
+    random_scenario,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -16,7 +24,7 @@ NOISES = {
 
 
 def lives(**world):
-    return [Life(World(seed, replicas=replicas, **world)) for seed in (1, 2, 3) for replicas in (1, 2)]
+    return [ScenarioRun(FlowScenario(seed, replicas=replicas, **world)) for seed in (1, 2, 3) for replicas in (1, 2)]
 
 
 @pytest.mark.parametrize("name", NOISES)
@@ -42,7 +50,7 @@ def test_a_receiver_that_limits_one_tenant_is_not_slowed_to_a_trickle():
 
 @pytest.mark.long
 def test_at_most_2_of_25_worlds_are_missed():
-    missed = {world: how for world in map(drawn, range(10_000, 10_025)) if (how := miss(world))}
+    missed = {world: how for world in map(random_scenario, range(10_000, 10_025)) if (how := find_shortfall(world))}
     assert len(missed) <= 2, missed
 
 
@@ -54,7 +62,7 @@ def test_at_most_24_of_300_worlds_are_missed(pytestconfig, length, report):
         pytest.skip("needs --length full")
     given = pytestconfig.getoption("seed")
     first = 10_000 if given is None else given
-    missed = {world: how for world in map(drawn, range(first, first + 300)) if (how := miss(world))}
+    missed = {world: how for world in map(random_scenario, range(first, first + 300)) if (how := find_shortfall(world))}
     for world, how in missed.items():
         report(f"{world}: {how}")
     report(f"{len(missed)} of 300 worlds missed")

@@ -8,7 +8,7 @@ from relay.engine.dispatch.failure_detector import FailedAttempt, FailureDetecto
 from relay.engine.dispatch.outage_log import OutageLog
 from relay.engine.fleet.health_decision import StoredHealth, evaluate_failures
 from relay.model.delivery import AttemptError, ErrorClass
-from tests.support.logged import records
+from tests.support.log_records import relay_records
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def retry_at(at_s):
 
 
 def events(caplog):
-    return [each.getMessage() for each in records(caplog)]
+    return [each.getMessage() for each in relay_records(caplog)]
 
 
 @pytest.mark.parametrize(("at_s", "is_logged"), [(9, False), (10, True)])
@@ -36,7 +36,7 @@ def test_the_deliveries_of_one_database_do_not_hide_the_failures_of_another(log,
         log.record_delivery("south", at_s)
         log.record_failure("south", retry_at(at_s), 1, is_confirmed=False)
         log.record_failure("north", retry_at(at_s), 1, is_confirmed=True)
-    assert (events(caplog), records(caplog)[0].fields["database"]) == (["destination_failing"], "north")
+    assert (events(caplog), relay_records(caplog)[0].fields["database"]) == (["destination_failing"], "north")
     log.record_delivery("north", 10)
     assert events(caplog)[1:] == ["destination_recovered"]
 
@@ -45,7 +45,7 @@ def test_one_reminder_counts_all_failures_since_the_first(log, caplog):
     for at_s in range(0, 400, 100):
         log.record_failure("", retry_at(at_s), 25, is_confirmed=True)
     assert events(caplog) == ["destination_failing", "destination_still_failing"]
-    assert records(caplog)[1].fields["attempts"] == 100
+    assert relay_records(caplog)[1].fields["attempts"] == 100
 
 
 @pytest.mark.parametrize("others_deliver", [True, False])

@@ -1,6 +1,6 @@
 """Retries are no worse than those of release 1.11.2, whose results in the same troubles are recorded beside this file.
 
-The record is `result(seed)` of random_troubles.py for the seeds 0 to 599, with the recoveries.py of commit 7211e256.
+The record is `run_seed(seed)` of random_failures.py for the seeds 0 to 599, with the recovery_simulation.py of commit 7211e256.
 """
 
 import csv
@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.troubles import Reply, Trouble, burst, steady
-from tests.unit.engine.random_troubles import Result, result
-from tests.unit.engine.recoveries import lived
+from tests.support.failure_scenarios import FailureScenario, Reply, burst, steady
+from tests.unit.engine.random_failures import Result, run_seed
+from tests.unit.engine.recovery_simulation import simulate_recovery
 
 pytestmark = pytest.mark.slow
 
@@ -23,7 +23,7 @@ def twins():
 
 @pytest.mark.parametrize("troubles", [100, pytest.param(600, marks=pytest.mark.long)])
 def test_fewer_are_late_few_are_clearly_later_and_requests_rise_by_at_most_a_half(troubles):
-    own, earlier = [result(seed) for seed in range(troubles)], twins()[:troubles]
+    own, earlier = [run_seed(seed) for seed in range(troubles)], twins()[:troubles]
 
     assert sum(each.is_late for each in own) <= 0.6 * sum(each.is_late for each in earlier)
     assert sum(map(Result.is_clearly_later_than, own, earlier)) <= 35 * troubles / 600
@@ -33,6 +33,6 @@ def test_fewer_are_late_few_are_clearly_later_and_requests_rise_by_at_most_a_hal
 @pytest.mark.long
 @pytest.mark.parametrize(("replicas", "requests_of_1_11_2"), [(1, 6_470), (3, 7_516)])
 def test_bad_jobs_beside_a_flaky_receiver_get_at_most_half_as_many_requests_more(replicas, requests_of_1_11_2):
-    trouble = Trouble(burst(0, 1_000, is_bad=True) + steady(1, 3_600), bad=Reply(422), flaky=0.3)
-    requests_s = lived(trouble, 3_600, replicas=replicas).requests_s[:1_000]
+    trouble = FailureScenario(burst(0, 1_000, is_bad=True) + steady(1, 3_600), bad=Reply(422), flaky=0.3)
+    requests_s = simulate_recovery(trouble, 3_600, replicas=replicas).requests_s[:1_000]
     assert sum(map(len, requests_s)) <= 1.5 * requests_of_1_11_2

@@ -1,4 +1,4 @@
-"""The bounds of recovery and the cost of bad jobs, with default settings on the simulated clock of recoveries.py."""
+"""The bounds of recovery and the cost of bad jobs, with default settings on the simulated clock of recovery_simulation.py."""
 
 import math
 import random
@@ -6,19 +6,19 @@ from statistics import fmean
 
 import pytest
 
-from tests.support.troubles import (
+from tests.support.failure_scenarios import (
+    COMPARISON_END_S,
     HANGS,
     REPLIES,
     RESETS,
-    TWINS_END_S,
+    FailureScenario,
     Reply,
-    Trouble,
     burst,
-    for_twins,
+    comparison_scenarios,
     is_clearly_later,
     steady,
 )
-from tests.unit.engine.recoveries import lived
+from tests.unit.engine.recovery_simulation import simulate_recovery
 
 pytestmark = pytest.mark.slow
 
@@ -34,32 +34,34 @@ def some(cases, *of_gate):
 
 def resumes_within(bound_s, trouble, replicas):
     bound_s += 15 * (trouble.down == HANGS)
-    return lived(trouble, trouble.repaired_s + bound_s, replicas=replicas).after_repair_s()[0] <= bound_s
+    return simulate_recovery(trouble, trouble.repaired_s + bound_s, replicas=replicas).after_repair_s()[0] <= bound_s
 
 
 @pytest.mark.parametrize("reply", REPLIES, ids=str)
 @pytest.mark.parametrize("length_s", [150, 600, 2_400])
 def test_every_job_arrives_in_time_whether_all_have_failed_or_three(reply, length_s):
     """A request that hangs adds its deadline. A job whose Retry-After stops the others is an exception."""
-    down = Trouble(burst(0, 3) + steady(60, length_s), reply, ((0, length_s),))
-    some = Trouble(burst(0, 3, is_bad=True) + steady(10, 2 * length_s), bad=reply, bad_until_s=length_s)
+    down = FailureScenario(burst(0, 3) + steady(60, length_s), reply, ((0, length_s),))
+    some = FailureScenario(burst(0, 3, is_bad=True) + steady(10, 2 * length_s), bad=reply, bad_until_s=length_s)
     for trouble in (down,) if reply.retry_after_s else (down, some):
         is_outage = trouble is down and reply.status != 422
         bound_s = 15 * (reply == HANGS) + (90 if length_s <= 600 else 360 if is_outage else length_s / 3)
         for replicas in FLEETS:
-            after_s = lived(trouble, 2 * length_s, replicas=replicas).after_repair_s()
+            after_s = simulate_recovery(trouble, 2 * length_s, replicas=replicas).after_repair_s()
             assert after_s[-1] <= bound_s, (replicas, trouble is down)
 
 
 @pytest.mark.parametrize("later", [404, 502])
 def test_every_job_arrives_in_time_although_the_failure_has_changed_its_kind(later):
-    trouble = Trouble(burst(0, 300) + steady(5, 400), Reply(401), ((0, 150), (150, 220)), down_later=Reply(later))
-    assert lived(trouble, 500, replicas=2).after_repair_s()[-1] <= 90
+    trouble = FailureScenario(
+        burst(0, 300) + steady(5, 400), Reply(401), ((0, 150), (150, 220)), down_later=Reply(later)
+    )
+    assert simulate_recovery(trouble, 500, replicas=2).after_repair_s()[-1] <= 90
 
 
 def test_a_rejected_batch_arrives_in_time_after_the_deployment_that_fixes_the_receiver():
-    trouble = Trouble(burst(0, 300), Reply(400), ((0, 525), (525, 585)), down_later=Reply(502))
-    assert lived(trouble, 900).after_repair_s()[-1] <= 90
+    trouble = FailureScenario(burst(0, 300), Reply(400), ((0, 525), (525, 585)), down_later=Reply(502))
+    assert simulate_recovery(trouble, 900).after_repair_s()[-1] <= 90
 
 
 @pytest.mark.parametrize("down", DOWN, ids=str)
@@ -68,13 +70,15 @@ def test_delivery_resumes_within_90_s_after_up_to_ten_minutes(down):
     for replicas in FLEETS:
         for length_s in (600, rng.uniform(10, 600)):
             for jobs in (burst(0), steady(10, 600, entities=3), steady(30, 600)):
-                assert resumes_within(90, Trouble(jobs, down, ((0, length_s),)), replicas), (replicas, length_s)
+                assert resumes_within(90, FailureScenario(jobs, down, ((0, length_s),)), replicas), (replicas, length_s)
 
 
 @pytest.mark.parametrize("down", DOWN, ids=str)
 def test_a_single_job_is_tried_in_time_whenever_its_outage_ends(down):
     for replicas in FLEETS:
-        [tries_s] = lived(Trouble(burst(0), down, ((0, math.inf),)), 6 * 3_600, replicas=replicas).requests_s
+        [tries_s] = simulate_recovery(
+            FailureScenario(burst(0), down, ((0, math.inf),)), 6 * 3_600, replicas=replicas
+        ).requests_s
         for repaired_s, resumed_s in zip(tries_s, [*tries_s[1:], 6 * 3_600], strict=True):
             assert resumed_s - repaired_s <= (90 if repaired_s <= 600 else 360), (replicas, repaired_s)
 
@@ -84,47 +88,49 @@ def test_a_single_job_is_tried_in_time_whenever_its_outage_ends(down):
 @pytest.mark.parametrize("down", some(DOWN, "500"))
 def test_delivery_resumes_within_150_s_beside_500_bad_jobs(down, bad, replicas):
     jobs = burst(0, 500, is_bad=True) + steady(5, 400) + burst(410, 10)
-    assert resumes_within(150, Trouble(jobs, down, ((400, 1_000),), Reply(bad)), replicas)
+    assert resumes_within(150, FailureScenario(jobs, down, ((400, 1_000),), Reply(bad)), replicas)
 
 
 @pytest.mark.parametrize("down", [Reply(500), Reply(503)], ids=str)
 def test_delivery_resumes_within_90_s_after_a_long_outage_has_returned(down):
-    first_s = min(lived(Trouble(burst(0, 3), down, ((0, 7_200),)), 12_000).accepted_s)
-    assert resumes_within(90, Trouble(burst(0, 3), down, ((0, 7_200), (first_s + 0.01, first_s + 600))), 1)
+    first_s = min(simulate_recovery(FailureScenario(burst(0, 3), down, ((0, 7_200),)), 12_000).accepted_s)
+    assert resumes_within(90, FailureScenario(burst(0, 3), down, ((0, 7_200), (first_s + 0.01, first_s + 600))), 1)
 
 
 @pytest.mark.parametrize("every_s", some((60, 900), "900"))
 @pytest.mark.parametrize("bad", some(REPLIES, "422", "500", "503"))
 def test_a_bad_job_gets_at_most_50_requests_in_its_life(bad, every_s):
-    trouble = Trouble(burst(3, is_bad=True) + steady(every_s, LIFE_S), bad=bad)
-    assert all(12 <= lived(trouble, LIFE_S, replicas=each).most_requests_of_bad_job() <= 50 for each in FLEETS)
+    trouble = FailureScenario(burst(3, is_bad=True) + steady(every_s, LIFE_S), bad=bad)
+    assert all(12 <= simulate_recovery(trouble, LIFE_S, replicas=each).max_bad_job_requests() <= 50 for each in FLEETS)
 
 
 @pytest.mark.parametrize("bad", REPLIES, ids=str)
 @pytest.mark.parametrize("jobs", [1, 6])
 def test_a_bad_job_with_three_attempts_gets_at_most_six_requests(bad, jobs):
-    trouble = Trouble(burst(3, jobs, is_bad=True) + steady(4, 200), bad=bad, max_attempts=3)
-    assert all(3 <= lived(trouble, 600, replicas=each).most_requests_of_bad_job() <= 6 for each in FLEETS)
+    trouble = FailureScenario(burst(3, jobs, is_bad=True) + steady(4, 200), bad=bad, max_attempts=3)
+    assert all(3 <= simulate_recovery(trouble, 600, replicas=each).max_bad_job_requests() <= 6 for each in FLEETS)
 
 
 def test_bad_jobs_at_a_flaky_receiver_still_get_a_try_after_their_repair():
-    trouble = Trouble(burst(0, 5, is_bad=True) + steady(3, 1_300), bad=Reply(422), bad_until_s=900, flaky=0.1)
+    trouble = FailureScenario(burst(0, 5, is_bad=True) + steady(3, 1_300), bad=Reply(422), bad_until_s=900, flaky=0.1)
     assert resumes_within(900 / 4 + 60, trouble, 2)
 
 
 @pytest.mark.parametrize("replicas", some(FLEETS, "2"))
 @pytest.mark.parametrize("tells_wait", [False, True])
 def test_no_job_with_three_attempts_dies_of_the_refusals_of_a_full_receiver(tells_wait, replicas):
-    trouble = Trouble(burst(0, 180), quota=1, period_s=1, tells_wait=tells_wait, max_attempts=3)
-    assert math.inf not in lived(trouble, 900, replicas=replicas).accepted_s
+    trouble = FailureScenario(burst(0, 180), quota=1, period_s=1, tells_wait=tells_wait, max_attempts=3)
+    assert math.inf not in simulate_recovery(trouble, 900, replicas=replicas).accepted_s
 
 
 @pytest.mark.parametrize("every_s", some((5, 30), "30"))
-@pytest.mark.parametrize("name", some(for_twins(0, 30), "one-429-after-30", "account-429-after-1", "quota"))
+@pytest.mark.parametrize("name", some(comparison_scenarios(0, 30), "one-429-after-30", "account-429-after-1", "quota"))
 def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(name, every_s):
     def wait_s(seed, early):
-        trouble = for_twins(seed, every_s)[name]
-        return lived(trouble, TWINS_END_S, replicas=1 + seed % 3, early=early, seed=seed).mean_wait_s(TWINS_END_S)
+        trouble = comparison_scenarios(seed, every_s)[name]
+        return simulate_recovery(trouble, COMPARISON_END_S, replicas=1 + seed % 3, early=early, seed=seed).mean_wait_s(
+            COMPARISON_END_S
+        )
 
     with_s, without_s = (fmean(wait_s(seed, early) for seed in range(6)) for early in (True, False))
     if name.startswith("returns"):

@@ -25,7 +25,7 @@ from relay.model.delivery import Job
 from relay.multidb.claim_order import ClaimOrder
 from relay.multidb.server_limits import Permits, WakeReason
 from relay.multidb.waitlist import Waitlist
-from tests.support.engine.policy import SHOP, Surroundings
+from tests.support.engine.policy import SHOP, PolicyHarness
 
 Key = tuple[int, bool]
 RANGES: list[Key] = list(product(PRIORITIES, (False, True)))
@@ -42,7 +42,7 @@ def named(prefix: str, number: int) -> list[str]:
     return [f"{prefix}-{each}" for each in range(number)]
 
 
-class Replica(Surroundings):
+class Replica(PolicyHarness):
     """A claim policy beside a table with so many `due` jobs in each range. A slot is always free."""
 
     def __init__(self, names: Iterable[str] = ()) -> None:

@@ -7,8 +7,8 @@ from relay.model.delivery import Response
 from relay.model.destination import Destination, RequestTemplate
 from relay.operator.direct_delivery import synthetic_job
 from relay.telemetry.counters import Counters
-from tests.support.calls import calls
 from tests.support.engine.standalone import new_deliverer
+from tests.support.profiling import count_calls
 
 JOB = synthetic_job("shop", "order.paid", "{}")
 SHOP = Destination("shop", "https://shop.example/", requests=(RequestTemplate("*", also_delivered=(404,)),))
@@ -20,12 +20,12 @@ def attempt(answer, tally):
         return answer
 
     with pytest.raises(StopIteration):
-        new_deliverer(send, tally=tally).deliver(JOB, SHOP).send(None)
+        new_deliverer(send, counters=tally).deliver(JOB, SHOP).send(None)
 
 
 def test_a_plain_success_costs_two_more_calls():
     tally = Counters(["shop"])
-    assert calls(lambda: attempt(PLAIN, tally)) - calls(lambda: attempt(PLAIN, None)) == 2
+    assert count_calls(lambda: attempt(PLAIN, tally)) - count_calls(lambda: attempt(PLAIN, None)) == 2
 
 
 @pytest.mark.parametrize(

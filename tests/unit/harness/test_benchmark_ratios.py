@@ -2,38 +2,38 @@
 
 import pytest
 
-from benchmarks.compare.deliveries import paired
+from benchmarks.compare.deliveries import paired_ratios
 from benchmarks.compare.ordinary import CASES
-from benchmarks.kit.drains import Drained
+from benchmarks.kit.drains import DrainResult
 from benchmarks.kit.release import compare_cpu
-from benchmarks.produce.insert import Cost, by_turns
+from benchmarks.produce.insert import Cost, compare_alternating
 
 
 def test_a_steady_slowdown_does_not_change_the_ratio() -> None:
     bare_ms, relay_ms = [1.0, 1.2, 1.4, 1.6], [1.1, 1.3, 1.5]
-    assert paired(bare_ms, relay_ms) == pytest.approx([1.0, 1.0, 1.0])
+    assert paired_ratios(bare_ms, relay_ms) == pytest.approx([1.0, 1.0, 1.0])
 
 
 def test_each_measurement_is_compared_with_its_own_neighbours() -> None:
-    assert paired([1.0, 1.0, 2.0, 2.0], [1.0, 1.0, 1.0]) == pytest.approx([1.0, 1.5, 2.0])
+    assert paired_ratios([1.0, 1.0, 2.0, 2.0], [1.0, 1.0, 1.0]) == pytest.approx([1.0, 1.5, 2.0])
 
 
 def test_a_disturbed_turn_does_not_change_the_ratio_of_an_insert() -> None:
     # The first turn fills the caches. The machine is slower in the third, and disturbs only one side in the fourth.
     ours_us, other_us = iter([900.0, 20.0, 40.0, 500.0]), iter([10.0, 10.0, 20.0, 10.0])
-    found = by_turns({"topic": (ours_us.__next__, other_us.__next__)}, turns=3)
+    found = compare_alternating({"topic": (ours_us.__next__, other_us.__next__)}, turns=3)
     assert found == {"topic": Cost(us=40.0, other_us=10.0, ratio=2.0)}
 
 
 def test_the_two_sides_of_an_insert_go_first_in_turn() -> None:
     calls = []
-    by_turns({"topic": (lambda: calls.append("ours") or 1.0, lambda: calls.append("other") or 1.0)}, turns=2)
+    compare_alternating({"topic": (lambda: calls.append("ours") or 1.0, lambda: calls.append("other") or 1.0)}, turns=2)
     assert calls[2:] == ["ours", "other", "other", "ours"]
 
 
 def test_a_regression_in_postgresql_alone_raises_the_cpu_ratio():
-    current = Drained("current", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.2)
-    earlier = Drained("earlier", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.1)
+    current = DrainResult("current", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.2)
+    earlier = DrainResult("earlier", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.1)
     assert compare_cpu([current], [earlier]).ratio == pytest.approx(1.25)
 
 

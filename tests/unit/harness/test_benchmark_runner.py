@@ -12,7 +12,7 @@ import pytest
 
 from benchmarks.__main__ import main
 from benchmarks.catalog import BENCHMARKS, TESTS, Benchmark, Figures
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 from tests.support.scenario import Length
 
 Captured = pytest.CaptureFixture[str]
@@ -47,7 +47,7 @@ def test_without_a_name_each_benchmark_is_listed(capsys: Captured) -> None:
     ("words", "error"),
     [
         (["lane"], "no benchmark is named 'lane'; choose from: ordinary, "),
-        (["sample"], "sample is a test now: .venv/bin/pytest tests/stress/limits/"),
+        (["sample"], "sample is a test now: .venv/bin/pytest tests/stress/cost_regression/"),
         (["rate", "--length", "short"], "this benchmark has one length: leave out QUICK=1"),
         (["echo", "--seed", "1"], "unrecognized arguments: --seed 1"),
         (["echo", "--only", "hot"], "invalid choice: 'hot'"),

@@ -2,7 +2,7 @@ import fcntl
 
 import pytest
 
-from tests.support.cache import filled
+from tests.support.cache import ensure_cached
 
 
 def _writing(name):
@@ -18,13 +18,13 @@ def _files(folder):
 
 
 def test_a_folder_is_filled_once(tmp_path):
-    filled(tmp_path / "tool", _writing("first"))
-    assert _files(filled(tmp_path / "tool", _writing("second"))) == ["first"]
+    ensure_cached(tmp_path / "tool", _writing("first"))
+    assert _files(ensure_cached(tmp_path / "tool", _writing("second"))) == ["first"]
 
 
 def test_another_version_replaces_the_folder(tmp_path):
-    filled(tmp_path / "tool", _writing("first"), version="1")
-    assert _files(filled(tmp_path / "tool", _writing("second"), version="2")) == ["second"]
+    ensure_cached(tmp_path / "tool", _writing("first"), version="1")
+    assert _files(ensure_cached(tmp_path / "tool", _writing("second"), version="2")) == ["second"]
 
 
 def test_what_a_failure_has_left_is_replaced(tmp_path):
@@ -33,8 +33,8 @@ def test_what_a_failure_has_left_is_replaced(tmp_path):
         raise OSError("no space")
 
     with pytest.raises(OSError, match="no space"):
-        filled(tmp_path / "tool", fail)
-    assert _files(filled(tmp_path / "tool", _writing("whole"))) == ["whole"]
+        ensure_cached(tmp_path / "tool", fail)
+    assert _files(ensure_cached(tmp_path / "tool", _writing("whole"))) == ["whole"]
 
 
 def test_another_process_must_wait_while_the_folder_is_filled(tmp_path):
@@ -43,4 +43,4 @@ def test_another_process_must_wait_while_the_folder_is_filled(tmp_path):
         with (tmp_path / "tool.lock").open() as lock, pytest.raises(BlockingIOError):
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
-    assert filled(tmp_path / "tool", fill).is_dir()
+    assert ensure_cached(tmp_path / "tool", fill).is_dir()

@@ -6,13 +6,13 @@ import pytest
 from grimp import ImportGraph
 
 from tests.support.repository import ROOT
-from tools.contracts import FilesOfTests
+from tools.contracts import NoTestImports
 
 
 def broken_by(imported: str) -> list[str]:
     graph = ImportGraph()
     graph.add_import(importer="tests.unit.test_a", imported=imported)
-    check = FilesOfTests("files", {}, {}).check(graph, verbose=False)
+    check = NoTestImports("files", {}, {}).check(graph, verbose=False)
     assert check.kept == (not check.metadata["imports"])
     return check.metadata["imports"]
 

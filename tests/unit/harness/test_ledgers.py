@@ -6,18 +6,18 @@ from collections import Counter
 
 from standardwebhooks import Webhook
 
-from benchmarks.kit.comparison import of_turns
-from benchmarks.kit.ledger import Ledger, verdict
-from benchmarks.tenants.ledger import TenantLedger, secret_of
+from benchmarks.kit.comparison import compare_pairs
+from benchmarks.kit.ledger import Ledger, report_totals
+from benchmarks.tenants.ledger import TenantLedger, webhook_secret
 
 
 def faults(ledger: Ledger) -> list[str]:
-    return verdict(Counter(ledger.counts()))["faults"]
+    return report_totals(Counter(ledger.counts()))["faults"]
 
 
 def send(ledger: TenantLedger, path: str, owner: str, n: int, signer: str | None = None) -> tuple[int, int, int]:
     body = json.dumps({"owner": owner, "entity": "order", "n": n})
-    signature = Webhook(secret_of(signer or path)).sign("id", dt.datetime.fromtimestamp(7, dt.UTC), body)
+    signature = Webhook(webhook_secret(signer or path)).sign("id", dt.datetime.fromtimestamp(7, dt.UTC), body)
     headers = {b"webhook-id": b"id", b"webhook-timestamp": b"7", b"webhook-signature": signature.encode()}
     ledger.take(path, headers, body.encode(), 0.0)
     counts = ledger.counts()
@@ -61,4 +61,4 @@ def test_order_is_judged_for_each_endpoint() -> None:
 
 
 def test_one_spoilt_turn_does_not_change_a_ratio() -> None:
-    assert of_turns("start", "s", [(2, 1), (40, 1), (6, 3)]).ratio == 2
+    assert compare_pairs("start", "s", [(2, 1), (40, 1), (6, 3)]).ratio == 2

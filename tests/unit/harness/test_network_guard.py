@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.guard.network_guard import REFUSAL, SETTINGS, is_loopback, is_pip
+from tests.support.guard.network_guard import BLOCKED_MESSAGE, SETTINGS_VARIABLE, is_loopback, is_pip
 
 pytestmark = pytest.mark.slow
 
@@ -61,15 +61,15 @@ def python(code: str, **environment: object) -> subprocess.CompletedProcess[str]
 
 
 def test_this_process_is_guarded(unlisted: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(SETTINGS, str(tmp_path))
-    with socket.socket() as client, pytest.raises(OSError, match=REFUSAL):
+    monkeypatch.setenv(SETTINGS_VARIABLE, str(tmp_path))
+    with socket.socket() as client, pytest.raises(OSError, match=BLOCKED_MESSAGE):
         client.connect(unlisted.getsockname())
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_a_child_is_guarded_however_it_connects(way: str, unlisted: socket.socket, tmp_path: Path) -> None:
-    done = python(WAYS[way].format(port=unlisted.getsockname()[1]), **{SETTINGS: tmp_path})
-    assert REFUSAL in done.stderr
+    done = python(WAYS[way].format(port=unlisted.getsockname()[1]), **{SETTINGS_VARIABLE: tmp_path})
+    assert BLOCKED_MESSAGE in done.stderr
     assert (tmp_path / "refused").read_text() == "127.0.0.1\n"
     with pytest.raises(BlockingIOError):
         unlisted.accept()
@@ -81,7 +81,7 @@ def test_another_host_is_refused_except_in_a_namespace_of_the_tests() -> None:
     done = python(IN_EMPTY_NAMESPACE)
     if done.returncode == 77:
         pytest.skip("this machine cannot create namespaces")
-    assert done.stdout.splitlines() == [os.strerror(errno.ENETUNREACH), REFUSAL], done.stderr
+    assert done.stdout.splitlines() == [os.strerror(errno.ENETUNREACH), BLOCKED_MESSAGE], done.stderr
 
 
 def test_only_loopback_addresses_count_as_loopback() -> None:
@@ -91,7 +91,7 @@ def test_only_loopback_addresses_count_as_loopback() -> None:
 
 
 def test_the_results_of_a_listed_name_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(SETTINGS, str(tmp_path))
+    monkeypatch.setenv(SETTINGS_VARIABLE, str(tmp_path))
     # Without the guard, the system would find `localhost` without a name server.
     (tmp_path / "names.json").write_text(json.dumps({"localhost": [["127.0.0.2"], ["127.0.0.3"]]}))
     found = [socket.getaddrinfo("localhost", 80, type=socket.SOCK_STREAM)[0][4][0] for _ in range(3)]

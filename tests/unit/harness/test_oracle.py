@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from tests.support import oracle
-from tests.support.answers import never
 from tests.support.oracle import Request
 from tests.support.receiver import Arrival
+from tests.support.responders import never_respond
 from tests.support.waiting import eventually
 
 
@@ -17,7 +17,7 @@ def in_turn(*jobs, lane="a"):
 
 def test_jobs_in_turn_with_a_duplicate_have_no_fault():
     requests = in_turn(1, 2, 2, 3)
-    assert oracle.faults(requests, [1, 2, 3]) == []
+    assert oracle.find_violations(requests, [1, 2, 3]) == []
     assert oracle.duplicates(requests) == [requests[2]]
 
 
@@ -28,7 +28,7 @@ def test_a_job_that_was_only_refused_is_lost_and_its_retry_is_no_duplicate():
 
 
 def test_a_duplicate_after_a_later_job_is_an_inversion():
-    assert oracle.faults(in_turn(1, 2, 1)) == ["job 1 of a arrived after a later one"]
+    assert oracle.find_violations(in_turn(1, 2, 1)) == ["job 1 of a arrived after a later one"]
 
 
 def test_the_time_decides_the_order_and_not_the_place_in_the_record():
@@ -36,12 +36,15 @@ def test_the_time_decides_the_order_and_not_the_place_in_the_record():
 
 
 def test_other_lanes_and_unordered_jobs_may_overtake_and_overlap():
-    assert oracle.faults([Request(job, lane, 0, 9) for job, lane in [(4, "a"), (3, "b"), (2, None), (1, None)]]) == []
+    assert (
+        oracle.find_violations([Request(job, lane, 0, 9) for job, lane in [(4, "a"), (3, "b"), (2, None), (1, None)]])
+        == []
+    )
 
 
 def test_a_redrive_may_come_late_but_not_beside_another_job():
     requests = [Request(2, "a", 0, 2), Request(1, "a", 1, 3, is_redrive=True)]
-    assert oracle.faults(requests) == ["job 1 of a began while job 2 was open"]
+    assert oracle.find_violations(requests) == ["job 1 of a began while job 2 was open"]
 
 
 def test_a_request_that_stays_open_overlaps_with_each_later_job_but_not_with_its_retry():
@@ -55,8 +58,8 @@ def test_a_lane_is_an_entity_of_one_database_at_one_path():
         return Arrival(path, headers, b"", started=-job, status=204)
 
     apart = [arrival(3, "/a", "shop"), arrival(2, "/b", "shop"), arrival(1, "/a", "bank")]
-    assert oracle.inversions(oracle.seen(apart)) == []
-    assert [each.job for each in oracle.inversions(oracle.seen([*apart, arrival(1, "/a", "shop")]))] == [1]
+    assert oracle.inversions(oracle.from_arrivals(apart)) == []
+    assert [each.job for each in oracle.inversions(oracle.from_arrivals([*apart, arrival(1, "/a", "shop")]))] == [1]
 
 
 def test_a_job_is_lost_although_another_database_has_delivered_its_id():
@@ -75,7 +78,7 @@ async def test_a_request_without_an_answer_overlaps_until_its_sender_gives_up(re
         await receiver.wait_arrived(job)
         return writer
 
-    receiver.answer = never
+    receiver.answer = never_respond
     first = await send(1)
     if gives_up:
         first.close()
@@ -83,4 +86,4 @@ async def test_a_request_without_an_answer_overlaps_until_its_sender_gives_up(re
     second = await send(2)
     first.close()
     second.close()
-    assert [(a.job, b.job) for a, b in oracle.overlaps(oracle.seen(receiver.arrivals))] == pairs
+    assert [(a.job, b.job) for a, b in oracle.overlaps(oracle.from_arrivals(receiver.arrivals))] == pairs

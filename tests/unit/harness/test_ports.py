@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from tests.support import ports
-from tests.support.pages import ROOT
+from tests.support.markdown import ROOT
 
 
 def test_two_processes_get_different_ports():

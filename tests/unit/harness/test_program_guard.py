@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from tests.support import outside
-from tests.support.guard.program_guard import DOWNLOAD, REFUSAL, VARIABLE
+from tests.support import external_tools
+from tests.support.guard.program_guard import BLOCKED_MESSAGE, INSTALLER_MESSAGE, VARIABLE
 
 # Every machine has it, and it is not in outside.BARE.
 UNLISTED = "expr"
@@ -29,7 +29,7 @@ def _guarded():
 
 
 def output(way, environment):
-    path = outside.program(UNLISTED)
+    path = external_tools.require(UNLISTED)
     command = WAYS[way].format(path=path, hidden=path.encode().hex(), python=shlex.quote(sys.executable))
     try:
         done = subprocess.run(shlex.split(command), env=environment, capture_output=True, text=True, check=False)
@@ -47,15 +47,15 @@ def test_the_marker_allows_a_program(way):
 @each_way
 @pytest.mark.parametrize("environment", [None, {}, {"PATH": "/usr/bin:/bin"}], ids=["inherited", "empty", "own"])
 def test_without_the_marker_it_is_refused(way, environment):
-    assert ("not found" if way == "name in a shell" else REFUSAL) in output(way, environment)
+    assert ("not found" if way == "name in a shell" else BLOCKED_MESSAGE) in output(way, environment)
 
 
 @pytest.mark.parametrize("installer", ["pip", "uv"])
 def test_an_installer_is_refused(installer):
-    with pytest.raises(FileNotFoundError, match=DOWNLOAD):
+    with pytest.raises(FileNotFoundError, match=INSTALLER_MESSAGE):
         subprocess.run([sys.executable, "-m", installer, "--version"], check=False)
 
 
 @pytest.mark.linux
 def test_this_machine_has_every_program_of_a_bare_one():
-    assert [name for name in outside.BARE if not outside.find(name)] == []
+    assert [name for name in external_tools.BASE_PROGRAMS if not external_tools.find(name)] == []

@@ -57,6 +57,6 @@ def test_a_full_run_with_a_seed_has_that_seed_the_large_sizes_and_the_long_scena
 
 
 def test_a_short_run_includes_the_long_tests_of_the_scenario_helpers(output, tmp_path):
-    (tmp_path / "tests/stress/checks").mkdir()
-    (tmp_path / "tests/stress/checks/test_b.py").write_text(SCENARIOS)
+    (tmp_path / "tests/stress/helper_tests").mkdir()
+    (tmp_path / "tests/stress/helper_tests/test_b.py").write_text(SCENARIOS)
     assert "checks/test_b.py::test_long PASSED" in output("-m", "long")

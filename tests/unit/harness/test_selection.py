@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from tests.support.guard.program_guard import REFUSAL
-from tests.support.pages import ROOT
+from tests.support.guard.program_guard import BLOCKED_MESSAGE
+from tests.support.markdown import ROOT
 
 # Each test starts a pytest.
 pytestmark = pytest.mark.slow
@@ -82,4 +82,4 @@ def test_a_skipped_file_of_the_core_fails_under_ci(outcomes):
 # The marker lets the inner pytest find the program.
 @pytest.mark.needs("expr")
 def test_a_program_is_refused_during_an_import(outcomes):
-    assert REFUSAL in outcomes("import subprocess\nsubprocess.run(['expr', '1'])", "-n0")
+    assert BLOCKED_MESSAGE in outcomes("import subprocess\nsubprocess.run(['expr', '1'])", "-n0")

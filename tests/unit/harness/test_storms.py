@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from benchmarks.https.storms import Weather, typical
+from benchmarks.https.storms import StormResult, summarize
 from tests.support.tls import key_shares
 
-FINE = Weather(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)
+FINE = StormResult(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)
 
 
 def test_one_good_storm_does_not_hide_bad_ones_and_no_loss_is_outvoted() -> None:
-    storm = typical([replace(FINE, lost=1), replace(FINE, p99_ms=900), replace(FINE, p99_ms=800)])
+    storm = summarize([replace(FINE, lost=1), replace(FINE, p99_ms=900), replace(FINE, p99_ms=800)])
     assert (storm.p99_ms, storm.lost) == (800, 1)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from coverage import Coverage
 
-from tests.support.guard.measured import ROOT, VARIABLE
+from tests.support.guard.coverage_hook import ROOT, VARIABLE
 from tests.support.program import environment_with
 
 # The command is killed while it waits for a server that accepts and never answers.

@@ -12,7 +12,7 @@ from relay.model.delivery import RequestResult
 from tests.support.receiver import HEADERS, Receiver
 
 
-class Names:
+class FakeResolver:
     """Replaces the operating system's resolver for `*.test`; `hangs.*.test` hangs until `released` is set."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -36,9 +36,9 @@ class Names:
 
 
 @pytest.fixture
-def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[Names]:
+def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeResolver]:
     """The resolver of the test."""
-    built = Names(monkeypatch)
+    built = FakeResolver(monkeypatch)
     yield built
     built.released.set()
 

@@ -20,9 +20,9 @@ from relay.http.resources.limits import memory_limit_bytes
 from relay.http.sender import Sender
 from relay.model.delivery import Response
 from relay.model.destination import OAuth2
-from tests.support.receiver import HEADERS, keep_answering, receiving
+from tests.support.receiver import HEADERS, keep_responding, raw_receiver
 from tests.support.waiting import eventually
-from tests.unit.http.resolver import Names, send
+from tests.unit.http.resolver import FakeResolver, send
 
 PATIENCE_S = 30
 
@@ -31,8 +31,8 @@ def no_descriptor(*_arguments: object, **_options: object) -> NoReturn:
     raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
 
-async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(names: Names) -> None:
-    async with Sender(8) as sender, receiving(keep_answering) as receiver:
+async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(names: FakeResolver) -> None:
+    async with Sender(8) as sender, raw_receiver(keep_responding) as receiver:
         for number in (*range(8), 0, 8):
             assert isinstance(await send(sender, receiver, f"{number}.test"), Response)
         await asyncio.wait_for(receiver.connections[1].lost.wait(), PATIENCE_S)
@@ -41,16 +41,18 @@ async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(nam
 
 
 async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         await sender.send(receiver.destination(), HEADERS, b"{}")
         assert len(sender.pool.idle) == 1
     await eventually(lambda: not sender.pool.idle, every_s=0)
 
 
 @pytest.mark.linux
-async def test_without_spare_sockets_addresses_are_tried_in_turn(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_without_spare_sockets_addresses_are_tried_in_turn(
+    names: FakeResolver, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(dial, "STAGGER_S", 3_600.0)
-    async with Sender(8) as sender, receiving(keep_answering) as receiver:
+    async with Sender(8) as sender, raw_receiver(keep_responding) as receiver:
         with (
             socket.create_server(("127.0.0.6", receiver.port), backlog=0) as silent,
             socket.create_connection(silent.getsockname()),
@@ -61,7 +63,7 @@ async def test_without_spare_sockets_addresses_are_tried_in_turn(names: Names, m
     assert isinstance(result, Response)
 
 
-async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: Names) -> None:
+async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: FakeResolver) -> None:
     resolver = Resolver(16_384)
     hanging = [asyncio.create_task(resolver.resolve(f"hangs.{number}.test")) for number in range(1_000)]
     await asyncio.sleep(0)
@@ -84,7 +86,7 @@ async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes
 
 
 async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
-    names: Names, monkeypatch: pytest.MonkeyPatch
+    names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.http.connections.resolver.CACHE_TTL_S", 0.0)
     resolver, hanging = Resolver(8), []
@@ -111,7 +113,7 @@ async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     assert await resolver.resolve("new.test") == ["127.0.0.1"]
 
 
-async def test_a_thread_that_cannot_start_is_a_shortage(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_thread_that_cannot_start_is_a_shortage(names: FakeResolver, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(_thread: threading.Thread) -> NoReturn:
         raise RuntimeError("can't start new thread")
 
@@ -124,7 +126,7 @@ async def test_a_thread_that_cannot_start_is_a_shortage(names: Names, monkeypatc
 
 
 async def test_a_name_that_fails_while_no_file_can_be_opened_is_a_shortage(
-    names: Names, monkeypatch: pytest.MonkeyPatch
+    names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     names.answers["shop.test"] = []
     with monkeypatch.context() as patch:
@@ -137,7 +139,7 @@ async def test_a_name_that_fails_while_no_file_can_be_opened_is_a_shortage(
 async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
     sender: Sender, monkeypatch: pytest.MonkeyPatch, *, oauth2: bool
 ) -> None:
-    async with receiving(keep_answering) as receiver, receiving(keep_answering) as other:
+    async with raw_receiver(keep_responding) as receiver, raw_receiver(keep_responding) as other:
         await sender.send(other.destination(), HEADERS, b"{}")
         destination = receiver.destination(auth=OAuth2(receiver.destination().url, "id", "s") if oauth2 else None)
         with monkeypatch.context() as patch:

@@ -12,7 +12,7 @@ import trustme
 from outbox_producer import Waker
 from relay.http.sender import Sender
 from relay.model.destination import Tls
-from tests.support.receiver import HEADERS, Connection, receiving
+from tests.support.receiver import HEADERS, Connection, raw_receiver
 
 #: Whether a request reaches a server, if the client trusts the authorities in a file.
 Reaches = Callable[[ssl.SSLContext, Path], Awaitable[bool]]
@@ -28,7 +28,7 @@ def reaches(request: pytest.FixtureRequest, sender: Sender, monkeypatch: pytest.
             arrived.set()
             await connection.write(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
 
-        async with receiving(handler, tls=server) as receiver:
+        async with raw_receiver(handler, tls=server) as receiver:
             url = f"https://localhost:{receiver.port}"
             if request.param == "relay":
                 await sender.send(receiver.destination(url=url, tls=Tls(ca_file=str(file))), HEADERS, b"{}")

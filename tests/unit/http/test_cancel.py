@@ -14,8 +14,8 @@ from relay.http.sender import Sender
 from relay.model.delivery import Response
 from relay.model.destination import Tls
 from tests.support import macos
-from tests.support.authority import Authority
-from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.receiver import HEADERS, OK, OVERSIZED_BYTES, Connection, keep_responding, raw_receiver
 from tests.support.waiting import eventually
 from tests.unit.http.closing import CLOSE_S
 
@@ -51,10 +51,10 @@ async def test_cancel_while_waiting_for_the_response(sender: Sender, written: by
             reached.set()
             await connection.until_lost()
         else:
-            await keep_answering(connection)
+            await keep_responding(connection)
 
     reached = asyncio.Event()
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         if kept:
             assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
         await cancelled(sender.send(receiver.destination(), HEADERS, b"{}"), reached)
@@ -71,11 +71,11 @@ async def test_cancel_while_the_receiver_does_not_read(sender: Sender) -> None:
         await connection.until_lost()
 
     reached, released = asyncio.Event(), asyncio.Event()
-    async with receiving(handler, buffer_bytes=4096) as receiver:
-        await cancelled(sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE)), reached)
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
+        await cancelled(sender.send(receiver.destination(), HEADERS, bytes(OVERSIZED_BYTES)), reached)
         released.set()
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-    assert receiver.connections[0].read < UNSENDABLE, "the rest was sent although nobody reads it"
+    assert receiver.connections[0].read < OVERSIZED_BYTES, "the rest was sent although nobody reads it"
 
 
 async def test_data_in_the_socket_buffer_is_discarded(sender: Sender) -> None:
@@ -91,8 +91,8 @@ async def test_data_in_the_socket_buffer_is_discarded(sender: Sender) -> None:
             reset.set()
 
     reached, released, reset = asyncio.Event(), asyncio.Event(), asyncio.Event()
-    async with receiving(handler, buffer_bytes=4096) as receiver:
-        await cancelled(sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE)), reached)
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
+        await cancelled(sender.send(receiver.destination(), HEADERS, bytes(OVERSIZED_BYTES)), reached)
         released.set()
         await asyncio.wait_for(reset.wait(), CLOSE_S)
 
@@ -109,7 +109,7 @@ async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: py
         return original(host, *arguments, **options)  # type: ignore[arg-type]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(url=f"http://slow.test:{receiver.port}/")
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
         other = asyncio.create_task(sender.send(destination, HEADERS, b"{}"))
@@ -123,7 +123,7 @@ async def test_cancel_while_connecting(sender: Sender) -> None:
     before = sockets()
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as only_client:
         only_client.connect(full.getsockname())
-        async with receiving(keep_answering) as receiver:
+        async with raw_receiver(keep_responding) as receiver:
             destination = receiver.destination(url=f"http://127.0.0.1:{full.getsockname()[1]}/")
             task = asyncio.create_task(sender.send(destination, HEADERS, b"{}"))
             await eventually(lambda: sockets() > before + 3, within_s=25, every_s=0)
@@ -140,8 +140,8 @@ async def test_cancel_during_the_tls_handshake(sender: Sender, tmp_path: Path) -
         await connection.until_lost()
 
     reached = asyncio.Event()
-    authority = Authority(tmp_path)
-    async with receiving(handler) as receiver:
+    authority = CertificateAuthority(tmp_path)
+    async with raw_receiver(handler) as receiver:
         destination = receiver.destination(url=f"https://localhost:{receiver.port}/", tls=Tls(ca_file=authority.file))
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
@@ -158,7 +158,7 @@ async def test_cancel_while_a_tunnel_is_opened(sender: Sender, *, answered: bool
         await connection.until_lost()
 
     reached = asyncio.Event()
-    async with receiving(handler) as proxy:
+    async with raw_receiver(handler) as proxy:
         destination = proxy.destination(url="https://receiver.invalid/", proxy=f"http://127.0.0.1:{proxy.port}")
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
         await asyncio.wait_for(proxy.connections[0].lost.wait(), CLOSE_S)
@@ -166,7 +166,7 @@ async def test_cancel_while_a_tunnel_is_opened(sender: Sender, *, answered: bool
 
 async def test_cancel_after_the_response_has_arrived(sender: Sender) -> None:
     """The order in which the event loop runs the tasks must not matter."""
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         for _ in range(20):
             task = asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}"))
             others = [asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}")) for _ in range(3)]
@@ -185,12 +185,12 @@ async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path)
             reached.set()
             await connection.until_lost()
         else:
-            await keep_answering(connection)
+            await keep_responding(connection)
 
     reached = asyncio.Event()
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     server: ssl.SSLContext = authority.server("localhost")
-    async with receiving(handler, tls=server) as receiver:
+    async with raw_receiver(handler, tls=server) as receiver:
         destination = receiver.destination(url=f"https://localhost:{receiver.port}/", tls=Tls(ca_file=authority.file))
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
@@ -211,7 +211,7 @@ async def test_a_cancel_stays_one_on_macos_if_the_receiver_has_just_reset_the_co
         connection.reset()
         task.cancel()
 
-    async with receiving(reset_and_cancel) as receiver:
+    async with raw_receiver(reset_and_cancel) as receiver:
         task = asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}"))
         with pytest.raises(asyncio.CancelledError):
             await task

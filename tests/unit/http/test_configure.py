@@ -11,8 +11,8 @@ from relay.errors import ConfigError
 from relay.http.sender import Sender
 from relay.model.delivery import RequestError, Response
 from relay.model.destination import Destination, Tls
-from tests.support.authority import Authority
-from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_responding, raw_receiver
 from tests.support.waiting import eventually
 from tests.unit.http.closing import CLOSE_S
 
@@ -24,10 +24,10 @@ def trusting(receiver: Receiver, file: str) -> Destination:
 
 
 async def test_a_replaced_certificate_authority_is_trusted(sender: Sender, tmp_path: Path) -> None:
-    old, new = (Authority(tmp_path / name) for name in ("old", "new"))
+    old, new = (CertificateAuthority(tmp_path / name) for name in ("old", "new"))
     file = tmp_path / "ca.pem"
     old.ca.cert_pem.write_to_path(str(file))
-    async with receiving(keep_answering, tls=new.server("localhost")) as receiver:
+    async with raw_receiver(keep_responding, tls=new.server("localhost")) as receiver:
         before = trusting(receiver, str(file))
         assert isinstance(await sender.send(before, HEADERS, b"{}"), RequestError)
         new.ca.cert_pem.write_to_path(str(file))
@@ -46,7 +46,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
         await connection.write(OK)
         await connection.until_lost()
 
-    async with receiving(answer) as receiver:
+    async with raw_receiver(answer) as receiver:
         sending = asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}"))
         await eventually(lambda: receiver.connections, every_s=0)
         sender.configure([])
@@ -57,7 +57,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
 
 
 async def test_a_change_of_limits_keeps_the_connection(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination()
         await sender.send(destination, HEADERS, b"{}")
         changed = replace(destination, max_in_flight=3, secrets=(b"new",))
@@ -66,9 +66,9 @@ async def test_a_change_of_limits_keeps_the_connection(sender: Sender) -> None:
     assert len(receiver.connections) == 1
 
 
-async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, authority: Authority) -> None:
+async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, authority: CertificateAuthority) -> None:
     certificate, _ = authority.client()
-    _, other = Authority(authority.folder / "other").client()
+    _, other = CertificateAuthority(authority.folder / "other").client()
     tls = Tls(client_certificate_file=certificate, client_key_file=other, contents=(("client_key_file", b"x"),))
     with pytest.raises(ConfigError) as caught:
         sender.load_tls_files([Destination("shop", "https://localhost/", tls=tls)])
@@ -78,6 +78,6 @@ async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, autho
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
+def authority(tmp_path: Path) -> CertificateAuthority:
     """An authority whose files are in the test's folder."""
-    return Authority(tmp_path)
+    return CertificateAuthority(tmp_path)

@@ -11,7 +11,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response
-from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_responding, raw_receiver
 from tests.unit.http.closing import CLOSE_S
 
 
@@ -20,7 +20,7 @@ async def send(sender: Sender, receiver: Receiver, **settings: object) -> Reques
 
 
 async def test_consecutive_requests_use_one_connection(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         for _ in range(200):
             assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 1
@@ -34,7 +34,7 @@ async def test_a_response_in_many_segments_keeps_the_connection(sender: Sender) 
                 await connection.write(segment)
                 await asyncio.sleep(0.005)  # otherwise the kernel joins the segments
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for _ in range(5):
             result = await send(sender, receiver)
             assert isinstance(result, Response)
@@ -53,7 +53,7 @@ async def test_a_request_on_a_stale_connection_is_repeated(sender: Sender, how: 
         elif how == "reset":
             connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 2
@@ -70,7 +70,7 @@ async def test_a_repeated_request_uses_a_new_connection(sender: Sender) -> None:
             await connection.request()
 
     all_in = asyncio.Event()
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(4)))
         assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 5
@@ -88,7 +88,7 @@ async def test_an_idle_connection_that_is_reset_logs_nothing(sender: Sender, cap
     gc.collect()
     caplog.clear()  # of what earlier tests have left
     answered = asyncio.Event()
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for _ in range(2):
             assert isinstance(await send(sender, receiver), Response)
             answered.set()
@@ -101,7 +101,7 @@ async def test_a_connection_closed_while_idle_causes_no_fault(sender: Sender) ->
         await connection.request()
         await connection.write(OK)
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for _ in range(50):
             assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 50
@@ -115,7 +115,7 @@ async def test_a_request_is_repeated_only_once(sender: Sender) -> None:
         await connection.request()
         connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver)
     assert isinstance(result, RequestError)
@@ -128,7 +128,7 @@ async def test_a_request_on_a_new_connection_is_not_repeated(sender: Sender) -> 
         await connection.request()
         connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), RequestError)
     assert len(receiver.connections) == 1
 
@@ -148,7 +148,7 @@ async def test_a_request_with_a_partial_response_is_not_repeated(sender: Sender,
         if how == "reset":
             connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver)
     assert isinstance(result, RequestError)
@@ -169,7 +169,7 @@ async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) 
 
     arrived: list[bytes] = []
     body = os.urandom(2**20)
-    async with receiving(handler, buffer_bytes=4096) as receiver:
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Response)
     assert arrived == [body]
@@ -187,7 +187,7 @@ async def test_a_request_on_a_reused_connection_has_its_own_deadline(
         await connection.until_lost()
 
     clock = asyncio.get_running_loop().time
-    async with receiving(handler) as receiver, asyncio.timeout(30):
+    async with raw_receiver(handler) as receiver, asyncio.timeout(30):
         assert isinstance(await send(sender, receiver, deadline_s=earlier_s), Response)
         began_s = clock()
         result = await send(sender, receiver, deadline_s=1.5)
@@ -205,7 +205,7 @@ async def test_a_repeated_request_has_the_same_deadline(sender: Sender) -> None:
         else:
             await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver, deadline_s=1.0)
     assert isinstance(result, RequestError)
@@ -220,7 +220,7 @@ async def test_unsolicited_data_does_not_become_the_next_response(sender: Sender
             await connection.write(b"HTTP/1.1 500 X\r\nContent-Length: 0\r\n\r\n")
             await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         result = await send(sender, receiver)
@@ -236,7 +236,7 @@ async def test_the_body_of_a_204_does_not_become_the_next_response(sender: Sende
         await connection.request()
         await connection.write(b"5\r\nhello\r\n0\r\n\r\n")
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         results = [await send(sender, receiver) for _ in range(2)]
     assert [result.status for result in results if isinstance(result, Response)] == [204, 204]
     assert len(receiver.connections) == 2
@@ -245,7 +245,7 @@ async def test_the_body_of_a_204_does_not_become_the_next_response(sender: Sende
 async def test_an_idle_connection_keeps_no_request_body_in_memory(sender: Sender) -> None:
     body = b"x" * (1 << 20)
     references = sys.getrefcount(body)
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Response)
         assert sys.getrefcount(body) == references
 
@@ -269,10 +269,10 @@ async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> 
             await connection.until_lost()
         else:
             await connection.write(OK)
-            await keep_answering(connection)
+            await keep_responding(connection)
 
     all_in = asyncio.Event()
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         cancelled = [asyncio.create_task(send(sender, receiver, deadline_s=60.0)) for _ in range(500)]
         await asyncio.wait_for(all_in.wait(), 30)
         for task in cancelled:
@@ -287,7 +287,7 @@ async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> 
 
 
 async def test_requests_cancelled_at_any_moment_do_not_harm_the_next(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         for turns in range(60):
             task = asyncio.create_task(send(sender, receiver))
             for _ in range(turns):
@@ -300,7 +300,7 @@ async def test_requests_cancelled_at_any_moment_do_not_harm_the_next(sender: Sen
 
 
 async def test_different_egress_policies_share_no_connection(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         assert isinstance(await send(sender, receiver, egress="any"), Response)
         assert isinstance(await send(sender, receiver, egress=("127.0.0.0/8",)), Response)
         refused = await send(sender, receiver, egress="public")
@@ -315,7 +315,7 @@ async def test_closing_the_sender_closes_idle_connections() -> None:
         await connection.write(OK)
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         async with Sender() as sender:
             await send(sender, receiver)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)

@@ -11,22 +11,22 @@ from relay.http.connections import dial, resolver
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
-from tests.support.ports import one_port, port_of
-from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving, serving
+from tests.support.ports import listen_on_same_port, port_of
+from tests.support.receiver import HEADERS, Connection, Handler, keep_responding, raw_receiver, serve_sockets
 from tests.support.waiting import eventually
-from tests.unit.http.resolver import Names, send
+from tests.unit.http.resolver import FakeResolver, send
 
 
-async def test_concurrent_connections_share_one_look_up(sender: Sender, names: Names) -> None:
-    async with receiving(keep_answering) as receiver:
+async def test_concurrent_connections_share_one_look_up(sender: Sender, names: FakeResolver) -> None:
+    async with raw_receiver(keep_responding) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "shared.test") for _ in range(20)))
     assert all(isinstance(result, Response) for result in results)
     assert names.asked == ["shared.test"]
 
 
-async def test_a_failed_look_up_is_not_reused(sender: Sender, names: Names) -> None:
+async def test_a_failed_look_up_is_not_reused(sender: Sender, names: FakeResolver) -> None:
     names.answers["recovering.test"] = []
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "recovering.test") for _ in range(5)))
         for result in results:
             assert result == RequestError(
@@ -37,8 +37,8 @@ async def test_a_failed_look_up_is_not_reused(sender: Sender, names: Names) -> N
     assert names.asked == ["recovering.test"] * 2
 
 
-async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender, names: Names) -> None:
-    async with receiving(keep_answering) as receiver:
+async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender, names: FakeResolver) -> None:
+    async with raw_receiver(keep_responding) as receiver:
         hanging = [
             asyncio.create_task(send(sender, receiver, f"hangs.{n}.test", deadline_s=60.0, connect_timeout_s=60.0))
             for n in range(100)
@@ -52,18 +52,18 @@ async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender,
         assert all(isinstance(result, Response) for result in await asyncio.gather(*hanging))
 
 
-async def test_a_hanging_look_up_ends_at_the_connect_timeout(sender: Sender, names: Names) -> None:
-    async with receiving(keep_answering) as receiver:
+async def test_a_hanging_look_up_ends_at_the_connect_timeout(sender: Sender, names: FakeResolver) -> None:
+    async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
     assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
     assert names.asked == ["hangs.0.test"]
 
 
 async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
-    sender: Sender, names: Names, caplog: pytest.LogCaptureFixture
+    sender: Sender, names: FakeResolver, caplog: pytest.LogCaptureFixture
 ) -> None:
     names.answers["hangs.0.test"] = []
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
         names.released.set()
         await eventually(lambda: not sender._resolver._running, every_s=0)
@@ -72,8 +72,8 @@ async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []
 
 
-async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, names: Names) -> None:
-    async with receiving(keep_answering) as receiver:
+async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, names: FakeResolver) -> None:
+    async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "hangs.0.test", deadline_s=0.1)
     assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.1 s while connecting")
     assert names.asked == ["hangs.0.test"]
@@ -81,17 +81,17 @@ async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, nam
 
 @pytest.mark.parametrize("answer", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
 @pytest.mark.linux
-async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: Names, answer: list[str]) -> None:
+async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: FakeResolver, answer: list[str]) -> None:
     names.answers["two.test"] = answer
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         assert isinstance(await send(sender, receiver, "two.test"), Response)
     assert len(receiver.connections) == 1
 
 
 @pytest.mark.linux
-async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, names: Names) -> None:
+async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, names: FakeResolver) -> None:
     names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "dead.test")
     assert result == RequestError(
         ErrorClass.CONNECT, f"cannot connect to dead.test:{receiver.port}: Connection refused"
@@ -99,8 +99,8 @@ async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, nam
 
 
 @pytest.mark.linux
-async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sender, names: Names) -> None:
-    async with receiving(keep_answering) as receiver:
+async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sender, names: FakeResolver) -> None:
+    async with raw_receiver(keep_responding) as receiver:
         silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
         clients = [socket.create_connection(each.getsockname()) for each in silent]
         names.answers["slow.test"] = ["127.0.0.6", "127.0.0.7", "127.0.0.8", "127.0.0.1"]
@@ -115,22 +115,22 @@ def noting(seen: set[str]) -> Handler:
 
     async def handler(connection: Connection) -> None:
         seen.add(connection.writer.get_extra_info("sockname")[0])
-        await keep_answering(connection)
+        await keep_responding(connection)
 
     return handler
 
 
 @pytest.mark.linux
 async def test_a_new_address_of_a_name_is_used_under_steady_load(
-    sender: Sender, names: Names, monkeypatch: pytest.MonkeyPatch
+    sender: Sender, names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(resolver, "CACHE_TTL_S", 0.0)
     seen: set[str] = set()
-    listeners = one_port("127.0.0.1", "127.0.0.2")
+    listeners = listen_on_same_port("127.0.0.1", "127.0.0.2")
     destination = Destination(
         "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=60.0, connection_max_age_s=0.05
     )
-    async with serving(noting(seen), *listeners):
+    async with serve_sockets(noting(seen), *listeners):
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         assert seen == {"127.0.0.1"}
         names.answers["moved.test"] = ["127.0.0.2"]
@@ -141,13 +141,13 @@ async def test_a_new_address_of_a_name_is_used_under_steady_load(
 
 
 @pytest.mark.linux
-async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, names: Names) -> None:
+async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, names: FakeResolver) -> None:
     seen: set[str] = set()
     addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
     names.answers["spread.test"] = addresses
-    listeners = one_port(*addresses)
+    listeners = listen_on_same_port(*addresses)
     destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=60.0)
-    async with serving(noting(seen), *listeners):
+    async with serve_sockets(noting(seen), *listeners):
         # By chance, one of three is never chosen in 60 times once in 10 billion runs.
         await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(60)))
     for listener in listeners:

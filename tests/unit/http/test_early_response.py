@@ -9,16 +9,16 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Response
 from relay.model.destination import Destination, Tls
-from tests.support.authority import Authority
-from tests.support.receiver import HEADERS, OK, blocking
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.receiver import HEADERS, OK, threaded_server
 
 TIMES = 50  # without the fix, half of the responses were lost, and nearly all of them with TLS
 LONG = bytes(2**20)
 
 
 @pytest.fixture
-def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
-    return Authority(tmp_path_factory.mktemp("authority"))
+def authority(tmp_path_factory: pytest.TempPathFactory) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path_factory.mktemp("authority"))
 
 
 def head(connection: socket.socket) -> None:
@@ -34,8 +34,10 @@ def refuse(connection: socket.socket) -> None:
 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
-async def test_a_response_followed_by_a_reset_counts(sender: Sender, authority: Authority, *, secured: bool) -> None:
-    with blocking(refuse, authority.server("localhost") if secured else None) as port:
+async def test_a_response_followed_by_a_reset_counts(
+    sender: Sender, authority: CertificateAuthority, *, secured: bool
+) -> None:
+    with threaded_server(refuse, authority.server("localhost") if secured else None) as port:
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("early", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         results = [await sender.send(destination, HEADERS, LONG) for _ in range(TIMES)]
@@ -44,7 +46,7 @@ async def test_a_response_followed_by_a_reset_counts(sender: Sender, authority: 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
 async def test_data_received_before_a_request_is_not_its_response(
-    sender: Sender, authority: Authority, *, secured: bool
+    sender: Sender, authority: CertificateAuthority, *, secured: bool
 ) -> None:
     """The test blocks the event loop until the second response is there: the loop must write before it reads it."""
     answered, second = threading.Event(), threading.Event()
@@ -59,7 +61,7 @@ async def test_data_received_before_a_request_is_not_its_response(
             connection.close()
             second.set()
 
-    with blocking(respond_twice, authority.server("localhost") if secured else None) as port:
+    with threaded_server(respond_twice, authority.server("localhost") if secured else None) as port:
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)

@@ -4,14 +4,14 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
-from tests.support.receiver import HEADERS, keep_answering, receiving
+from tests.support.receiver import HEADERS, keep_responding, raw_receiver
 
 
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "localhost", "2130706433", "127.1", "0x7f.0.0.1", "[::ffff:127.0.0.1]", "[::1]"]
 )
 async def test_a_refused_address_is_not_connected_to_in_any_notation(sender: Sender, host: str) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(url=f"http://{host}:{receiver.port}/", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, RequestError)
@@ -20,7 +20,7 @@ async def test_a_refused_address_is_not_connected_to_in_any_notation(sender: Sen
 
 
 async def test_the_refusal_names_the_address_and_the_policy(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("10.0.0.0/8",))
         result = await sender.send(destination, HEADERS, b"{}")
@@ -31,7 +31,7 @@ async def test_the_refusal_names_the_address_and_the_policy(sender: Sender) -> N
 
 
 async def test_the_metadata_address_is_refused_under_every_policy(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(url="http://169.254.169.254/latest/", egress="any")
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, RequestError)
@@ -39,7 +39,7 @@ async def test_the_metadata_address_is_refused_under_every_policy(sender: Sender
 
 
 async def test_an_allowed_network_is_connected_to(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("127.0.0.0/8",))
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)

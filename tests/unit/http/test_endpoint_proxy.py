@@ -15,10 +15,10 @@ from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from relay.rules.connection_budget import extra_sockets
-from tests.support import names as resolving
+from tests.support import fake_dns as resolving
 from tests.support.ports import free_port
 from tests.support.proxies.connect import OUTAGES, PASSWORD, ConnectProxy
-from tests.support.receiver import HEADERS, OK, Receiver, answering, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Receiver, keep_responding, raw_receiver, respond_with
 
 # No test asks a name server.
 names = resolving.names
@@ -75,7 +75,7 @@ async def test_the_proxy_is_asked_for_the_checked_address_and_the_host_sees_its_
 
     async with (
         proxied_route(tls=tls, proxy_tls=server if secure_proxy else None) as route,
-        receiving(handler, tls=server if scheme == "https" else None) as host,
+        raw_receiver(handler, tls=server if scheme == "https" else None) as host,
     ):
         for _ in range(2):
             assert (await route.send(f"{scheme}://hooks.test:{host.port}/hook")).status == 200
@@ -87,7 +87,7 @@ async def test_the_proxy_is_asked_for_the_checked_address_and_the_host_sees_its_
 async def test_the_certificate_must_be_that_of_the_name_and_not_of_the_address(names, certified):
     server, tls = certified
     names["other.test"] = ["127.0.0.1"]
-    async with proxied_route(tls=tls) as route, receiving(keep_answering, tls=server) as host:
+    async with proxied_route(tls=tls) as route, raw_receiver(keep_responding, tls=server) as host:
         assert (await route.send(f"https://other.test:{host.port}/")).error_class is ErrorClass.TLS
 
 
@@ -115,7 +115,7 @@ async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers
         route.proxy.for_host["[::1]"] = "silent"
         with route.sender.pool.extra_sockets(0 if spare_sockets else extra_sockets(route.sender.pool.size)):
             attempt = asyncio.create_task(route.send(f"http://hooks.test:{host.port}/"))
-            await route.proxy.until_asked(1)
+            await route.proxy.wait_for_requests(1)
             start_clock()
             assert (await attempt).status == 204
     assert route.proxy.asked[0] == f"[::1]:{host.port}"
@@ -135,7 +135,7 @@ async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certifi
     server, tls = certified
     async with (
         proxied_route(tls=tls, connect_timeout_s=SHORT_S if outage == "silent" else 60.0) as route,
-        receiving(keep_answering, tls=server) as host,
+        raw_receiver(keep_responding, tls=server) as host,
     ):
         url = f"https://127.0.0.1:{host.port}/"
         await route.proxy.fail(outage)
@@ -169,7 +169,7 @@ async def test_a_proxy_that_dies_while_the_host_has_the_request_is_our_outage():
             await connection.request()
             await route.proxy.fail("refused")
 
-        async with receiving(handler) as host:
+        async with raw_receiver(handler) as host:
             with pytest.raises(ProxyDownError):
                 await route.send(f"http://127.0.0.1:{host.port}/")
 
@@ -178,7 +178,7 @@ async def test_a_silence_that_ends_before_the_attempt_times_out_is_ours_too():
     async with proxied_route(connect_timeout_s=2 * SHORT_S) as route:
         await route.proxy.fail("silent")
         attempt = asyncio.create_task(route.send(route.site.url()))
-        await route.proxy.until_asked(2)
+        await route.proxy.wait_for_requests(2)
         await route.proxy.work()
         with pytest.raises(ProxyDownError):
             await attempt
@@ -233,7 +233,10 @@ async def test_a_host_that_misbehaves_behind_a_healthy_proxy_has_failed_itself(b
 
 
 async def test_a_407_from_the_host_is_its_answer():
-    async with proxied_route() as route, receiving(answering(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")) as host:
+    async with (
+        proxied_route() as route,
+        raw_receiver(respond_with(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")) as host,
+    ):
         assert (await route.send(f"http://127.0.0.1:{host.port}/")).status == 407
     assert route.site.arrivals == []
 

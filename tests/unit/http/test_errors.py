@@ -9,12 +9,12 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError
 from tests.support.ports import free_port
-from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
+from tests.support.receiver import HEADERS, OVERSIZED_BYTES, Connection, Handler, Receiver, raw_receiver, respond_with
 from tests.unit.http.closing import CLOSE_S
 
 
 async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> RequestError:
-    async with receiving(handler, buffer_bytes=4096) as receiver:
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(**settings), HEADERS, body)
         if receiver.connections:
             receiver.connections[0].writer.transport.abort()
@@ -55,14 +55,14 @@ async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sende
         await connection.until_lost()
 
     timed_out = asyncio.Event()
-    async with receiving(handler, buffer_bytes=4096) as receiver:
-        result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, bytes(UNSENDABLE))
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, bytes(OVERSIZED_BYTES))
         timed_out.set()
         assert isinstance(result, RequestError)
         assert result.error_class is ErrorClass.DEADLINE
         assert result.detail.endswith("while sending the request")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-    assert receiver.connections[0].read < UNSENDABLE, "the connection was kept open until it was read"
+    assert receiver.connections[0].read < OVERSIZED_BYTES, "the connection was kept open until it was read"
 
 
 async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) -> None:
@@ -72,15 +72,15 @@ async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) ->
         await timed_out.wait()
         await connection.until_lost()
 
-    timed_out, body = asyncio.Event(), bytes(UNSENDABLE)
-    async with receiving(handler, buffer_bytes=4096) as receiver:
+    timed_out, body = asyncio.Event(), bytes(OVERSIZED_BYTES)
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
         tracemalloc.start()
         result = await sender.send(receiver.destination(deadline_s=0.5), HEADERS, body)
         _, most_bytes = tracemalloc.get_traced_memory()
         tracemalloc.stop()
         timed_out.set()
     assert isinstance(result, RequestError)
-    assert most_bytes < UNSENDABLE / 8
+    assert most_bytes < OVERSIZED_BYTES / 8
 
 
 async def test_a_receiver_that_stops_sending_early_is_a_write_fault(sender: Sender) -> None:
@@ -91,14 +91,14 @@ async def test_a_receiver_that_stops_sending_early_is_a_write_fault(sender: Send
         await connection.until_lost()
 
     timed_out = asyncio.Event()
-    async with receiving(handler, buffer_bytes=4096) as receiver:
-        result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, bytes(UNSENDABLE))
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, bytes(OVERSIZED_BYTES))
         timed_out.set()
     assert result == RequestError(ErrorClass.WRITE, "connection lost while sending the request: closed by the receiver")
 
 
 async def test_closing_before_the_response_is_a_read_fault(sender: Sender) -> None:
-    assert await fault(sender, answering()) == RequestError(
+    assert await fault(sender, respond_with()) == RequestError(
         ErrorClass.READ, "connection lost while waiting for the response: closed by the receiver"
     )
 
@@ -121,7 +121,7 @@ async def test_a_reset_during_the_request_is_a_write_fault(sender: Sender) -> No
         await connection.head()
         connection.reset()
 
-    result = await fault(sender, handler, bytes(UNSENDABLE))
+    result = await fault(sender, handler, bytes(OVERSIZED_BYTES))
     assert result.error_class is ErrorClass.WRITE
 
 
@@ -155,7 +155,7 @@ async def test_a_reset_during_the_request_is_a_write_fault(sender: Sender) -> No
     ],
 )
 async def test_a_response_that_is_not_http_is_a_protocol_fault(sender: Sender, segment: bytes) -> None:
-    result = await fault(sender, answering(segment))
+    result = await fault(sender, respond_with(segment))
     assert result.error_class is ErrorClass.PROTOCOL
     assert len(result.detail) < 250
     assert result.detail.isprintable()
@@ -172,7 +172,7 @@ async def test_a_closed_port_is_a_connect_fault(sender: Sender) -> None:
 async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as only_client:
         only_client.connect(full.getsockname())
-        async with receiving(answering()) as receiver:
+        async with raw_receiver(respond_with()) as receiver:
             destination = receiver.destination(
                 url=f"http://127.0.0.1:{full.getsockname()[1]}/", connect_timeout_s=0.2, deadline_s=30.0
             )
@@ -186,7 +186,7 @@ async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
 
 @pytest.mark.parametrize("host", ["no-such-host.invalid", f"{'a' * 64}.example"])
 async def test_a_name_that_does_not_resolve_is_a_dns_fault(sender: Sender, host: str) -> None:
-    async with receiving(answering()) as receiver:
+    async with raw_receiver(respond_with()) as receiver:
         result = await sender.send(receiver.destination(url=f"http://{host}/secret"), HEADERS, b"{}")
     assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.DNS
@@ -197,13 +197,13 @@ async def reset_at_once(connection: Connection) -> None:
     connection.reset()
 
 
-@pytest.mark.parametrize("handler", [answering(), answering(b"nonsense\r\n\r\n"), reset_at_once, never_answer])
+@pytest.mark.parametrize("handler", [respond_with(), respond_with(b"nonsense\r\n\r\n"), reset_at_once, never_answer])
 async def test_no_fault_shows_the_path_or_the_user_of_a_url(sender: Sender, start_clock, handler: Handler) -> None:
     async def accept(connection: Connection) -> None:
         start_clock()
         await handler(connection)
 
-    async with receiving(accept) as receiver:
+    async with raw_receiver(accept) as receiver:
         url = f"http://user:pass@127.0.0.1:{receiver.port}/services/T0/token?key=token"
         result = await sender.send(receiver.destination(url=url, deadline_s=1.0), HEADERS, bytes(2**20))
         receiver.connections[0].writer.transport.abort()

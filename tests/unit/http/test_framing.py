@@ -4,7 +4,7 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
-from tests.support.receiver import HEADERS, OK, Connection, Handler, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Handler, raw_receiver
 
 
 def repeating(answer: bytes) -> Handler:
@@ -20,7 +20,7 @@ def repeating(answer: bytes) -> Handler:
 
 async def connections(sender: Sender, answer: bytes) -> tuple[list[tuple[int, bytes]], int]:
     """Sends three requests; returns status and body of each response, and the number of connections."""
-    async with receiving(repeating(answer)) as receiver:
+    async with raw_receiver(repeating(answer)) as receiver:
         results = [await sender.send(receiver.destination(), HEADERS, b"{}") for _ in range(3)]
     assert all(isinstance(result, Response) for result in results), results
     return [(result.status, result.body) for result in results if isinstance(result, Response)], len(
@@ -97,7 +97,7 @@ async def test_a_response_without_a_length_ends_with_the_connection(sender: Send
         await connection.request()
         await connection.write(head + b"fine")
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for _ in range(2):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
             assert isinstance(result, Response)
@@ -107,7 +107,7 @@ async def test_a_response_without_a_length_ends_with_the_connection(sender: Send
 
 async def test_a_trailer_is_not_a_header(sender: Sender) -> None:
     answer = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
-    async with receiving(repeating(answer)) as receiver:
+    async with raw_receiver(repeating(answer)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
     assert isinstance(result, Response)
     assert "retry-after" not in result.headers
@@ -126,7 +126,7 @@ def endless(start: bytes, again: bytes) -> Handler:
 @pytest.mark.parametrize("again", [b"X: y\r\n", b"x" * 6], ids=["trailers", "one trailer"])
 async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: bytes) -> None:
     start = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: "
-    async with receiving(endless(start, again * 100)) as receiver:
+    async with raw_receiver(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
     assert isinstance(result, Response)
     assert (result.status, result.body) == (200, b"ok")
@@ -142,7 +142,7 @@ async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: 
     ids=["interim responses", "headers", "one header"],
 )
 async def test_endless_headers_are_a_protocol_fault(sender: Sender, start: bytes, again: bytes) -> None:
-    async with receiving(endless(start, again * 100)) as receiver:
+    async with raw_receiver(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
     assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.PROTOCOL
@@ -150,7 +150,7 @@ async def test_endless_headers_are_a_protocol_fault(sender: Sender, start: bytes
 
 async def test_a_complete_body_over_the_limit_keeps_the_connection(sender: Sender) -> None:
     page = b"x" * 6000
-    async with receiving(repeating(b"HTTP/1.1 500 X\r\nContent-Length: 6000\r\n\r\n" + page)) as receiver:
+    async with raw_receiver(repeating(b"HTTP/1.1 500 X\r\nContent-Length: 6000\r\n\r\n" + page)) as receiver:
         for _ in range(3):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
             assert isinstance(result, Response)
@@ -160,7 +160,7 @@ async def test_a_complete_body_over_the_limit_keeps_the_connection(sender: Sende
 
 
 async def test_data_after_the_response_closes_the_connection(sender: Sender) -> None:
-    async with receiving(repeating(OK + OK[:10])) as receiver:
+    async with raw_receiver(repeating(OK + OK[:10])) as receiver:
         for _ in range(3):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
             assert isinstance(result, Response)

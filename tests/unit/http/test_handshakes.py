@@ -21,10 +21,10 @@ from relay.http.tls.handshake_rate import MAX_PER_ITERATION
 from relay.model.delivery import AttemptResult, ErrorClass, RequestError, RequestResult, Response, Settlement
 from relay.model.destination import Destination, EndpointContext, OAuth2, Tls
 from tests.support import clock
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.engine.standalone import new_deliverer
-from tests.support.handshakes import answer_and_close
-from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
+from tests.support.handshakes import respond_and_close
+from tests.support.receiver import HEADERS, Connection, Handler, keep_responding, raw_receiver
 from tests.support.samples import traced_job
 from tests.support.waiting import eventually
 
@@ -40,9 +40,9 @@ skip_time = clock.skip_time
 class TlsReceiver:
     """A receiver with TLS whose `handler` may be replaced."""
 
-    def __init__(self, authority: Authority) -> None:
+    def __init__(self, authority: CertificateAuthority) -> None:
         self.tls = Tls(ca_file=authority.file)
-        self.handler: Handler = answer_and_close
+        self.handler: Handler = respond_and_close
 
     def destination(self, name: str = "shop", **settings: object) -> Destination:
         usual = {"url": f"https://127.0.0.1:{self.receiver.port}/", "tls": self.tls, "deadline_s": 60.0}
@@ -62,9 +62,9 @@ def _unlimited_wait(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[TlsReceiver]:
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     site = TlsReceiver(authority)
-    async with receiving(lambda connection: site.handler(connection), tls=authority.server("127.0.0.1")) as receiver:  # noqa: PLW0108 - it may be replaced
+    async with raw_receiver(lambda connection: site.handler(connection), tls=authority.server("127.0.0.1")) as receiver:  # noqa: PLW0108 - it may be replaced
         site.receiver = receiver
         yield site
 
@@ -174,7 +174,7 @@ async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, s
 async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
     slow: Callable, site: TlsReceiver, skip_time
 ):
-    async with await slow(WAIT_S) as sender, receiving(keep_answering) as plain:
+    async with await slow(WAIT_S) as sender, raw_receiver(keep_responding) as plain:
         oauth2 = OAuth2(site.destination().url, "id", "secret")
         destination = plain.destination(auth=oauth2, tls=site.tls, deadline_s=DEADLINE_S)
         assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Response)
@@ -183,7 +183,7 @@ async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
 async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
     slow: Callable, site: TlsReceiver
 ) -> None:
-    async with await slow(0.6) as sender, receiving(Connection.until_lost) as silent:
+    async with await slow(0.6) as sender, raw_receiver(Connection.until_lost) as silent:
         destination = site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1)
         result = await post(sender, destination)
     assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
@@ -195,7 +195,7 @@ async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
     async def give_up(connection: Connection) -> None:
         connection.reset()
 
-    async with receiving(give_up) as impatient:
+    async with raw_receiver(give_up) as impatient:
         occupy(sender, "shop", 0.4)
         with pytest.raises(ShortageError, match="CPU time"):
             await post(sender, site.destination(url=f"https://127.0.0.1:{impatient.port}/"))
@@ -204,7 +204,7 @@ async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
 async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(
     sender: Sender, site: TlsReceiver
 ) -> None:
-    async with receiving(Connection.until_lost) as silent:
+    async with raw_receiver(Connection.until_lost) as silent:
         occupy(sender, "shop", 0.4)
         result = await post(sender, site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1))
     assert isinstance(result, RequestError)
@@ -220,7 +220,7 @@ async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
         await connection.write(bytes(2**20))
         await connection.until_lost()
 
-    async with receiving(flood) as flooding:
+    async with raw_receiver(flood) as flooding:
         occupy(sender, "shop", 0.3)
         result = await post(sender, site.destination(url=f"https://127.0.0.1:{flooding.port}/"))
     assert isinstance(result, RequestError)
@@ -235,7 +235,7 @@ async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sende
             await connection.write(bytes([byte]))
             await asyncio.sleep(0)
 
-    async with receiving(drip) as dripping:
+    async with raw_receiver(drip) as dripping:
         destination = site.destination(url=f"https://127.0.0.1:{dripping.port}/", connect_timeout_s=0.1)
         results = await asyncio.gather(*(post(sender, destination) for _ in range(8)))
     assert {each.detail for each in results} == {"timed out after 0.1 s while connecting (DNS, TCP, TLS)"}
@@ -294,7 +294,7 @@ async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sende
 async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: TlsReceiver) -> None:
     monkeypatch.setattr(handshake_rate, "_INITIAL_COST_S", NEVER_S)
     monkeypatch.setattr(handshake_rate, "_WEIGHT", 0.0)
-    site.handler = keep_answering
+    site.handler = keep_responding
     async with Sender() as sender:
         results = await asyncio.gather(*(post(sender, site.destination()) for _ in range(100)))
     assert all(isinstance(each, Response) for each in results)
@@ -302,7 +302,7 @@ async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatc
 
 
 async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: TlsReceiver) -> None:
-    site.handler = keep_answering
+    site.handler = keep_responding
     await post(sender, site.destination())
     [connection] = sender.pool.idle
     assert isinstance(connection._transport, protocol.TlsProtocol)

@@ -7,7 +7,7 @@ import pytest
 from relay.http import transport
 from relay.http.sender import Sender
 from relay.model.delivery import RequestResult, Response
-from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_responding, raw_receiver
 from tests.unit.http.closing import CLOSE_S
 
 
@@ -31,7 +31,7 @@ class Rounds:
 
 
 async def test_there_are_as_many_connections_as_concurrent_requests(sender: Sender) -> None:
-    async with receiving(Rounds(20)) as receiver:
+    async with raw_receiver(Rounds(20)) as receiver:
         for _ in range(5):
             results = await asyncio.gather(*(send(sender, receiver) for _ in range(20)))
             assert all(isinstance(result, Response) for result in results)
@@ -40,7 +40,7 @@ async def test_there_are_as_many_connections_as_concurrent_requests(sender: Send
 
 async def test_the_most_recently_used_connection_is_reused_first(sender: Sender) -> None:
     rounds = Rounds(5)
-    async with receiving(rounds) as receiver:
+    async with raw_receiver(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(5)))
         rounds.served.clear()
         rounds.barrier = asyncio.Barrier(1)
@@ -54,7 +54,7 @@ async def test_only_idle_connections_are_closed_after_a_while(
 ) -> None:
     monkeypatch.setattr(transport, "IDLE_TIMEOUT_S", 0.05)
     rounds = Rounds(2)
-    async with receiving(rounds) as receiver:
+    async with raw_receiver(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(2)))
         busy = asyncio.create_task(send(sender, receiver))
         while not rounds.barrier.n_waiting:
@@ -70,7 +70,7 @@ async def test_only_idle_connections_are_closed_after_a_while(
 
 
 async def test_a_busy_connection_is_replaced_when_it_is_old(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(connection_max_age_s=0.05)
         while len(receiver.connections) < 4:
             result = await sender.send(destination, HEADERS, b"{}")
@@ -86,7 +86,7 @@ async def test_a_request_may_outlast_the_age_of_its_connection(sender: Sender) -
         await connection.write(OK)
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         destination = receiver.destination(connection_max_age_s=0.05)
         for _ in range(2):
             assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
@@ -94,7 +94,7 @@ async def test_a_request_may_outlast_the_age_of_its_connection(sender: Sender) -
 
 
 async def test_connections_opened_together_expire_at_different_times(sender: Sender) -> None:
-    async with receiving(Rounds(20)) as receiver:
+    async with raw_receiver(Rounds(20)) as receiver:
         destination = receiver.destination(connection_max_age_s=1000)
         await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(20)))
         [pool] = sender._transports.values()
@@ -115,7 +115,7 @@ async def test_a_connection_closed_by_the_receiver_is_not_reused(sender: Sender)
         connection.writer.write_eof()
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for number in range(10):
             assert isinstance(await send(sender, receiver), Response)
             await asyncio.wait_for(receiver.connections[number].lost.wait(), CLOSE_S)
@@ -134,7 +134,7 @@ async def test_unsolicited_data_closes_an_idle_connection(sender: Sender, unsoli
         await connection.until_lost()
 
     idle = asyncio.Event()
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         assert isinstance(await send(sender, receiver), Response)
         idle.set()
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
@@ -144,7 +144,7 @@ async def test_unsolicited_data_closes_an_idle_connection(sender: Sender, unsoli
 
 
 async def test_connections_are_shared_by_path_but_not_by_host(sender: Sender) -> None:
-    async with receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as receiver:
         for url in ("127.0.0.1:{}/a", "127.0.0.1:{}/b?c", "localhost:{}/a"):
             destination = receiver.destination(url="http://" + url.format(receiver.port))
             assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)

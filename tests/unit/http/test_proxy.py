@@ -10,7 +10,7 @@ import trustme
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Tls
-from tests.support.receiver import HEADERS, OK, Connection, answering, keep_answering, receiving
+from tests.support.receiver import HEADERS, OK, Connection, keep_responding, raw_receiver, respond_with
 
 CREDENTIALS = base64.b64encode(b"user:hunter2")
 
@@ -23,7 +23,7 @@ async def test_a_proxy_receives_the_whole_url_and_its_credentials(sender: Sender
             heads.append((await connection.request())[0])
             await connection.write(OK)
 
-    async with receiving(handler) as proxy:
+    async with raw_receiver(handler) as proxy:
         destination = proxy.destination(
             url="http://empfänger.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
@@ -45,9 +45,9 @@ async def test_tls_through_a_proxy_ends_at_the_receiver(sender: Sender, tmp_path
         assert (await connection.head()).startswith(b"CONNECT receiver.invalid:443 HTTP/1.1\r\n")
         await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await connection.writer.start_tls(server)
-        await keep_answering(connection)
+        await keep_responding(connection)
 
-    async with receiving(tunnel) as proxy:
+    async with raw_receiver(tunnel) as proxy:
         destination = proxy.destination(
             url="https://receiver.invalid/hook",
             proxy=f"http://127.0.0.1:{proxy.port}",
@@ -64,7 +64,7 @@ async def test_a_proxy_that_refuses_a_tunnel_is_a_connect_fault(sender: Sender) 
         await connection.head()
         await connection.write(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")
 
-    async with receiving(handler) as proxy:
+    async with raw_receiver(handler) as proxy:
         destination = proxy.destination(
             url="https://receiver.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
@@ -73,7 +73,7 @@ async def test_a_proxy_that_refuses_a_tunnel_is_a_connect_fault(sender: Sender) 
 
 
 async def test_a_dead_proxy_is_named_without_its_password(sender: Sender) -> None:
-    async with receiving(answering()) as proxy:
+    async with raw_receiver(respond_with()) as proxy:
         destination = proxy.destination(proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}")
     assert await sender.send(destination, HEADERS, b"{}") == RequestError(
         ErrorClass.CONNECT, f"cannot connect to 127.0.0.1:{proxy.port}: Connection refused"
@@ -81,7 +81,7 @@ async def test_a_dead_proxy_is_named_without_its_password(sender: Sender) -> Non
 
 
 async def test_the_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
-    async with receiving(keep_answering) as proxy:
+    async with raw_receiver(keep_responding) as proxy:
         destination = proxy.destination(proxy=f"http://127.0.0.1:{proxy.port}", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, RequestError)
@@ -90,7 +90,7 @@ async def test_the_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
 
 
 async def test_proxy_variables_are_ignored(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with receiving(keep_answering) as proxy, receiving(keep_answering) as receiver:
+    async with raw_receiver(keep_responding) as proxy, raw_receiver(keep_responding) as receiver:
         for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{proxy.port}")
         assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
@@ -108,9 +108,9 @@ async def test_an_https_proxy_tunnels_tls_inside_tls(sender: Sender, tmp_path: P
         await connection.head()
         await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await connection.writer.start_tls(inner)
-        await keep_answering(connection)
+        await keep_responding(connection)
 
-    async with receiving(tunnel, tls=outer) as proxy:
+    async with raw_receiver(tunnel, tls=outer) as proxy:
         destination = proxy.destination(
             url="https://receiver.invalid/hook",
             proxy=f"https://localhost:{proxy.port}",
@@ -136,7 +136,7 @@ async def test_proxy_credentials_are_not_sent_through_the_tunnel(sender: Sender,
         heads.append((await connection.request())[0])
         await connection.write(OK)
 
-    async with receiving(tunnel) as proxy:
+    async with raw_receiver(tunnel) as proxy:
         destination = proxy.destination(
             url="https://receiver.invalid/hook",
             proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}",
@@ -155,7 +155,7 @@ async def test_an_invalid_response_to_connect_is_a_connect_fault(sender: Sender,
         await connection.head()
         await connection.write(answer)
 
-    async with receiving(handler) as proxy:
+    async with raw_receiver(handler) as proxy:
         destination = proxy.destination(
             url="https://receiver.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
@@ -171,7 +171,7 @@ async def test_a_tls_fault_in_a_tunnel_names_the_receiver(sender: Sender) -> Non
         await connection.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         await connection.until_lost()
 
-    async with receiving(tunnel) as proxy:
+    async with raw_receiver(tunnel) as proxy:
         destination = proxy.destination(url="https://receiver.invalid/hook", proxy=f"http://127.0.0.1:{proxy.port}")
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, RequestError)

@@ -8,12 +8,12 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.model.delivery import Response
-from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
+from tests.support.receiver import HEADERS, OK, OVERSIZED_BYTES, Connection, raw_receiver, respond_with
 from tests.unit.http.closing import CLOSE_S
 
 
 async def answer(sender: Sender, *segments: bytes) -> Response:
-    async with receiving(answering(*segments)) as receiver:
+    async with raw_receiver(respond_with(*segments)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
     assert isinstance(result, Response), result
     return result
@@ -36,9 +36,9 @@ async def test_invalid_utf_8_in_a_header_is_accepted(sender: Sender) -> None:
 
 async def test_a_redirect_is_returned_and_not_followed(sender: Sender) -> None:
     async with (
-        receiving(answering(OK)) as target,
-        receiving(
-            answering(b"HTTP/1.1 301 X\r\nLocation: http://127.0.0.1:%d/\r\nContent-Length: 0\r\n\r\n" % target.port)
+        raw_receiver(respond_with(OK)) as target,
+        raw_receiver(
+            respond_with(b"HTTP/1.1 301 X\r\nLocation: http://127.0.0.1:%d/\r\nContent-Length: 0\r\n\r\n" % target.port)
         ) as receiver,
     ):
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
@@ -59,7 +59,7 @@ async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None
         await connection.write(b"HTTP/1.1 101 X\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n")
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
         assert isinstance(result, Response)
         assert result.status == 101
@@ -81,13 +81,13 @@ async def test_an_early_response_closes_the_connection(sender: Sender, rest: byt
         await connection.until_lost()
 
     answered = asyncio.Event()
-    async with receiving(handler, buffer_bytes=4096) as receiver:
-        result = await sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE))
+    async with raw_receiver(handler, buffer_bytes=4096) as receiver:
+        result = await sender.send(receiver.destination(), HEADERS, bytes(OVERSIZED_BYTES))
         answered.set()
         assert isinstance(result, Response)
         assert (result.status, result.body) == (413, rest)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-    assert receiver.connections[0].read < UNSENDABLE, "the rest of the body was sent although nobody reads it"
+    assert receiver.connections[0].read < OVERSIZED_BYTES, "the rest of the body was sent although nobody reads it"
 
 
 async def test_a_huge_body_is_not_read(sender: Sender) -> None:
@@ -104,7 +104,7 @@ async def test_a_huge_body_is_not_read(sender: Sender) -> None:
         finally:
             connection.lost.set()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert isinstance(result, Response)
@@ -144,7 +144,7 @@ async def test_a_truncated_body_does_not_change_the_status(sender: Sender, head:
         if how == "reset":
             connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
     assert isinstance(result, Response)
     assert result.status == 200
@@ -166,7 +166,7 @@ async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_
         start_clock()
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await sender.send(receiver.destination(deadline_s=0.5), HEADERS, b"{}")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert isinstance(result, Response)
@@ -182,7 +182,7 @@ async def test_the_request_body_is_sent_byte_for_byte(sender: Sender, size: int)
         arrived.append((await connection.request())[1])
         await connection.write(OK)
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         await sender.send(receiver.destination(), HEADERS, body)
     assert arrived == [body]
 
@@ -194,7 +194,7 @@ async def test_only_host_and_content_length_are_added_to_the_headers(sender: Sen
         heads.append((await connection.request())[0])
         await connection.write(OK)
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         await sender.send(receiver.destination(url=f"http://127.0.0.1:{receiver.port}/a%2Fb?c=d"), HEADERS, b"{}")
     line, *headers = heads[0].decode().split("\r\n")
     assert line == "POST /a%2Fb?c=d HTTP/1.1"
@@ -218,7 +218,7 @@ async def test_cookies_are_not_sent_back(sender: Sender) -> None:
             heads.append((await connection.request())[0])
             await connection.write(b"HTTP/1.1 200 OK\r\nSet-Cookie: a=b\r\nContent-Length: 0\r\n\r\n")
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         for _ in range(2):
             await sender.send(receiver.destination(), HEADERS, b"{}")
     assert len(heads) == 2

@@ -16,10 +16,10 @@ from relay.http.tls import sessions
 from relay.model.delivery import RequestError, Response
 from relay.model.destination import Tls
 from tests.support import clock
-from tests.support.authority import Authority
-from tests.support.handshakes import answer_and_close
-from tests.support.receiver import HEADERS, Connection, Receiver, receiving
-from tests.unit.http.tls import VERSIONS, client_wanted, send
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.handshakes import respond_and_close
+from tests.support.receiver import HEADERS, Connection, Receiver, raw_receiver
+from tests.unit.http.tls import VERSIONS, mtls_context, send
 
 skip_time = clock.skip_time
 
@@ -31,8 +31,8 @@ def supported(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 @pytest.fixture
@@ -49,56 +49,60 @@ async def resumes(sender: Sender, receiver: Receiver, tls: Tls, host: str = "loc
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_later_connections_resume_the_session(sender: Sender, authority: Authority, version) -> None:
+async def test_later_connections_resume_the_session(sender: Sender, authority: CertificateAuthority, version) -> None:
     server, seen = authority.server("localhost"), []
     server.maximum_version = version
 
     async def handler(connection: Connection) -> None:
         seen.append(connection.writer.get_extra_info("ssl_object").session_reused)
-        await answer_and_close(connection)
+        await respond_and_close(connection)
 
-    async with receiving(handler, tls=server) as receiver:
+    async with raw_receiver(handler, tls=server) as receiver:
         counted = [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(3)]
     assert seen == counted == [False, True, True]
 
 
-async def test_a_python_that_leaks_sessions_keeps_none(sender: Sender, authority: Authority, monkeypatch) -> None:
+async def test_a_python_that_leaks_sessions_keeps_none(
+    sender: Sender, authority: CertificateAuthority, monkeypatch
+) -> None:
     monkeypatch.setattr(sessions, "RESUMPTION_SUPPORTED", False)
-    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+    async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(2)] == [False, False]
 
 
-async def test_another_name_of_the_same_server_is_verified(sender: Sender, authority: Authority) -> None:
-    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+async def test_another_name_of_the_same_server_is_verified(sender: Sender, authority: CertificateAuthority) -> None:
+    async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         await resumes(sender, receiver, Tls(ca_file=authority.file))
         result = await send(sender, receiver, Tls(ca_file=authority.file), "127.0.0.1")
     assert isinstance(result, RequestError)
     assert "mismatch" in result.detail
 
 
-async def test_another_port_of_the_same_server_gets_no_session(sender: Sender, authority: Authority) -> None:
+async def test_another_port_of_the_same_server_gets_no_session(sender: Sender, authority: CertificateAuthority) -> None:
     server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
-    async with receiving(answer_and_close, tls=server) as one, receiving(answer_and_close, tls=server) as two:
+    async with raw_receiver(respond_and_close, tls=server) as one, raw_receiver(respond_and_close, tls=server) as two:
         assert [await resumes(sender, each, tls) for each in (one, two, one)] == [False, False, True]
 
 
-async def test_other_authorities_verify_the_same_origin(sender: Sender, authority: Authority, tmp_path: Path) -> None:
-    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+async def test_other_authorities_verify_the_same_origin(
+    sender: Sender, authority: CertificateAuthority, tmp_path: Path
+) -> None:
+    async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         await resumes(sender, receiver, Tls(ca_file=authority.file))
-        result = await send(sender, receiver, Tls(ca_file=Authority(tmp_path / "other").file))
+        result = await send(sender, receiver, Tls(ca_file=CertificateAuthority(tmp_path / "other").file))
     assert isinstance(result, RequestError)
     assert "not trusted" in result.detail
 
 
-async def test_a_session_does_not_lend_its_client_certificate(sender: Sender, authority: Authority) -> None:
+async def test_a_session_does_not_lend_its_client_certificate(sender: Sender, authority: CertificateAuthority) -> None:
     certificate, key = authority.client()
-    async with receiving(answer_and_close, tls=client_wanted(authority, ssl.TLSVersion.TLSv1_3)) as receiver:
+    async with raw_receiver(respond_and_close, tls=mtls_context(authority, ssl.TLSVersion.TLSv1_3)) as receiver:
         await resumes(sender, receiver, Tls(authority.file, certificate, key))
         assert isinstance(await send(sender, receiver, Tls(authority.file)), RequestError)
 
 
-async def test_resuming_does_not_prolong_a_verification(sender: Sender, authority: Authority, later) -> None:
-    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+async def test_resuming_does_not_prolong_a_verification(sender: Sender, authority: CertificateAuthority, later) -> None:
+    async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         found = []
         for ahead_s in (0, 3_000, 3_700, 3_800):
             later(ahead_s)
@@ -106,7 +110,7 @@ async def test_resuming_does_not_prolong_a_verification(sender: Sender, authorit
     assert found == [False, True, False, True]
 
 
-def expiring(authority: Authority, link: str, at: dt.datetime) -> ssl.SSLContext:
+def expiring(authority: CertificateAuthority, link: str, at: dt.datetime) -> ssl.SSLContext:
     """A server whose `leaf` or `intermediate` certificate expires then."""
     child = authority.ca.create_child_ca()
     leaf = child.issue_cert("localhost", not_after=at if link == "leaf" else None)
@@ -128,7 +132,7 @@ def expiring(authority: Authority, link: str, at: dt.datetime) -> ssl.SSLContext
 @pytest.mark.parametrize("link", ["leaf", "intermediate"])
 async def test_a_session_ends_with_the_first_certificate_of_its_chain(sender, authority, later, link: str) -> None:
     server = expiring(authority, link, dt.datetime.now(dt.UTC) + dt.timedelta(seconds=600))
-    async with receiving(answer_and_close, tls=server) as receiver:
+    async with raw_receiver(respond_and_close, tls=server) as receiver:
         found = []
         for ahead_s in (0, 300, 601):
             later(ahead_s)
@@ -136,7 +140,9 @@ async def test_a_session_ends_with_the_first_certificate_of_its_chain(sender, au
     assert found == [False, True, False]
 
 
-async def test_a_server_that_fails_on_a_session_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+async def test_a_server_that_fails_on_a_session_costs_no_attempt(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     server, hellos = authority.server("localhost"), []
 
     def fail_the_second(*_: object) -> int | None:
@@ -144,23 +150,27 @@ async def test_a_server_that_fails_on_a_session_costs_no_attempt(sender: Sender,
         return ssl.ALERT_DESCRIPTION_INTERNAL_ERROR if len(hellos) == 2 else None
 
     server.sni_callback = fail_the_second
-    async with receiving(answer_and_close, tls=server) as receiver:
+    async with raw_receiver(respond_and_close, tls=server) as receiver:
         assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(3)] == [False] * 3
     assert len(hellos) == 4
 
 
-async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     async def handler(connection: Connection) -> None:
         if not connection.writer.get_extra_info("ssl_object").session_reused:
-            await answer_and_close(connection)
+            await respond_and_close(connection)
 
-    async with receiving(handler, tls=authority.server("localhost")) as receiver:
+    async with raw_receiver(handler, tls=authority.server("localhost")) as receiver:
         for _ in range(3):
             assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file)), Response)
     assert len(receiver.connections) == 4
 
 
-async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender, authority: Authority, skip_time):
+async def test_a_server_that_hangs_on_a_session_costs_no_attempt(
+    sender: Sender, authority: CertificateAuthority, skip_time
+):
     async def handler(connection: Connection) -> None:
         if connection.number == 2:
             await connection.reader.readexactly(1)
@@ -168,10 +178,10 @@ async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender,
             await connection.until_lost()
         else:
             await connection.writer.start_tls(server)
-            await answer_and_close(connection)
+            await respond_and_close(connection)
 
     server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         url = f"https://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, tls=tls, connect_timeout_s=60.0, deadline_s=180.0)
         for _ in range(2):
@@ -181,7 +191,7 @@ async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender,
 
 async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(sender, authority) -> None:
     kept, gone = Tls(ca_file=authority.file), Tls(ca_file=authority.file, minimum_version="1.3")
-    async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
+    async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         for tls in (kept, gone):
             await resumes(sender, receiver, tls)
         sender.configure([receiver.destination(tls=kept)])
@@ -189,8 +199,8 @@ async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(send
         assert await resumes(sender, receiver, kept)
 
 
-async def test_only_as_many_sessions_are_kept_as_the_budget_has_connections(authority: Authority) -> None:
+async def test_only_as_many_sessions_are_kept_as_the_budget_has_connections(authority: CertificateAuthority) -> None:
     server, tls = authority.server("localhost", "127.0.0.1"), Tls(ca_file=authority.file)
-    async with Sender(1) as sender, receiving(answer_and_close, tls=server) as receiver:
+    async with Sender(1) as sender, raw_receiver(respond_and_close, tls=server) as receiver:
         hosts = ("localhost", "localhost", "127.0.0.1", "localhost")
         assert [await resumes(sender, receiver, tls, host) for host in hosts] == [False, True, False, False]

@@ -17,18 +17,27 @@ from relay.http.sender import Sender
 from relay.http.tls_context import slow_tls_warning
 from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Tls
-from tests.support.authority import Authority
-from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, Receiver, blocking, keep_answering, receiving
-from tests.unit.http.tls import VERSIONS, client_wanted, send
+from tests.support.certificate_authority import CertificateAuthority
+from tests.support.receiver import (
+    HEADERS,
+    OK,
+    OVERSIZED_BYTES,
+    Connection,
+    Receiver,
+    keep_responding,
+    raw_receiver,
+    threaded_server,
+)
+from tests.unit.http.tls import VERSIONS, mtls_context, send
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path: Path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "localhost") -> str:
-    async with receiving(keep_answering, tls=server) as receiver:
+    async with raw_receiver(keep_responding, tls=server) as receiver:
         result = await send(sender, receiver, tls, host)
     assert isinstance(result, RequestError), result
     assert result.error_class is ErrorClass.TLS
@@ -37,66 +46,66 @@ async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "l
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
 async def test_a_certificate_from_the_configured_authority_is_trusted(
-    sender: Sender, authority: Authority, host: str
+    sender: Sender, authority: CertificateAuthority, host: str
 ) -> None:
-    async with receiving(keep_answering, tls=authority.server(host)) as receiver:
+    async with raw_receiver(keep_responding, tls=authority.server(host)) as receiver:
         for _ in range(3):
             assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file), host), Response)
     assert len(receiver.connections) == 1
 
 
-async def test_the_host_name_is_sent_as_sni(sender: Sender, authority: Authority) -> None:
+async def test_the_host_name_is_sent_as_sni(sender: Sender, authority: CertificateAuthority) -> None:
     names: list[str | None] = []
     server = authority.server("localhost")
     server.sni_callback = lambda _socket, name, _context: names.append(name)
-    async with receiving(keep_answering, tls=server) as receiver:
+    async with raw_receiver(keep_responding, tls=server) as receiver:
         await send(sender, receiver, Tls(ca_file=authority.file))
     assert names == ["localhost"]
 
 
-async def test_an_unknown_authority_is_not_trusted(sender: Sender, authority: Authority) -> None:
+async def test_an_unknown_authority_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
     detail = await fault(sender, authority.server("localhost"), Tls())
     assert "unable to get local issuer certificate" in detail
 
 
 async def test_a_self_signed_certificate_is_not_trusted(sender: Sender, tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.ca.private_key_pem.write_to_path(tmp_path / "key.pem")
     server.load_cert_chain(authority.file, tmp_path / "key.pem")
     assert "self-signed certificate" in await fault(sender, server, Tls())
 
 
-async def test_a_certificate_for_another_host_is_not_trusted(sender: Sender, authority: Authority) -> None:
+async def test_a_certificate_for_another_host_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
     detail = await fault(sender, authority.server("other.example"), Tls(ca_file=authority.file))
     assert "localhost" in detail
     assert "Hostname mismatch" in detail
 
 
-async def test_an_expired_certificate_is_not_trusted(sender: Sender, authority: Authority) -> None:
+async def test_an_expired_certificate_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
     detail = await fault(sender, authority.server("localhost", expired=True), Tls(ca_file=authority.file))
     assert "certificate has expired" in detail
 
 
-async def test_a_receiver_without_tls_is_a_tls_fault(sender: Sender, authority: Authority) -> None:
+async def test_a_receiver_without_tls_is_a_tls_fault(sender: Sender, authority: CertificateAuthority) -> None:
     async def handler(connection: Connection) -> None:
         await connection.reader.read(1)
         await connection.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         await connection.until_lost()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await send(sender, receiver, Tls(ca_file=authority.file))
     assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.TLS
     assert "probably speaks no TLS" in result.detail
 
 
-async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, authority: Authority) -> None:
+async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, authority: CertificateAuthority) -> None:
     async def handler(connection: Connection) -> None:
         await connection.reader.read(1)
         connection.reset()
 
-    async with receiving(handler) as receiver:
+    async with raw_receiver(handler) as receiver:
         result = await send(sender, receiver, Tls(ca_file=authority.file))
     assert result == RequestError(
         ErrorClass.TLS, f"localhost:{receiver.port} closed the connection during the TLS handshake"
@@ -118,7 +127,7 @@ async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
                 pass
         ended.set()
 
-    with blocking(shake_hands) as port:
+    with threaded_server(shake_hands) as port:
         yield Receiver(port=port)
         assert await asyncio.to_thread(ended.wait, 10), "the sender has not closed the connection"
 
@@ -133,19 +142,19 @@ async def refused(sender: Sender, server: ssl.SSLContext, tls: Tls) -> str:
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_a_required_client_certificate_is_presented(
-    sender: Sender, authority: Authority, version: ssl.TLSVersion
+    sender: Sender, authority: CertificateAuthority, version: ssl.TLSVersion
 ) -> None:
     certificate, key = authority.client()
     tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
-    async with receiving(keep_answering, tls=client_wanted(authority, version)) as receiver:
+    async with raw_receiver(keep_responding, tls=mtls_context(authority, version)) as receiver:
         assert isinstance(await send(sender, receiver, tls), Response)
 
 
 async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_request(
-    sender: Sender, authority: Authority
+    sender: Sender, authority: CertificateAuthority
 ) -> None:
     """Apache does so with TLS 1.3, if only some paths need one."""
-    server, presented = client_wanted(authority, ssl.TLSVersion.TLSv1_3), []
+    server, presented = mtls_context(authority, ssl.TLSVersion.TLSv1_3), []
     server.post_handshake_auth = True
 
     def converse(connection: socket.socket) -> None:
@@ -165,19 +174,19 @@ async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_
 
     certificate, key = authority.client()
     tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
-    with blocking(converse, server) as port:
+    with threaded_server(converse, server) as port:
         assert isinstance(await send(sender, Receiver(port=port), tls), Response)
     assert (presented[0], presented[-1]) == (False, True)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_a_missing_client_certificate_is_a_tls_fault(
-    sender: Sender, authority: Authority, version: ssl.TLSVersion
+    sender: Sender, authority: CertificateAuthority, version: ssl.TLSVersion
 ) -> None:
-    assert await refused(sender, client_wanted(authority, version), Tls(ca_file=authority.file))
+    assert await refused(sender, mtls_context(authority, version), Tls(ca_file=authority.file))
 
 
-async def test_tls_before_1_2_is_refused(sender: Sender, authority: Authority) -> None:
+async def test_tls_before_1_2_is_refused(sender: Sender, authority: CertificateAuthority) -> None:
     server = authority.server("localhost")
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
@@ -187,14 +196,14 @@ async def test_tls_before_1_2_is_refused(sender: Sender, authority: Authority) -
     assert "VERSION; the server's TLS is too old" in await refused(sender, server, Tls(ca_file=authority.file))
 
 
-async def test_the_configured_minimum_version_is_enforced(sender: Sender, authority: Authority) -> None:
+async def test_the_configured_minimum_version_is_enforced(sender: Sender, authority: CertificateAuthority) -> None:
     server = authority.server("localhost")
     server.maximum_version = ssl.TLSVersion.TLSv1_2
     detail = await refused(sender, server, Tls(ca_file=authority.file, minimum_version="1.3"))
     assert "VERSION" in detail
 
 
-async def test_a_refused_handshake_names_the_ciphers(sender: Sender, authority: Authority) -> None:
+async def test_a_refused_handshake_names_the_ciphers(sender: Sender, authority: CertificateAuthority) -> None:
     server = authority.server("localhost")
     server.maximum_version = ssl.TLSVersion.TLSv1_2
     server.set_ciphers("ECDHE-ECDSA-CAMELLIA128-SHA256")  # Debian's Python offers the more usual old ones
@@ -215,9 +224,9 @@ def test_two_causes_of_slow_connections_stay_apart() -> None:
     )
 
 
-async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authority: Authority) -> None:
+async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authority: CertificateAuthority) -> None:
     late = authority.folder / "late.pem"
-    async with receiving(keep_answering, tls=authority.server("localhost")) as receiver:
+    async with raw_receiver(keep_responding, tls=authority.server("localhost")) as receiver:
         result = await send(sender, receiver, Tls(ca_file=str(late)))
         assert result == RequestError(ErrorClass.TLS, f"cannot use the TLS files {late}: No such file or directory")
         authority.ca.cert_pem.write_to_path(str(late))
@@ -225,15 +234,17 @@ async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authori
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-async def test_a_body_that_fills_all_buffers_arrives_whole(sender: Sender, authority: Authority, scheme: str) -> None:
-    body, arrived = random.Random(1).randbytes(UNSENDABLE), []
+async def test_a_body_that_fills_all_buffers_arrives_whole(
+    sender: Sender, authority: CertificateAuthority, scheme: str
+) -> None:
+    body, arrived = random.Random(1).randbytes(OVERSIZED_BYTES), []
 
     async def read_all(connection: Connection) -> None:
         arrived.append((await connection.request())[1] == body)
         await connection.write(OK)
 
     context = authority.server("127.0.0.1") if scheme == "https" else None
-    async with receiving(read_all, tls=context, buffer_bytes=65_536) as receiver:
+    async with raw_receiver(read_all, tls=context, buffer_bytes=65_536) as receiver:
         url = f"{scheme}://127.0.0.1:{receiver.port}/"
         destination = receiver.destination(url=url, tls=Tls(ca_file=authority.file), deadline_s=60.0)
         result = await sender.send(destination, HEADERS, body)

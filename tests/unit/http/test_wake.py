@@ -6,7 +6,7 @@ import pytest
 
 from relay.model.multidb import WakeAddress
 from relay.multidb.wake_client import WakeClient, WakeFailure
-from tests.support.receiver import Connection, Receiver, answering, receiving, status
+from tests.support.receiver import Connection, Receiver, raw_receiver, respond_with, status
 
 
 async def wake(url: str) -> WakeFailure | None:
@@ -16,13 +16,13 @@ async def wake(url: str) -> WakeFailure | None:
 
 @pytest.mark.long
 async def test_a_silent_address_is_given_up() -> None:
-    async with receiving(Connection.until_lost) as replica:
+    async with raw_receiver(Connection.until_lost) as replica:
         url = replica.url("")
         assert await wake(url) == WakeFailure(f"{url} did not accept the request within 2 s")
 
 
 async def test_an_address_that_hangs_up_is_named() -> None:
-    async with receiving(answering()) as replica:
+    async with raw_receiver(respond_with()) as replica:
         found = await wake(replica.url(""))
     assert found is not None
     assert found.reason.startswith(replica.url(""))

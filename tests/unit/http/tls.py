@@ -5,7 +5,7 @@ import ssl
 from relay.http.sender import Sender
 from relay.model.delivery import RequestResult
 from relay.model.destination import Tls
-from tests.support.authority import Authority
+from tests.support.certificate_authority import CertificateAuthority
 from tests.support.receiver import HEADERS, Receiver
 
 
@@ -17,7 +17,7 @@ async def send(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localh
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 
 
-def client_wanted(authority: Authority, version: ssl.TLSVersion) -> ssl.SSLContext:
+def mtls_context(authority: CertificateAuthority, version: ssl.TLSVersion) -> ssl.SSLContext:
     server = authority.server("localhost")
     server.maximum_version = version
     server.verify_mode = ssl.CERT_REQUIRED

@@ -11,7 +11,7 @@ from relay.model.destination import Destination
 from relay.multidb.queue import SharedQueue
 from tests.support.engine.jobs import FAILURE
 from tests.support.engine.stage import job
-from tests.support.logged import records
+from tests.support.log_records import relay_records
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
 
@@ -24,7 +24,7 @@ def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list
         sent = queue.start(replace(job(1), database_name=database), time.monotonic())
         ended = Settlement(sent, "done") if signal == "healthy" else Settlement(sent, "pending", failure=FAILURE)
         queue.finish(sent, AttemptResult(ended, signal), time.monotonic(), 0.5)
-    return [each.getMessage() for each in records(caplog)]
+    return [each.getMessage() for each in relay_records(caplog)]
 
 
 def test_a_database_whose_jobs_fail_beside_a_healthy_one_is_logged_until_its_first_success(caplog) -> None:

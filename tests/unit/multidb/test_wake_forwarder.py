@@ -7,7 +7,7 @@ import pytest
 from relay.config import load
 from relay.multidb.wake_client import MAX_CONCURRENT_WAKES
 from relay.multidb.wake_forwarder import WakeForwarder
-from tests.support.receiver import Receiver, receiving, status
+from tests.support.receiver import Receiver, raw_receiver, status
 
 TOKEN = "the-token-that-only-wakes"
 
@@ -60,7 +60,7 @@ async def test_a_refused_request_is_repeated_on_a_new_connection() -> None:
                 accepted.set()
             await connection.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % (202 if accepted.is_set() else 503))
 
-    async with receiving(balance) as balancer, asyncio.timeout(30):
+    async with raw_receiver(balance) as balancer, asyncio.timeout(30):
         handover = handover_to(balancer.url(""))
         handover.forward("north")
         await accepted.wait()

@@ -13,8 +13,8 @@ from relay.model.body import NO_BODY, BodySecret
 from relay.model.destination import RequestTemplate
 from relay.rules.requests.body import UnusableBodyError, render_body
 from relay.rules.requests.body_syntax import MAX_BODY_BYTES, BodySyntaxError, parse_body
-from tests.support.calls import calls
-from tests.support.manual.wire import JOB
+from tests.support.doc_examples.wire import JOB
+from tests.support.profiling import count_calls
 
 MIB = 1 << 20
 PAYLOAD = r'{"n": 19.90, "s": "a\"\u00e9{topic}", "no": null, "o": {"a b": [1, true, "x"]}, "n}|": 7}'
@@ -142,12 +142,12 @@ def test_the_largest_json_payload_fits_as_text_even_if_all_of_it_needs_escapes()
 def test_the_size_of_a_value_adds_no_python_calls():
     small, large = (json.dumps({"row": [{"a": [1.5, "x"]}] * count, "id": 1}) for count in (1, 20_000))
     written = ["{$.id}", "{$.row}", "in {$.row}", "{payload_text}"]
-    assert calls(lambda: made(written, small)) == calls(lambda: made(written, large))
+    assert count_calls(lambda: made(written, small)) == count_calls(lambda: made(written, large))
 
 
 def test_the_rest_of_a_long_array_is_skipped_at_once():
     short, long = (json.dumps([1] * count) for count in (1_000, 100_000))
-    assert calls(lambda: made("{$[3]}", short)) == calls(lambda: made("{$[3]}", long))
+    assert count_calls(lambda: made("{$[3]}", short)) == count_calls(lambda: made("{$[3]}", long))
 
 
 @pytest.mark.parametrize(("written", "wide"), [("{$.k9999}", "object"), ("{$[-1]}", "array"), ("{$[9999]}", "array")])

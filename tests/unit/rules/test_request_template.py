@@ -19,7 +19,7 @@ from relay.rules.requests.method_and_path import (
     render_path,
     sort_by_precedence,
 )
-from tests.support.manual.wire import JOB
+from tests.support.doc_examples.wire import JOB
 
 PUT = RequestTemplate("*", "PUT", "/{entity_id}")
 SEARCH = Destination("search", "https://search.example/docs", requests=(PUT,), permanent_statuses=frozenset({404}))

@@ -7,7 +7,7 @@ import pytest
 from relay.model.delivery import AttemptError, ErrorClass, Job, Settlement
 from relay.operator.direct_delivery import synthetic_job
 from relay.runtime.failure_log import EndpointFailureLog
-from tests.support.logged import records
+from tests.support.log_records import relay_records
 from tests.support.waiting import eventually
 
 FAILURE = AttemptError(ErrorClass.STATUS, "401 Unauthorized", 0.01)
@@ -27,7 +27,7 @@ def failed(destination="shop", database=""):
 
 
 async def logged(caplog, lines):
-    await eventually(lambda: len(records(caplog)) >= lines)
+    await eventually(lambda: len(relay_records(caplog)) >= lines)
 
 
 async def test_endpoints_share_a_line(caplog):
@@ -35,7 +35,7 @@ async def test_endpoints_share_a_line(caplog):
     for each in [failed(f"ep.{number % 10}") for number in range(101)]:
         log.record(each)
     await logged(caplog, 2)
-    assert [each.fields for each in records(caplog)] == [
+    assert [each.fields for each in relay_records(caplog)] == [
         {"attempts": 1, "endpoints": 1},
         {"attempts": 100, "endpoints": 10},
     ]

@@ -30,7 +30,7 @@ async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
 
     async with (
         server.serve(wake.routes(TOKEN, record), host="127.0.0.1", port=0) as port,
-        web.client(web.origin_of(port)) as client,
+        web.client(web.local_origin(port)) as client,
     ):
         yield client
 
@@ -88,6 +88,6 @@ async def test_a_stopping_replica_accepts_only_the_requests_of_applications(
     asked: list[str], headers: dict[str, str], status: int, names: list[str]
 ) -> None:
     routes = wake.routes(TOKEN, lambda name: not asked.append(name), lambda: True)
-    async with server.serve(routes, host="127.0.0.1", port=0) as port, web.client(web.origin_of(port)) as client:
+    async with server.serve(routes, host="127.0.0.1", port=0) as port, web.client(web.local_origin(port)) as client:
         response = await client.post("/wake", headers=BEARER | headers)
     assert (response.status_code, asked) == (status, names)

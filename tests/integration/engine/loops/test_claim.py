@@ -10,15 +10,15 @@ import pytest
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Job, Settlement
-from tests.support.engine.policy import MAIL, SHOP, Surroundings
+from tests.support.engine.policy import MAIL, SHOP, PolicyHarness
 from tests.support.engine.stage import MIB, insert, insert_retries, statuses
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 LIMITED = replace(SHOP, max_in_flight_total=2)
 
 
-class ClaimLoop(Surroundings):
+class ClaimLoop(PolicyHarness):
     """A claimer whose jobs are only kept, each in one of the `free` slots. Its policy's clock stands still."""
 
     def __init__(self, store: Store, *destinations, **surroundings) -> None:

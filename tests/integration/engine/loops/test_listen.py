@@ -14,9 +14,9 @@ import pytest
 
 from relay.database.connection import notifications
 from relay.engine.claim.notify import Listener
+from tests.support.environment import POOLER
 from tests.support.postgres import Postgres
-from tests.support.surroundings import POOLER
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")

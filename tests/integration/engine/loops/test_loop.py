@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from relay.engine.loops import Loop
-from tests.support.logged import records
+from tests.support.log_records import relay_records
 
 NEVER = float("inf")
 
@@ -34,7 +34,7 @@ async def run(steps: list[float | BaseException]) -> list[float]:
 
 
 def logged(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [record.getMessage() for record in records(caplog)]
+    return [record.getMessage() for record in relay_records(caplog)]
 
 
 async def test_an_unreachable_database_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
@@ -90,8 +90,8 @@ async def test_a_shortage_of_the_replica_is_told_from_one_of_the_server(caplog, 
 async def test_a_bug_is_logged_with_its_traceback_and_the_loop_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     assert len(await run([ZeroDivisionError("a bug"), 0])) == 2
     assert logged(caplog) == ["loop_crashed"]
-    assert records(caplog)[0].exc_info is not None
-    assert isinstance(records(caplog)[0].exc_info[1], ZeroDivisionError)
+    assert relay_records(caplog)[0].exc_info is not None
+    assert isinstance(relay_records(caplog)[0].exc_info[1], ZeroDivisionError)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ async def test_a_fault_of_the_database_is_named(
     caplog.set_level(logging.INFO, "relay")
     await run([error, error, 0, 0])
     assert logged(caplog) == [name, "database_back"]
-    assert all(record.exc_info is None for record in records(caplog))
+    assert all(record.exc_info is None for record in relay_records(caplog))
 
 
 async def test_a_different_fault_is_logged_too(caplog: pytest.LogCaptureFixture) -> None:

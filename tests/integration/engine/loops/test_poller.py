@@ -7,13 +7,13 @@ import psycopg
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.loops import Claimer, Poller, WatermarkPoll
-from tests.support.engine.policy import Surroundings
+from tests.support.engine.policy import PolicyHarness
 from tests.support.engine.stage import insert, insert_retries
 from tests.support.engine.store import Store
-from tests.support.table import Connection, until
+from tests.support.queries import Connection, until
 
 
-def scout_of(store: Store, connections: Database, replica: Surroundings, *, unremovable_rows: int = 0) -> Poller:
+def scout_of(store: Store, connections: Database, replica: PolicyHarness, *, unremovable_rows: int = 0) -> Poller:
     """The scout of a replica that serves `shop`, while vacuum is kept from removing so many dead rows."""
     return Poller(
         store,
@@ -68,7 +68,7 @@ async def test_it_leaves_out_known_backlogs(store: Store, connection: Connection
 async def test_a_due_job_wakes_its_dormant_destination(
     store: Store, connections: Database, connection: Connection
 ) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     replica.announce()
     assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
     await insert(connection, 1)
@@ -79,7 +79,7 @@ async def test_a_due_job_wakes_its_dormant_destination(
 async def test_it_waits_for_the_next_job_that_becomes_due(
     store: Store, connections: Database, connection: Connection
 ) -> None:
-    replica = Surroundings(poll_s=600.0)
+    replica = PolicyHarness(poll_s=600.0)
     replica.announce()
     for _ in range(15):  # until the pause is the longest
         replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
@@ -94,7 +94,7 @@ async def test_it_waits_for_the_next_job_that_becomes_due(
 async def test_while_vacuum_is_held_back_it_polls_from_marks_and_less_often(
     store: Store, connections: Database, connection: Connection
 ) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     replica.announce()
     await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
     await insert(connection, 1)
@@ -103,7 +103,7 @@ async def test_while_vacuum_is_held_back_it_polls_from_marks_and_less_often(
 
 
 async def test_it_does_not_poll_again_within_50_ms(store: Store, connections: Database, connection: Connection) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     scout = scout_of(store, connections, replica)
     await scout.step()
     async with connection.transaction():
@@ -113,7 +113,7 @@ async def test_it_does_not_poll_again_within_50_ms(store: Store, connections: Da
 
 
 async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, connections: Database, database: str) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     # The pause is twenty times the shorter of the last two polls.
     replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=60.0) + 1.0
     async with await psycopg.AsyncConnection.connect(database) as other:

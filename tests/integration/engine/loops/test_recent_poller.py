@@ -5,10 +5,10 @@ import math
 import pytest
 
 from relay.engine.claim.loops import Claimer, RecentPoller
-from tests.support.engine.policy import Surroundings
+from tests.support.engine.policy import PolicyHarness
 from tests.support.engine.stage import insert
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
@@ -31,10 +31,10 @@ async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
 async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
     store: Store, connection: Connection, *, crowded: bool, hears: bool, next_claim_s: float
 ) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     replica.announce()
     assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
-    replica.hears = hears
+    replica.is_listening = hears
     await insert(connection, 1)
     await RecentPoller(store, replica.policy, is_mass_failure=lambda: crowded).step()
     assert replica.policy.next_claim_in_s() == next_claim_s
@@ -43,10 +43,10 @@ async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
 async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_have(
     store: Store, connection: Connection
 ) -> None:
-    replica = Surroundings()
+    replica = PolicyHarness()
     replica.announce()
     await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
-    replica.hears = False
+    replica.is_listening = False
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'other', '{}')")
     await RecentPoller(store, replica.policy, is_mass_failure=lambda: True).step()
     assert replica.policy.next_claim_in_s() == math.inf

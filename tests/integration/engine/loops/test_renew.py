@@ -9,12 +9,12 @@ import pytest
 
 from relay.database.clock import DatabaseClock
 from relay.engine.leases.keeper import LeaseKeeper
-from tests.support.clock import jump_an_hour
+from tests.support.clock import jump_wall_clock
 from tests.support.engine.jobs import Jobs
 from tests.support.engine.stage import LEASE_S, claim, insert
 from tests.support.engine.store import Store
-from tests.support.logged import records
-from tests.support.table import Connection
+from tests.support.log_records import relay_records
+from tests.support.queries import Connection
 
 REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox.job ORDER BY id"
 
@@ -29,7 +29,7 @@ async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, con
     await insert(connection, 2)
     since_s = time.monotonic() - LEASE_S / 2
     jobs = await claim(store, 2)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add(jobs, since_s)
     await connection.execute("UPDATE outbox.job SET locked_until = locked_until - interval '30 s'")
     assert await leases.step() == LEASE_S / 3
@@ -46,9 +46,9 @@ async def test_after_a_jump_of_the_clock_a_lease_counts_only_when_it_was_renewed
     """The reply to the claim is read only after the jump, so the time at which a lease is added decides nothing."""
     await insert(connection, 1)
     clock, since_s = DatabaseClock(), time.monotonic()
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set, jumped_s=clock.last_jump_s)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set, last_jump_s=clock.last_jump_s)
     [job] = await claim(store, 1)
-    jump_an_hour(monkeypatch)
+    jump_wall_clock(monkeypatch)
     await clock.synchronize(await open_database())
     leases.add([job], since_s)
     before_s = leases.remaining_s(job)
@@ -61,7 +61,7 @@ async def test_a_lease_taken_by_another_replica_is_logged_once(
 ) -> None:
     await insert(connection, 2)
     jobs = await claim(store, 2)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add(jobs, time.monotonic())
     await connection.execute(
         "UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL WHERE id = 1"
@@ -69,7 +69,7 @@ async def test_a_lease_taken_by_another_replica_is_logged_once(
     await claim(other_store, 1)
     await leases.step()
     await leases.step()
-    lost = [record for record in records(caplog) if record.getMessage() == "lease_lost"]
+    lost = [record for record in relay_records(caplog) if record.getMessage() == "lease_lost"]
     assert [record.levelno for record in lost] == [logging.WARNING]
     taken, kept = sorted(jobs, key=lambda each: each.id)
     assert leases.remaining_s(taken) < 0 < leases.remaining_s(kept)
@@ -79,7 +79,7 @@ async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: 
     """As after a replica was suspended, another one reclaimed its job, and it claims the job again."""
     await insert(connection, 1)
     [old] = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add([old], time.monotonic() - 2 * LEASE_S)
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
     [new] = await claim(store, 1)
@@ -93,7 +93,7 @@ async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: 
 async def test_a_newer_claim_replaces_one_lost_in_a_crash(store: Store, connection: Connection) -> None:
     await insert(connection, 1)
     [lost] = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add([lost], time.monotonic())
     await Jobs(connection).forget(lost.id)
     [newer] = await claim(store, 1)
@@ -109,12 +109,12 @@ async def test_a_locked_row_is_no_lost_lease(
 ) -> None:
     await insert(connection, 1)
     jobs = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add(jobs, time.monotonic() - 1)
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job FOR UPDATE")
         await leases.step()
-    assert records(caplog) == []
+    assert relay_records(caplog) == []
     assert 0 < leases.remaining_s(jobs[0]) <= LEASE_S - 1
     began_s = time.monotonic()
     await leases.step()
@@ -126,12 +126,12 @@ async def test_a_job_settled_during_its_renewal_is_not_reported_lost(
 ) -> None:
     await insert(connection, 1)
     jobs = await claim(store, 1)
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
     leases.add(jobs, time.monotonic())
     renewal = asyncio.create_task(leases.step())
     await asyncio.sleep(0)
     leases.remove(jobs)
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
     await renewal
-    assert records(caplog) == []
+    assert relay_records(caplog) == []
     assert leases.remaining_s(jobs[0]) < 0

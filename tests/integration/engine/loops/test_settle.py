@@ -18,7 +18,7 @@ from tests.support.engine.jobs import settled_ids
 from tests.support.engine.stage import claim, insert, job, statuses
 from tests.support.engine.store import Store
 from tests.support.postgres import Postgres
-from tests.support.table import Connection
+from tests.support.queries import Connection
 
 
 @dataclass

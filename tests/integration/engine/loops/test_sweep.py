@@ -23,8 +23,8 @@ from tests.support.engine.jobs import Jobs, claim, dead, done, settled_ids, webh
 from tests.support.engine.lane import EXPIRED
 from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
-from tests.support.logged import records
-from tests.support.table import Connection
+from tests.support.log_records import relay_records
+from tests.support.queries import Connection
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 SWEEP_S = 10.0
@@ -76,7 +76,7 @@ def jobs(connection: Connection) -> Jobs:
 
 def logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, int]]:
     """The logged events, each with its level."""
-    return [(record.getMessage(), record.levelno) for record in records(caplog)]
+    return [(record.getMessage(), record.levelno) for record in relay_records(caplog)]
 
 
 @pytest.mark.usefixtures("at_once")
@@ -206,7 +206,7 @@ async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
         1,
     )
     await sweep_loop.sweeper.repair_stranded()
-    assert len(records(caplog)) == 1
+    assert len(relay_records(caplog)) == 1
 
 
 async def test_another_batch_of_blocked_lanes_follows_soon(

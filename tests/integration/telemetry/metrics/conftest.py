@@ -2,15 +2,15 @@
 
 import pytest
 
+from tests.support.database_list import control  # noqa: F401 - a fixture
 from tests.support.installation import Installation
-from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.ports import free_port
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 
 @pytest.fixture
-def web(installation: Installation) -> Web:
+def web(installation: Installation) -> ReplicaClient:
     """The HTTP server of the next replica."""
-    web = Web(free_port())
+    web = ReplicaClient(free_port())
     installation.environment["RELAY_WEB_PORT"] = str(web.port)
     return web

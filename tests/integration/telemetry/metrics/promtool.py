@@ -12,8 +12,8 @@ from typing import Any
 
 import yaml
 
-from tests.support.pages import ROOT
-from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.markdown import ROOT
+from tests.support.telemetry.scrape import ReplicaClient, Scrape
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
@@ -30,7 +30,7 @@ def alerts() -> dict[str, dict[str, Any]]:
 
 
 @dataclass(frozen=True)
-class Course:
+class ScrapePair:
     """Two scrapes, and the seconds between them."""
 
     first: Scrape
@@ -68,13 +68,15 @@ def input_series(name: str, labels: Mapping[str, str], values: str) -> dict[str,
     return {"series": f"{name}{{{text}}}", "values": values}
 
 
-async def course(web: Web, enough: Callable[[Scrape], bool], first: Scrape, since_s: float) -> Course:
+async def scrape_pair(
+    web: ReplicaClient, enough: Callable[[Scrape], bool], first: Scrape, since_s: float
+) -> ScrapePair:
     """From `first`, taken at `since_s` (monotonic), to the next scrape that satisfies `enough`."""
-    second = await web.scraped(enough)
-    return Course(first, second, time.monotonic() - since_s)
+    second = await web.wait_for_scrape(enough)
+    return ScrapePair(first, second, time.monotonic() - since_s)
 
 
-async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
+async def check_expressions(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
     """What promtool has against each expression having, after an hour, 1 for these labels; nothing when it agrees."""
     file = folder / "test.yaml"
     test = {
@@ -97,14 +99,16 @@ async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[st
     return "" if done.returncode == 0 else done.stdout + done.stderr
 
 
-def alerting(among: str = ".+", by: str = "alertname") -> str:
+def firing_query(among: str = ".+", by: str = "alertname") -> str:
     """The alerts of these names that fire, by one of their labels."""
     return f'group by ({by}) (ALERTS{{alertstate="firing", alertname=~"{among}"}})'
 
 
-async def firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
+async def check_firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
     """What promtool has against `expected` being the alerts that fire after an hour; nothing when it agrees."""
-    return await finds(folder, series, {alerting(among): [f'{{alertname="{name}"}}' for name in expected]})
+    return await check_expressions(
+        folder, series, {firing_query(among): [f'{{alertname="{name}"}}' for name in expected]}
+    )
 
 
 def all_panels(**chosen: str) -> list[str]:
@@ -119,5 +123,5 @@ def all_panels(**chosen: str) -> list[str]:
     return [each.replace("$__rate_interval", "5m") for each in found]
 
 
-def for_an_hour(scrape: Scrape) -> list[dict[str, str]]:
-    return Course(scrape, scrape, 1).series(lambda _: False)
+def constant_series(scrape: Scrape) -> list[dict[str, str]]:
+    return ScrapePair(scrape, scrape, 1).series(lambda _: False)

@@ -6,7 +6,7 @@ from relay.telemetry.counters import Counters, Gauge
 from relay.telemetry.sources import ConnectionStats, MetricSources, OutboxSources, SlotStats
 
 
-def outbox_at_rest(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
+def idle_outbox_sources(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
     """Returns the sources of a database with these destinations, in which nothing was done yet."""
     return OutboxSources(
         counters=Counters(names or ["shop"]),
@@ -22,7 +22,7 @@ def outbox_at_rest(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
     )
 
 
-def serving(outboxes: Mapping[str, OutboxSources | None], slots: Sequence[SlotStats] = ()) -> MetricSources:
+def multidb_sources(outboxes: Mapping[str, OutboxSources | None], slots: Sequence[SlotStats] = ()) -> MetricSources:
     """Returns the sources of a replica with these databases, which the caller may change later."""
     return MetricSources(
         outboxes=lambda: outboxes,
@@ -34,6 +34,6 @@ def serving(outboxes: Mapping[str, OutboxSources | None], slots: Sequence[SlotSt
     )
 
 
-def at_rest(*names: str, slots: Sequence[SlotStats] = (), sample: Sequence[Gauge] = ()) -> MetricSources:
+def idle_sources(*names: str, slots: Sequence[SlotStats] = (), sample: Sequence[Gauge] = ()) -> MetricSources:
     """Returns the sources of a replica with a single database that has done nothing yet."""
-    return serving({"": outbox_at_rest(*names, sample=sample)}, slots)
+    return multidb_sources({"": idle_outbox_sources(*names, sample=sample)}, slots)

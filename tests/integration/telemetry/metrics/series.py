@@ -5,7 +5,7 @@ from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from relay.telemetry.series import SeriesCollector
 from tests.support.telemetry.scrape import Scrape
 
-OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *HISTOGRAMS) if not each.name.startswith("relay.database")]
+SINGLE_DB_METRICS = [each for each in (*INSTRUMENTS, *HISTOGRAMS) if not each.name.startswith("relay.database")]
 
 
 def prometheus_name(name: str, unit: str, kind: str) -> str:
@@ -14,12 +14,12 @@ def prometheus_name(name: str, unit: str, kind: str) -> str:
     return name.replace(".", "_") + seconds + ("_total" if kind == "counter" else "")
 
 
-def scraped(series: SeriesCollector) -> Scrape:
+def render_scrape(series: SeriesCollector) -> Scrape:
     return Scrape(prometheus.render(series).decode())
 
 
-ASLEEP, SEEN = "relay_database_asleep", "relay_database_seen_age_seconds"
-SAMPLED, LOOKED = "relay_sample_age_seconds", "relay_database_looked_age_seconds"
+ASLEEP, SEEN_AGE = "relay_database_asleep", "relay_database_seen_age_seconds"
+SAMPLE_AGE, POLL_AGE = "relay_sample_age_seconds", "relay_database_looked_age_seconds"
 
 
 def by_database(scrape: Scrape, metric: str) -> dict[str | None, float]:

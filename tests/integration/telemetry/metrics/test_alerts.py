@@ -21,22 +21,22 @@ from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     RELAY,
     RULES,
-    Course,
-    alerting,
+    ScrapePair,
     alerts,
     all_panels,
-    course,
-    finds,
-    firing,
+    check_expressions,
+    check_firing,
+    firing_query,
     input_series,
+    scrape_pair,
 )
-from tests.support.engine.fleets import disagree
+from tests.support.engine.fleets import add_mismatched_replicas
 from tests.support.installation import Installation
-from tests.support.pages import inline_code, table
+from tests.support.markdown import inline_code, table
+from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.samples import EMPTY_CENSUS
-from tests.support.table import Connection
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 pytestmark = pytest.mark.needs("promtool")
 
@@ -103,7 +103,7 @@ def test_every_rule_keeps_the_labels_of_its_relay() -> None:
 
 
 async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
-    assert await firing(tmp_path, [], {"RelayReplicaAbsent"}) == ""
+    assert await check_firing(tmp_path, [], {"RelayReplicaAbsent"}) == ""
 
 
 @pytest.mark.parametrize(
@@ -116,20 +116,20 @@ async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
 )
 async def test_one_fault_makes_its_alert_fire(tmp_path: Path, counter: str, alert: str) -> None:
     counted = {"series": f'{counter}{{instance="one"}}', "values": f"0x{MINUTES - 10} 1x10"}
-    assert await firing(tmp_path, [counted], {alert}, among=alert) == ""
+    assert await check_firing(tmp_path, [counted], {alert}, among=alert) == ""
 
 
 @pytest.mark.parametrize(("failing_min", "fired"), [(3, []), (7, ['{topic="order.paid"}'])])
 async def test_a_topic_that_keeps_failing_has_an_alert(tmp_path: Path, failing_min: int, fired: list[str]) -> None:
     labels = {"destination": "shop", "topic": "order.paid", **RELAY}
     series = [input_series("relay_topic_failing", labels, f"_x{MINUTES + 1 - failing_min} 1x{failing_min - 1}")]
-    assert await finds(tmp_path, series, {alerting("RelayTopicFailing", by="topic"): fired}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query("RelayTopicFailing", by="topic"): fired}) == ""
 
 
 @pytest.mark.parametrize(("down_min", "fired"), [(1, set()), (5, {"RelayProxyDown"})])
 async def test_a_proxy_that_stays_down_makes_its_alert_fire(tmp_path: Path, down_min: int, fired: set[str]) -> None:
     down = {"series": 'relay_endpoint_proxy_down{instance="one"}', "values": f"0x{MINUTES - down_min} 1x{down_min}"}
-    assert await firing(tmp_path, [down], fired, among="RelayProxyDown") == ""
+    assert await check_firing(tmp_path, [down], fired, among="RelayProxyDown") == ""
 
 
 @pytest.mark.parametrize(
@@ -157,7 +157,9 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
         input_series("relay_endpoints", {**OTHERS[0], "state": "active"}, f"1000000x{MINUTES}"),
     ]
     expected = of_relays({"RelayEndpointsFailing"}, [RELAY] if fires else [])
-    assert await finds(tmp_path, series, {alerting("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
+    assert (
+        await check_expressions(tmp_path, series, {firing_query("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
+    )
     # `relay status`, `relay check` and the overview agree.
     counts = replace(
         EMPTY_CENSUS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
@@ -166,7 +168,7 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
 
 
 @pytest.fixture
-async def replica(installation: Installation, web: Web, receiver: Receiver) -> None:
+async def replica(installation: Installation, web: ReplicaClient, receiver: Receiver) -> None:
     """One replica with destinations of all kinds, and nothing wrong yet. It answers where `web` asks."""
     assert installation.environment["RELAY_WEB_PORT"] == str(web.port)
     installation.configure(
@@ -193,21 +195,25 @@ async def insert(connection: Connection, destination: str | None, jobs: int = 1,
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_replica_at_work_makes_no_alert_fire(tmp_path: Path, web: Web, connection: Connection) -> None:
-    first, since_s = await web.scraped(lambda s: "relay_backlog_due" in s.names), time.monotonic()
+async def test_a_replica_at_work_makes_no_alert_fire(
+    tmp_path: Path, web: ReplicaClient, connection: Connection
+) -> None:
+    first, since_s = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names), time.monotonic()
     await insert(connection, "shop", 20)
-    seen = await course(web, lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 20, first, since_s)
-    assert await firing(tmp_path, seen.series(lambda name: name.endswith("_total")), set()) == ""
+    seen = await scrape_pair(
+        web, lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 20, first, since_s
+    )
+    assert await check_firing(tmp_path, seen.series(lambda name: name.endswith("_total")), set()) == ""
 
 
 @pytest.fixture(scope="module")
-def recorded() -> list[Course]:
+def recorded() -> list[ScrapePair]:
     """Holds the course of `trouble` once a test has recorded it."""
     return []
 
 
 @pytest.fixture
-def troubled(request: pytest.FixtureRequest, recorded: list[Course]) -> Course:
+def troubled(request: pytest.FixtureRequest, recorded: list[ScrapePair]) -> ScrapePair:
     """The course of `trouble`, which is caused only for the first test that asks for it."""
     if not recorded:
         recorded.append(found := request.getfixturevalue("trouble"))
@@ -222,11 +228,11 @@ async def trouble(
     replica: None,
     _beats: None,
     installation: Installation,
-    web: Web,
+    web: ReplicaClient,
     receiver: Receiver,
     connection: Connection,
     database: str,
-) -> Course:
+) -> ScrapePair:
     """What a replica shows with every trouble at once."""
     assert replica is None
     late, never = asyncio.Event(), asyncio.Event()
@@ -245,7 +251,7 @@ async def trouble(
     await insert(connection, "nobody")
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('elsewhere')")
     await insert(connection, "elsewhere")
-    await disagree(connection, "closed")
+    await add_mismatched_replicas(connection, "closed")
     await connection.execute("SELECT outbox.schedule('t', n, '2222-02-02', '{}') FROM unnest('{a,b}'::text[]) n")
     await connection.execute("UPDATE outbox.timer SET failed_at = now() WHERE name = 'a'")
     async with await type(connection).connect(database) as idle:
@@ -253,7 +259,7 @@ async def trouble(
         await idle.execute("SELECT 1 FROM outbox.job")
         await idle.execute("SELECT FROM outbox.timer FOR KEY SHARE")
         await connection.execute("UPDATE outbox.timer SET run_at = now() - interval '1 h'")
-        first = await web.scraped(
+        first = await web.wait_for_scrape(
             lambda s: (
                 "relay_backlog_due" in s.names  # the sampled gauges are missing until the first sample
                 and max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open"))
@@ -274,7 +280,7 @@ async def trouble(
         late.set()
         await insert(connection, "refusing")
         await insert(connection, None)
-        return await course(
+        return await scrape_pair(
             web,
             lambda s: (
                 s.value("relay_jobs_fenced_total", destination="slow") == 1
@@ -300,38 +306,38 @@ async def test_the_alert_names_who_holds_back_vacuum(
         input_series("relay_vacuum_horizon", RELAY, f"{transactions:.0f}x{MINUTES}"),
         input_series("relay_table_dead_rows", RELAY, f"{dead_rows}x{MINUTES}"),
     ]
-    expected = {alerting("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
-    assert await finds(tmp_path, series, expected) == ""
+    expected = {firing_query("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
+    assert await check_expressions(tmp_path, series, expected) == ""
 
 
-async def test_each_trouble_makes_its_alert_fire(tmp_path: Path, troubled: Course) -> None:
+async def test_each_trouble_makes_its_alert_fire(tmp_path: Path, troubled: ScrapePair) -> None:
     expected = {
-        alerting("|".join(TROUBLE)): [f'{{alertname="{name}"}}' for name in TROUBLE],
+        firing_query("|".join(TROUBLE)): [f'{{alertname="{name}"}}' for name in TROUBLE],
         # A destination that no replica has, and one that nobody registered.
-        alerting("RelayOrphanedJobs", by="destination"): ['{destination="elsewhere"}', '{destination="nobody"}'],
+        firing_query("RelayOrphanedJobs", by="destination"): ['{destination="elsewhere"}', '{destination="nobody"}'],
     }
-    assert await finds(tmp_path, troubled.series(lambda _: True), expected) == ""
+    assert await check_expressions(tmp_path, troubled.series(lambda _: True), expected) == ""
 
 
-async def test_in_trouble_no_panel_of_the_dashboard_is_empty(tmp_path: Path, troubled: Course) -> None:
+async def test_in_trouble_no_panel_of_the_dashboard_is_empty(tmp_path: Path, troubled: ScrapePair) -> None:
     shown = {f"group({each})": ["{}"] for each in panels()}
     assert len(shown) > 30
-    assert await finds(tmp_path, troubled.series(lambda _: True), shown) == ""
+    assert await check_expressions(tmp_path, troubled.series(lambda _: True), shown) == ""
 
 
-async def test_relays_at_rest_hide_no_alert_of_another(tmp_path: Path, troubled: Course) -> None:
+async def test_relays_at_rest_hide_no_alert_of_another(tmp_path: Path, troubled: ScrapePair) -> None:
     expected = of_relays(TROUBLE, [RELAY]) + of_relays({"RelayDestinationPaused"}, OTHERS)
     series = troubled.series(lambda _: True) + [each for other in OTHERS for each in troubled.at_rest(other)]
-    assert await finds(tmp_path, series, {alerting("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
 
 
-async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled: Course) -> None:
+async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled: ScrapePair) -> None:
     series = [each for relay in (RELAY, *OTHERS) for each in troubled.series(lambda _: True, relay)]
     expected = of_relays(TROUBLE, [RELAY, *OTHERS])
-    assert await finds(tmp_path, series, {alerting("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
 
 
-async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Path, troubled: Course) -> None:
+async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Path, troubled: ScrapePair) -> None:
     labelled = tuple(metric_name(each) + "{" for each in INSTRUMENTS if "database" in each.labels)
     north, south = ({**RELAY, "database": name} for name in ("north", "south"))
     series = [each for each in troubled.series(lambda _: True) if not each["series"].startswith(labelled)]
@@ -341,10 +347,10 @@ async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Pat
     expected += ['{alertname="RelayBreakerOpen"}', '{alertname="RelayDestinationPaused", database="south"}']
     orphaned = ['{destination="elsewhere"}', '{destination="nobody"}']
     found = {
-        alerting("|".join(TROUBLE), by="alertname, database"): expected,
-        alerting("RelayOrphanedJobs", by="destination"): orphaned,
+        firing_query("|".join(TROUBLE), by="alertname, database"): expected,
+        firing_query("RelayOrphanedJobs", by="destination"): orphaned,
     }
-    assert await finds(tmp_path, series, found) == ""
+    assert await check_expressions(tmp_path, series, found) == ""
 
 
 @pytest.mark.parametrize("other", OTHERS)
@@ -352,7 +358,7 @@ async def test_a_relay_that_is_absent_is_missed_beside_another(tmp_path: Path, o
     here = input_series("relay_build_info", other, f"1x{MINUTES}")
     gone = input_series("relay_build_info", RELAY, "1x40 stale")
     expected = of_relays({"RelayReplicaAbsent"}, [RELAY])
-    assert await finds(tmp_path, [here, gone], {alerting(by=OF_RELAY): expected}) == ""
+    assert await check_expressions(tmp_path, [here, gone], {firing_query(by=OF_RELAY): expected}) == ""
 
 
 @pytest.mark.parametrize(
@@ -364,23 +370,28 @@ async def test_the_other_alerts_keep_their_relay_too(tmp_path: Path, name: str) 
     series = [input_series("relay_build_info", each, f"1x{MINUTES}") for each in relays]
     series += [input_series(name, {**each, "loop": "claim"}, f"0+60x{MINUTES}") for each in relays]
     expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
-    assert await finds(tmp_path, series, {alerting(by="namespace, job"): expected}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query(by="namespace, job"): expected}) == ""
 
 
-async def test_a_panel_shows_each_relay_apart(tmp_path: Path, troubled: Course) -> None:
+async def test_a_panel_shows_each_relay_apart(tmp_path: Path, troubled: ScrapePair) -> None:
     relays = (RELAY, *OTHERS)
     series = [each for relay in relays for each in troubled.series(lambda _: True, relay)]
     expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
-    assert await finds(tmp_path, series, {f"group by (namespace, job) ({each})": expected for each in panels()}) == ""
+    assert (
+        await check_expressions(
+            tmp_path, series, {f"group by (namespace, job) ({each})": expected for each in panels()}
+        )
+        == ""
+    )
 
 
-async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: Course) -> None:
+async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: ScrapePair) -> None:
     relay = {*panels(namespace="nothing"), *panels(job="nothing")}
     destination = {*panels(destination="nothing")} - {*panels()}
     assert len(relay) == 2 * len({*panels()})
     assert len(destination) > 20
     nothing: dict[str, list[str]] = {each: [] for each in relay | destination}
-    assert await finds(tmp_path, troubled.series(lambda _: True), nothing) == ""
+    assert await check_expressions(tmp_path, troubled.series(lambda _: True), nothing) == ""
 
 
 @pytest.mark.parametrize(("due_s", "alert"), [(0, "RelayBacklogLate"), (3_600, "RelayBacklogOld")])
@@ -389,7 +400,7 @@ async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, a
     series = [
         input_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()
     ]
-    assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
+    assert await check_firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
 
 
 @pytest.mark.parametrize(("name", "step", "fires"), [("shop", 0, True), ("shop", 1, False), ("(others)", 1, True)])
@@ -397,7 +408,7 @@ async def test_failures_between_deliveries_are_no_outage_even_if_every_sample_ha
     values = {"relay_destination_failing": f"1x{MINUTES}", "relay_jobs_delivered_total": f"0+{step}x{MINUTES}"}
     series = [input_series(metric, {"destination": name, **RELAY}, each) for metric, each in values.items()]
     alert = "RelayDestinationFailing"
-    assert await firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
+    assert await check_firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
 
 
 @pytest.mark.parametrize(
@@ -410,45 +421,49 @@ async def test_an_import_that_drains_is_only_a_warning(tmp_path: Path, urgent_s:
         input_series(f"relay_backlog_{name}_seconds", {"destination": "shop", **RELAY}, " ".join([ages_s] * MINUTES))
         for name, ages_s in {"lateness": "3600", "age": "3600", "urgent_age": urgent_s}.items()
     ]
-    assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
+    assert await check_firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
 
 
 @pytest.mark.usefixtures("replica")
 async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
-    tmp_path: Path, web: Web, connection: Connection
+    tmp_path: Path, web: ReplicaClient, connection: Connection
 ) -> None:
     first, since_s = await web.scrape(), time.monotonic()
     await insert(connection, None, 5_001)
-    seen = await course(web, lambda s: s.series.get(("relay_jobs_unrouted", frozenset())) == 5_001, first, since_s)
-    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayUnroutedGrowing"}) == ""
+    seen = await scrape_pair(web, lambda s: s.series.get(("relay_jobs_unrouted", frozenset())) == 5_001, first, since_s)
+    assert await check_firing(tmp_path, seen.series(lambda _: False), {"RelayUnroutedGrowing"}) == ""
 
 
 @pytest.mark.usefixtures("replica")
 async def test_a_refused_configuration_makes_its_alert_fire(
-    tmp_path: Path, installation: Installation, web: Web
+    tmp_path: Path, installation: Installation, web: ReplicaClient
 ) -> None:
-    first, since_s = await web.scraped(lambda s: s.value("relay_config_outdated") == 0), time.monotonic()
+    first, since_s = await web.wait_for_scrape(lambda s: s.value("relay_config_outdated") == 0), time.monotonic()
     installation.configure({"shop": {"url": "not a URL"}})
-    seen = await course(web, lambda s: s.value("relay_config_outdated") == 1, first, since_s)
+    seen = await scrape_pair(web, lambda s: s.value("relay_config_outdated") == 1, first, since_s)
     expected = {"RelayConfigurationRefused"}
-    assert await firing(tmp_path, seen.series(lambda _: False), expected, among="RelayConfigurationRefused") == ""
+    assert await check_firing(tmp_path, seen.series(lambda _: False), expected, among="RelayConfigurationRefused") == ""
 
 
 async def test_a_replica_that_hears_nothing_makes_its_alert_fire(
-    tmp_path: Path, installation: Installation, web: Web
+    tmp_path: Path, installation: Installation, web: ReplicaClient
 ) -> None:
     deaf = {"dsn": installation.dsn, "listen_dsn": "postgresql://relay@127.0.0.1:1/app"}
     installation.configure({"shop": {"url": "http://127.0.0.1:1/"}}, database=deaf)
     replica = await installation.start()
     assert "127.0.0.1" in (await replica.event("listen_away"))["why"]
     first, since_s = await web.scrape(), time.monotonic()
-    seen = await course(web, lambda s: s.value("relay_listen_failures_total") >= 3, first, since_s)
+    seen = await scrape_pair(web, lambda s: s.value("relay_listen_failures_total") >= 3, first, since_s)
     assert seen.second.value("relay_listen_connected") == 0
     assert len(replica.logged("listen_away")) == 1
-    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayPollingOnly"}, among="RelayPollingOnly") == ""
+    assert (
+        await check_firing(tmp_path, seen.series(lambda _: False), {"RelayPollingOnly"}, among="RelayPollingOnly") == ""
+    )
 
 
-async def test_a_clock_that_differs_makes_its_alert_fire(tmp_path: Path, installation: Installation, web: Web) -> None:
+async def test_a_clock_that_differs_makes_its_alert_fire(
+    tmp_path: Path, installation: Installation, web: ReplicaClient
+) -> None:
     (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
     installation.environment["PYTHONPATH"] += f":{tmp_path}"
     installation.configure({"shop": {"url": "http://127.0.0.1:1/"}})
@@ -458,17 +473,24 @@ async def test_a_clock_that_differs_makes_its_alert_fire(tmp_path: Path, install
     # A comparison of the clocks is off by no more than the time that it took.
     assert ahead_s == pytest.approx(600, abs=time.monotonic() - began_s)
     first, since_s = await web.scrape(), time.monotonic()
-    seen = await course(web, lambda s: s.value("relay_clock_offset_seconds") > 599, first, since_s)
-    assert await firing(tmp_path, seen.series(lambda _: False), {"RelayClockDiffers"}, among="RelayClockDiffers") == ""
+    seen = await scrape_pair(web, lambda s: s.value("relay_clock_offset_seconds") > 599, first, since_s)
+    assert (
+        await check_firing(tmp_path, seen.series(lambda _: False), {"RelayClockDiffers"}, among="RelayClockDiffers")
+        == ""
+    )
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_loop_that_cannot_get_on_makes_its_alert_fire(tmp_path: Path, web: Web, connection: Connection) -> None:
-    first = await web.scraped(lambda s: "relay_backlog_due" in s.names)
+async def test_a_loop_that_cannot_get_on_makes_its_alert_fire(
+    tmp_path: Path, web: ReplicaClient, connection: Connection
+) -> None:
+    first = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)
     async with connection.transaction():
         await connection.execute("LOCK TABLE outbox.attempt IN ACCESS EXCLUSIVE MODE")
-        first = await web.scraped(lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 0.5)
+        first = await web.wait_for_scrape(lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 0.5)
         since_s = time.monotonic()
-        seen = await course(web, lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 1.5, first, since_s)
+        seen = await scrape_pair(
+            web, lambda s: s.value("relay_loop_behind_seconds", loop="retain") > 1.5, first, since_s
+        )
     growing = seen.series(lambda name: name == "relay_loop_behind_seconds")
-    assert await firing(tmp_path, growing, {"RelayNoProgress"}) == ""
+    assert await check_firing(tmp_path, growing, {"RelayNoProgress"}) == ""

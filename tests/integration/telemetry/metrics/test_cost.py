@@ -10,7 +10,7 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from relay.model.claim import SettleResult
 from relay.model.delivery import Job, Settlement
 from relay.telemetry.counters import Counters
-from tests.support.calls import calls, cpu_us
+from tests.support.profiling import count_calls, cpu_us
 
 BATCH, ROUNDS = 50, 200
 
@@ -39,7 +39,7 @@ def recording() -> Callable[[], None]:
 
 def test_counting_a_delivery_makes_fewer_calls_than_one_instrument_call() -> None:
     tally = Counters(["shop"])
-    assert calls(counting(tally)) / BATCH < calls(recording())
+    assert count_calls(counting(tally)) / BATCH < count_calls(recording())
     assert tally.by_destination["shop"].delivered == tally.by_destination["shop"].claimed > 0
 
 

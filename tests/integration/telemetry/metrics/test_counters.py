@@ -9,12 +9,12 @@ from aiohttp import web as http
 
 from relay.telemetry import prometheus
 from relay.telemetry.series import SeriesCollector
-from tests.integration.telemetry.metrics.replica import at_rest
-from tests.integration.telemetry.metrics.series import OF_ONE_DATABASE, prometheus_name
+from tests.integration.telemetry.metrics.replica import idle_sources
+from tests.integration.telemetry.metrics.series import SINGLE_DB_METRICS, prometheus_name
 from tests.support.installation import Installation
+from tests.support.queries import Connection, until
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection, until
-from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.telemetry.scrape import ReplicaClient, Scrape
 from tests.support.waiting import eventually
 
 
@@ -29,7 +29,7 @@ async def by_topic(arrival: Arrival) -> http.Response:
 
 
 async def test_delivered_retried_and_dead_jobs_are_counted_once(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     receiver.answer = by_topic
     installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [400]}})
@@ -38,7 +38,7 @@ async def test_delivered_retried_and_dead_jobs_are_counted_once(
         " SELECT topic, 'shop', '{}' FROM unnest('{fine,fine,fine,once,once,refused}'::text[]) topic"
     )
     await installation.start()
-    scrape = await web.scraped(
+    scrape = await web.wait_for_scrape(
         lambda s: (
             s.value("relay_jobs_delivered_total", destination="shop") == 5
             and s.value("relay_jobs_dead_total", destination="shop") == 1
@@ -60,20 +60,22 @@ async def test_delivered_retried_and_dead_jobs_are_counted_once(
 
 
 async def test_latency_is_measured_from_the_insert(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '10 min'")
     await installation.start()
-    scrape = await web.scraped(lambda s: s.value("relay_delivery_latency_seconds_count", destination="shop") == 1)
+    scrape = await web.wait_for_scrape(
+        lambda s: s.value("relay_delivery_latency_seconds_count", destination="shop") == 1
+    )
     assert 600 <= scrape.value("relay_delivery_latency_seconds_sum", destination="shop") < 700
     assert scrape.value("relay_delivery_latency_seconds_bucket", destination="shop", le="300.0") == 0
     assert scrape.value("relay_attempt_duration_seconds_sum", destination="shop") < 60
 
 
 async def test_reclaims_and_refused_outcomes_are_counted(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
 
@@ -89,17 +91,17 @@ async def test_reclaims_and_refused_outcomes_are_counted(
     await connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s' WHERE status = 'running'")
     # A new configuration ends the long pause after a sweep that found no running job.
     installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 0.4})
-    scrape = await web.scraped(lambda s: s.value("relay_jobs_reclaimed_total", destination="shop") == 1)
+    scrape = await web.wait_for_scrape(lambda s: s.value("relay_jobs_reclaimed_total", destination="shop") == 1)
     assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="lease_expired") == 1
     # The job is claimed again, but the replica first waits for the open request.
     await until(connection, "SELECT status = 'running' AND claims = 2 FROM outbox.job")
     answering.set()
-    await web.scraped(lambda s: s.value("relay_jobs_fenced_total", destination="shop") == 1)
-    await web.scraped(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 1)
+    await web.wait_for_scrape(lambda s: s.value("relay_jobs_fenced_total", destination="shop") == 1)
+    await web.wait_for_scrape(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 1)
 
 
 async def test_a_lost_lease_is_counted_when_it_is_renewed(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     async def never(_arrival: Arrival) -> http.Response:
         await asyncio.Event().wait()
@@ -129,16 +131,16 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
 
 
 async def test_the_gauges_of_the_connection_pool_are_correct(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"pool_size": 3})
     await installation.start()
-    idle = await web.scraped(lambda s: s.value("relay_pool_idle") > 0 and s.value("relay_pool_waiting") == 0)
+    idle = await web.wait_for_scrape(lambda s: s.value("relay_pool_idle") > 0 and s.value("relay_pool_waiting") == 0)
     assert idle.value("relay_pool_limit") == 3
     assert idle.value("relay_pool_idle") <= idle.value("relay_pool_connections") <= 3
     async with connection.transaction():
         await connection.execute("LOCK TABLE outbox.job, outbox.attempt IN ACCESS EXCLUSIVE MODE")
-        await web.scraped(
+        await web.wait_for_scrape(
             lambda s: (
                 s.value("relay_pool_connections") == 3
                 and s.value("relay_pool_idle") == 0
@@ -148,7 +150,7 @@ async def test_the_gauges_of_the_connection_pool_are_correct(
 
 
 async def test_the_gauges_of_slots_and_the_breaker_are_correct(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
 
@@ -168,18 +170,18 @@ async def test_the_gauges_of_slots_and_the_breaker_are_correct(
     assert scrape.value("relay_slots_limit", destination="shop") == 5
     assert scrape.value("relay_breaker_state", destination="shop", reason="held") == 0
     answering.set()
-    await web.scraped(lambda s: s.value("relay_breaker_state", destination="shop", reason="held") == 1)
+    await web.wait_for_scrape(lambda s: s.value("relay_breaker_state", destination="shop", reason="held") == 1)
 
 
 @pytest.mark.needs("promtool")
 async def test_promtool_accepts_the_page_and_it_has_every_metric(
-    installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.command("sync")
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     await installation.start()
-    scrape = await web.scraped(lambda s: "relay_backlog_due" in s.names)
+    scrape = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)
     done = await asyncio.to_thread(
         subprocess.run, ["promtool", "check", "metrics"], input=scrape.text.encode(), capture_output=True, check=False
     )
@@ -188,11 +190,11 @@ async def test_promtool_accepts_the_page_and_it_has_every_metric(
     listed.add("relay_vacuum_holder")  # has a series only while vacuum is held back
     listed.add("relay_topic_failing")  # has a series only while a topic fails
     listed.add("relay_count_capped")  # has a series only while a count is cut short
-    assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in OF_ONE_DATABASE}
+    assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in SINGLE_DB_METRICS}
 
 
 def test_concurrent_scrapes_have_each_series_once() -> None:
-    series = SeriesCollector(at_rest(), 500)
+    series = SeriesCollector(idle_sources(), 500)
     with ThreadPoolExecutor(8) as threads:
         scrapes = [Scrape(text.decode()) for text in threads.map(lambda _: prometheus.render(series), range(64))]
     assert {len(scrape.series) for scrape in scrapes} == {len(scrapes[0].series)}

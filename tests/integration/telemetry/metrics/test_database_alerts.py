@@ -11,11 +11,11 @@ from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     NEVER,
     RELAY,
-    alerting,
     alerts,
     all_panels,
-    finds,
-    firing,
+    check_expressions,
+    check_firing,
+    firing_query,
     input_series,
 )
 
@@ -47,7 +47,7 @@ async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Pat
     ]
     series.append(of(LOOKED, "lost", FRESH, job="another"))
     unread = [f'{{database="{name}"}}' for name in ("lost", "never-served", "lost-before-a-new-replica")]
-    assert await finds(tmp_path, series, {alerting("RelayDatabaseUnread", by="database"): unread}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query("RelayDatabaseUnread", by="database"): unread}) == ""
 
 
 @pytest.mark.parametrize("reason", ["list", "row"])
@@ -56,13 +56,13 @@ async def test_only_a_lasting_fault_of_the_list_makes_its_alert_fire(tmp_path: P
         input_series("relay_database_list_faults", {**RELAY, "reason": reason}, f"1x{MINUTES}"),
         input_series("relay_database_list_faults", {"job": "brief", "reason": reason}, f"0x{MINUTES - 2} 1 1"),
     ]
-    expected = {alerting("RelayDatabaseListFaulty", by="job, reason"): [f'{{job="relay", reason="{reason}"}}']}
-    assert await finds(tmp_path, series, expected) == ""
+    expected = {firing_query("RelayDatabaseListFaulty", by="job, reason"): [f'{{job="relay", reason="{reason}"}}']}
+    assert await check_expressions(tmp_path, series, expected) == ""
 
 
 async def test_a_database_that_left_with_jobs_makes_its_alert_fire(tmp_path: Path) -> None:
     series = [input_series("relay_databases_abandoned_total", RELAY, f"0x{MINUTES - 10} 1x10")]
-    assert await firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
+    assert await check_firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
 
 
 async def test_a_pause_in_one_of_the_other_databases_hides_no_backlog(tmp_path: Path) -> None:
@@ -71,8 +71,8 @@ async def test_a_pause_in_one_of_the_other_databases_hides_no_backlog(tmp_path: 
         for database in ("north", "(others)")
         for name, value in (("relay_backlog_age_seconds", 900), ("relay_destination_paused", 1))
     ]
-    expected = {alerting("RelayBacklogOld", by="database"): ['{database="(others)"}']}
-    assert await finds(tmp_path, series, expected) == ""
+    expected = {firing_query("RelayBacklogOld", by="database"): ['{database="(others)"}']}
+    assert await check_expressions(tmp_path, series, expected) == ""
 
 
 @pytest.mark.parametrize(("databases", "fires"), [(4, False), (5, True)])
@@ -90,7 +90,7 @@ async def test_failing_tenants_of_all_databases_count_together_but_once(
         )
     ]
     alert = "RelayEndpointsFailing"
-    assert await firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
+    assert await check_firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
 
 
 def test_every_alert_about_a_database_names_it() -> None:
@@ -118,4 +118,4 @@ async def test_panels_add_up_the_databases_and_not_the_replicas(tmp_path: Path) 
     ]
     shown = [each for each in all_panels() if counts & {*re.findall(r"relay_\w+", each)}]
     assert len(shown) > 12
-    assert await finds(tmp_path, series, {f"sum({each}) == bool 5": ["{}"] for each in shown}) == ""
+    assert await check_expressions(tmp_path, series, {f"sum({each}) == bool 5": ["{}"] for each in shown}) == ""

@@ -14,5 +14,5 @@ async def test_a_single_database_that_is_replaced_by_an_empty_one_fails_readines
     postgres.create_database(dbname(dsn))
 
     await replica.event("database_unserved", state="unusable")
-    assert "relay migrate" in await web.answers("/readyz", 503)
+    assert "relay migrate" in await web.wait_for_response("/readyz", 503)
     assert (await web.scrape()).value("relay_loop_behind_seconds", loop="scout") > 0

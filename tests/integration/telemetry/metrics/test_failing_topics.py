@@ -6,9 +6,9 @@ from relay.database.connection.pool import Database
 from relay.maintenance.failing_topics import TopicGauges
 from relay.maintenance.findings import FindingsReader
 from relay.telemetry.counters import Gauge
-from tests.support.installation import UNTIL_DUE
+from tests.support.installation import NO_EARLY_TRIES
 from tests.support.receiver import accept, status
-from tests.support.web.story import record_incident
+from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_beats")
 
@@ -33,7 +33,7 @@ async def test_a_replica_shows_the_topic_until_it_is_delivered(installation, rec
         return {dict(labels)["topic"] for name, labels in scrape.series if name == "relay_topic_failing"}
 
     receiver.answer = status(422)
-    retry = {"base_s": 7_200, "cap_s": 7_200, **UNTIL_DUE}
+    retry = {"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES}
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url(), "retry": retry}}, retention={"sweep_s": 0.25})
     await connection.execute(
@@ -42,7 +42,7 @@ async def test_a_replica_shows_the_topic_until_it_is_delivered(installation, rec
     )
     await installation.succeed("sync")
     await installation.start()
-    await web.scraped(lambda scrape: topics(scrape) == {"order.paid"})
+    await web.wait_for_scrape(lambda scrape: topics(scrape) == {"order.paid"})
     receiver.answer = accept
     await installation.succeed("job", "retry", "--destination", "shop", "--yes")
-    await web.scraped(lambda scrape: not topics(scrape))
+    await web.wait_for_scrape(lambda scrape: not topics(scrape))

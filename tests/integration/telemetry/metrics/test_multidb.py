@@ -12,14 +12,14 @@ from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import metric_name
-from tests.integration.telemetry.metrics.promtool import Course, alerting, all_panels, finds
-from tests.support.configuration import named
+from tests.integration.telemetry.metrics.promtool import ScrapePair, all_panels, check_expressions, firing_query
+from tests.support.configuration import named_databases
+from tests.support.database_list import ControlDatabase
 from tests.support.databases import dbname, insert, run
-from tests.support.installation import UNTIL_DUE, Installation
-from tests.support.listing import Control
+from tests.support.installation import NO_EARLY_TRIES, Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
-from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.telemetry.scrape import ReplicaClient, Scrape
 
 Several = Callable[..., dict[str, str]]
 LOOKED = "relay_database_looked_age_seconds"
@@ -42,18 +42,18 @@ def ever_looked_at(scrape: Scrape) -> set[str]:
 
 @pytest.mark.needs("promtool")
 async def test_each_database_has_its_own_values_and_one_that_is_never_served_its_alert(
-    tmp_path: Path, installation: Installation, web: Web, receiver: Receiver, several: Several
+    tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver, several: Several
 ) -> None:
     dsns = several("north", "south", "west")
     installation.environment["AWAY"] = make_conninfo(host="127.0.0.1", port=free_port(), password=PASSWORD)
-    databases = named(dsns)
+    databases = named_databases(dsns)
     databases["named"]["away"] = {"dsn": {"env": "AWAY"}}
     installation.configure(shop(receiver), databases=databases, web={"metrics_databases": 1})
     for jobs, dsn in enumerate(dsns.values(), 1):
         await insert(dsn, jobs)
         await insert(dsn, 10 * jobs, topic="unheard")
     await installation.start()
-    scrape = await web.scraped(
+    scrape = await web.wait_for_scrape(
         lambda s: (
             by("database", s, "relay_jobs_delivered_total") == {"north": 1, "(others)": 5}
             and by("database", s, "relay_jobs_unrouted") == {"north": 10, "(others)": 50}
@@ -75,62 +75,64 @@ async def test_each_database_has_its_own_values_and_one_that_is_never_served_its
     check = ["promtool", "check", "metrics"]
     done = await asyncio.to_thread(subprocess.run, check, input=scrape.text.encode(), capture_output=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
-    expected = {alerting(by="alertname, database"): ['{alertname="RelayDatabaseUnread", database="away"}']}
+    expected = {firing_query(by="alertname, database"): ['{alertname="RelayDatabaseUnread", database="away"}']}
     expected |= {
         f"group({each})": ["{}"] for each in all_panels() if re.search("relay_database(?!_asleep|_seen)", each)
     }
-    assert await finds(tmp_path, Course(scrape, scrape, 1).series(lambda _: False), expected) == ""
+    assert await check_expressions(tmp_path, ScrapePair(scrape, scrape, 1).series(lambda _: False), expected) == ""
 
 
 async def test_the_age_of_a_database_grows_while_it_cannot_be_read(
-    installation: Installation, web: Web, receiver: Receiver, several: Several
+    installation: Installation, web: ReplicaClient, receiver: Receiver, several: Several
 ) -> None:
     dsns = several("north", "south")
-    installation.configure(shop(receiver), databases=named(dsns), replica={"poll_s": 0.1, "idle_poll_s": 0.1})
+    installation.configure(shop(receiver), databases=named_databases(dsns), replica={"poll_s": 0.1, "idle_poll_s": 0.1})
     await installation.start()
-    await web.scraped(lambda s: ever_looked_at(s) == dsns.keys())
+    await web.wait_for_scrape(lambda s: ever_looked_at(s) == dsns.keys())
     south = dbname(dsns["south"])
     await run(dsns["north"], f"ALTER DATABASE {south} ALLOW_CONNECTIONS false")
     await run(dsns["north"], "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = %s", south)
-    scrape = await web.scraped(lambda s: s.value(LOOKED, database="south") > s.value(LOOKED, database="north") + 1)
+    scrape = await web.wait_for_scrape(
+        lambda s: s.value(LOOKED, database="south") > s.value(LOOKED, database="north") + 1
+    )
     assert scrape.value(LOOKED, database="south") < math.inf
-    await web.scraped(
+    await web.wait_for_scrape(
         lambda s: [s.value("relay_databases", state=each) for each in ("served", "unreachable")] == [1, 1]
     )
     await run(dsns["north"], f"ALTER DATABASE {south} ALLOW_CONNECTIONS true")
-    await web.scraped(lambda s: s.value(LOOKED, database="south") < 1)
+    await web.wait_for_scrape(lambda s: s.value(LOOKED, database="south") < 1)
 
 
 async def test_a_database_that_leaves_with_jobs_is_counted_and_loses_its_series(
-    installation: Installation, web: Web, receiver: Receiver, several: Several, control: Control
+    installation: Installation, web: ReplicaClient, receiver: Receiver, several: Several, control: ControlDatabase
 ) -> None:
     dsns, receiver.answer = several("stays", "busy"), status(500)
     for name, dsn in dsns.items():
         await control.add(name, dsn)
     installation.configure(
-        shop(receiver), databases=control.section, defaults={"retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}
+        shop(receiver), databases=control.section, defaults={"retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES}}
     )
     await insert(dsns["busy"])
     await installation.start()
-    await web.scraped(
+    await web.wait_for_scrape(
         lambda s: (
             by("database", s, "relay_jobs_retried_total") == {"stays": 0, "busy": 1}
             and s.value("relay_databases_abandoned_total") == 0
         )
     )
     await control.remove("busy")
-    await web.scraped(lambda s: by("database", s, LOOKED).keys() == {"stays"})
-    scrape = await web.scraped(lambda s: s.value("relay_databases_abandoned_total") > 0)
+    await web.wait_for_scrape(lambda s: by("database", s, LOOKED).keys() == {"stays"})
+    scrape = await web.wait_for_scrape(lambda s: s.value("relay_databases_abandoned_total") > 0)
     assert scrape.value("relay_databases_abandoned_total") == 1
     assert {dict(labels).get("database") for _, labels in scrape.series} == {None, "stays"}
     assert scrape.value("relay_attempt_duration_seconds_count", destination="shop") == 1
 
 
 async def test_the_faults_of_the_list_are_counted_while_they_last(
-    installation: Installation, web: Web, receiver: Receiver, control: Control
+    installation: Installation, web: ReplicaClient, receiver: Receiver, control: ControlDatabase
 ) -> None:
     async def shown(**faults: int) -> Scrape:
-        return await web.scraped(lambda s: by("reason", s, "relay_database_list_faults") == faults)
+        return await web.wait_for_scrape(lambda s: by("reason", s, "relay_database_list_faults") == faults)
 
     installation.configure(shop(receiver), databases=control.section)
     await installation.start()

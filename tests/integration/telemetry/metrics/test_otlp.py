@@ -10,10 +10,10 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
 from opentelemetry.sdk import environment_variables
 
-from tests.integration.telemetry.metrics.series import OF_ONE_DATABASE
+from tests.integration.telemetry.metrics.series import SINGLE_DB_METRICS
 from tests.support.installation import Installation
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
 
 
 @dataclass
@@ -92,7 +92,7 @@ async def test_a_collector_receives_every_metric(
     # These have a series only while vacuum is held back, a count is cut short, or a topic fails.
     rare = {"relay.vacuum.holder": "{row}", "relay.count.capped": "", "relay.topic.failing": ""}
     assert rare | {name: metric.unit for name, metric in collector.metrics.items()} == {
-        each.name: each.unit for each in OF_ONE_DATABASE
+        each.name: each.unit for each in SINGLE_DB_METRICS
     }
     assert collector.resource["service.name"] == "outbox-relay"
     assert collector.resource["service.instance.id"].startswith("one-")

@@ -12,7 +12,7 @@ from relay.telemetry.metrics import Metrics
 from relay.telemetry.multidb import max_labeled_databases
 from relay.telemetry.series import SeriesCollector
 from relay.telemetry.sources import SlotStats
-from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
+from tests.integration.telemetry.metrics.replica import idle_outbox_sources, multidb_sources
 from tests.support.telemetry.scrape import Scrape
 
 pytestmark = pytest.mark.long
@@ -49,8 +49,8 @@ class Exporter(MetricExporter):
 def test_a_collector_gets_the_series_of_a_scrape(destinations, databases):
     names = [f"d{number}" for number in range(destinations + 1)]
     blocked = [Gauge("relay.lanes.blocked", names[-2], "dead", 1)]
-    outboxes = {f"db{number}": outbox_at_rest(*names, sample=blocked) for number in range(databases)}
-    sources = serving(outboxes, [SlotStats(name, 1, 64, "open") for name in names])
+    outboxes = {f"db{number}": idle_outbox_sources(*names, sample=blocked) for number in range(databases)}
+    sources = multidb_sources(outboxes, [SlotStats(name, 1, 64, "open") for name in names])
     series = SeriesCollector(
         sources, LIMITS.metrics_destinations, max_labeled_databases(LIMITS.metrics_databases, destinations)
     )

@@ -2,7 +2,7 @@
 
 from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from tests.integration.telemetry.metrics.series import prometheus_name
-from tests.support.pages import inline_code, table
+from tests.support.markdown import inline_code, table
 
 PAGE = "docs/reference/metrics.md"
 

@@ -22,10 +22,10 @@ from relay.telemetry.counters import Counters
 from relay.telemetry.instruments import LANE_BLOCK_REASONS
 from tests.support.installation import Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
-from tests.support.standby import pair
-from tests.support.table import Connection, rows
-from tests.support.telemetry.scrape import Web
+from tests.support.standby import replication_pair
+from tests.support.telemetry.scrape import ReplicaClient
 from tests.support.waiting import eventually
 
 Taken = Counter[tuple[str, str, str]]
@@ -247,7 +247,7 @@ async def test_an_open_transaction_holds_back_vacuum(
 
 
 async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
-    with pair(synchronous=False) as servers:
+    with replication_pair(synchronous=False) as servers:
         await migrate(dsn := servers.primary.create_database("followed"))
         with psycopg.connect(servers.standby.dsn(), autocommit=True) as standby:
             standby.execute("ALTER SYSTEM SET hot_standby_feedback = on")
@@ -320,7 +320,7 @@ async def test_unknown_gauges_in_a_sample_are_accepted(connection: Connection, c
 
 
 async def test_all_scrapes_of_an_interval_share_one_sample(
-    sandbox: Sandbox, installation: Installation, web: Web, receiver: Receiver, connection: Connection
+    sandbox: Sandbox, installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 1800})
     await installation.command("sync")
@@ -330,11 +330,11 @@ async def test_all_scrapes_of_an_interval_share_one_sample(
     await connection.execute(f"ALTER DATABASE {database} SET log_statement = 'all'".encode())
     try:
         await installation.start("one")
-        await web.scraped(lambda s: "relay_backlog_due" in s.names)
+        await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)
         installation.environment["RELAY_WEB_PORT"] = str(free_port())
         await installation.start("two")
-        other = Web(int(installation.environment["RELAY_WEB_PORT"]))
-        await other.scraped(lambda s: "relay_backlog_due" in s.names)
+        other = ReplicaClient(int(installation.environment["RELAY_WEB_PORT"]))
+        await other.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)
         await asyncio.gather(*(each.scrape() for each in (web, other) for _ in range(25)))
     finally:
         await connection.execute(f"ALTER DATABASE {database} RESET log_statement".encode())

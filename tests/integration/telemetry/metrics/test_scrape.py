@@ -5,7 +5,7 @@ import threading
 
 from relay.web import metrics
 from relay.web.server import serve
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 
 async def test_writing_the_page_does_not_block_the_event_loop() -> None:
@@ -18,7 +18,7 @@ async def test_writing_the_page_does_not_block_the_event_loop() -> None:
         return b"page"
 
     async with serve(metrics.routes(text), host="127.0.0.1", port=0) as port:
-        scrape = asyncio.create_task(Web(port).get("/metrics"))
+        scrape = asyncio.create_task(ReplicaClient(port).get("/metrics"))
         await began.wait()
         went_on.set()
         assert await scrape == (200, "page")

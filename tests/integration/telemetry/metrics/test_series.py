@@ -6,8 +6,8 @@ from relay.telemetry import prometheus
 from relay.telemetry.counters import Gauge
 from relay.telemetry.series import SeriesCollector
 from relay.telemetry.sources import MetricSources, SlotStats
-from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
-from tests.support.calls import calls, cpu_us
+from tests.integration.telemetry.metrics.replica import idle_outbox_sources, idle_sources, multidb_sources
+from tests.support.profiling import count_calls, cpu_us
 from tests.support.telemetry.scrape import Scrape
 
 NAMES = ("a", "b", "c")
@@ -25,8 +25,8 @@ SAMPLE = [
 
 def scraped(most: int) -> Scrape:
     """Returns the page for three destinations with open breakers, of which `most` have series of their own."""
-    outbox = outbox_at_rest(*NAMES, sample=SAMPLE)
-    sources = serving({"": outbox}, [SlotStats(name, 1, 64, "open") for name in NAMES])
+    outbox = idle_outbox_sources(*NAMES, sample=SAMPLE)
+    sources = multidb_sources({"": outbox}, [SlotStats(name, 1, 64, "open") for name in NAMES])
     for number, name in enumerate(NAMES, 1):
         counts = outbox.counters.by_destination[name]
         counts.delivered = number
@@ -70,7 +70,7 @@ def test_within_the_limit_each_destination_has_its_own_series() -> None:
 
 
 def test_sampled_gauges_are_absent_before_the_first_sample() -> None:
-    scrape = Scrape(prometheus.render(SeriesCollector(at_rest(), 500)).decode())
+    scrape = Scrape(prometheus.render(SeriesCollector(idle_sources(), 500)).decode())
     assert "relay_backlog_due" not in scrape.names
     assert scrape.value("relay_jobs_delivered_total", destination="shop") == 0
 
@@ -82,7 +82,7 @@ def test_the_length_of_the_page_is_bounded() -> None:
 
 def test_the_calls_for_the_page_grow_linearly() -> None:
     few, all_of_them = (SeriesCollector(many(number), 10_000) for number in (200, 2_000))
-    assert calls(lambda: prometheus.render(all_of_them)) < 12 * calls(lambda: prometheus.render(few))
+    assert count_calls(lambda: prometheus.render(all_of_them)) < 12 * count_calls(lambda: prometheus.render(few))
 
 
 @pytest.mark.timed
@@ -98,4 +98,4 @@ def many(number: int) -> MetricSources:
     """Returns the sources for this number of destinations, each with a backlog."""
     names = [f"d-{place}" for place in range(number)]
     sample = [Gauge("relay.backlog.due", name, "", 1) for name in names]
-    return at_rest(*names, slots=[SlotStats(name, 1, 64, "closed") for name in names], sample=sample)
+    return idle_sources(*names, slots=[SlotStats(name, 1, 64, "closed") for name in names], sample=sample)

@@ -14,15 +14,22 @@ from relay.telemetry.sources import OutboxSources
 from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     RELAY,
-    alerting,
     all_panels,
-    finds,
-    firing,
-    for_an_hour,
+    check_expressions,
+    check_firing,
+    constant_series,
+    firing_query,
     input_series,
 )
-from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
-from tests.integration.telemetry.metrics.series import ASLEEP, LOOKED, SAMPLED, SEEN, by_database, scraped
+from tests.integration.telemetry.metrics.replica import idle_outbox_sources, multidb_sources
+from tests.integration.telemetry.metrics.series import (
+    ASLEEP,
+    POLL_AGE,
+    SAMPLE_AGE,
+    SEEN_AGE,
+    by_database,
+    render_scrape,
+)
 from tests.support.telemetry.scrape import Scrape
 
 SLEEPS, WORKS = (
@@ -39,31 +46,34 @@ PASSING = (
 
 
 def sleeping(*sample: Gauge) -> OutboxSources:
-    return replace(outbox_at_rest(sample=sample), pool=dict, listening=lambda: None)
+    return replace(idle_outbox_sources(sample=sample), pool=dict, listening=lambda: None)
 
 
 def page(outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, SleepState], most: int = 100) -> Scrape:
-    return scraped(SeriesCollector(replace(serving(outboxes), sleep_states=lambda: rests), 500, most))
+    return render_scrape(SeriesCollector(replace(multidb_sources(outboxes), sleep_states=lambda: rests), 500, most))
 
 
 def test_without_sleep_both_gauges_are_absent() -> None:
-    assert not {ASLEEP, SEEN} & scraped(SeriesCollector(serving({"a": outbox_at_rest()}), 500, 100)).names
+    assert (
+        not {ASLEEP, SEEN_AGE}
+        & render_scrape(SeriesCollector(multidb_sources({"a": idle_outbox_sources()}), 500, 100)).names
+    )
 
 
 def test_a_single_database_has_both_gauges_without_a_label() -> None:
     scrape = page({"": sleeping()}, {"": SLEEPS}, most=0)
-    assert (by_database(scrape, ASLEEP), by_database(scrape, SEEN)) == ({None: 1}, {None: 200})
+    assert (by_database(scrape, ASLEEP), by_database(scrape, SEEN_AGE)) == ({None: 1}, {None: 200})
 
 
 def test_the_other_databases_have_the_number_that_sleep_and_the_longest_age() -> None:
     rests = {"a": WORKS, "b": SLEEPS, "c": WORKS, "d": replace(SLEEPS, seen_age_s=250)}
-    scrape = page({name: outbox_at_rest() for name in rests}, rests, most=1)
+    scrape = page({name: idle_outbox_sources() for name in rests}, rests, most=1)
     assert by_database(scrape, ASLEEP) == {"a": 0, "(others)": 2}
-    assert by_database(scrape, SEEN) == {"a": 1, "(others)": 250}
+    assert by_database(scrape, SEEN_AGE) == {"a": 1, "(others)": 250}
 
 
 def test_a_database_that_was_never_served_has_an_infinite_age() -> None:
-    assert by_database(page({"a": None}, {"a": replace(WORKS, seen_age_s=math.inf)}), SEEN) == {"a": math.inf}
+    assert by_database(page({"a": None}, {"a": replace(WORKS, seen_age_s=math.inf)}), SEEN_AGE) == {"a": math.inf}
 
 
 def test_a_database_that_joins_or_leaves_during_a_scrape_is_left_out() -> None:
@@ -73,7 +83,7 @@ def test_a_database_that_joins_or_leaves_during_a_scrape_is_left_out() -> None:
 
 @pytest.mark.parametrize("metric", ["relay_pool_limit", "relay_listen_connected", "relay_vacuum_held_seconds"])
 def test_what_needs_a_connection_is_shown_only_for_a_database_that_is_awake(metric: str) -> None:
-    scrape = page({"a": sleeping(*PASSING), "b": outbox_at_rest(sample=PASSING)}, {"a": SLEEPS, "b": WORKS})
+    scrape = page({"a": sleeping(*PASSING), "b": idle_outbox_sources(sample=PASSING)}, {"a": SLEEPS, "b": WORKS})
     assert by_database(scrape, metric).keys() == {"b"}
 
 
@@ -82,8 +92,8 @@ def test_what_needs_a_connection_is_shown_only_for_a_database_that_is_awake(metr
 async def test_only_what_lasts_keeps_its_alert_while_a_database_sleeps(tmp_path: Path, name: str, most: int) -> None:
     outboxes = {name: sleeping(*PASSING, Gauge("relay.destination.paused", "shop", "", 1))}
     lasting, passing = {"RelayDestinationPaused"}, {"RelayVacuumHeldBack", "RelayReplicasDisagree"}
-    assert await firing(tmp_path, for_an_hour(page(outboxes, {name: SLEEPS}, most)), lasting) == ""
-    assert await firing(tmp_path, for_an_hour(page(outboxes, {name: WORKS}, most)), lasting | passing) == ""
+    assert await check_firing(tmp_path, constant_series(page(outboxes, {name: SLEEPS}, most)), lasting) == ""
+    assert await check_firing(tmp_path, constant_series(page(outboxes, {name: WORKS}, most)), lasting | passing) == ""
 
 
 @pytest.mark.needs("promtool")
@@ -103,12 +113,12 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
         for case, replicas in cases.items()
         for replica, (seen, overdue) in enumerate(replicas)
         for labels in ({"namespace": "single"}, {"namespace": "several", "database": "north"})
-        for name, values in ((ASLEEP, ALWAYS), (SEEN, seen), (SAMPLED, overdue), (LOOKED, overdue))
-        if name != LOOKED or "database" in labels
+        for name, values in ((ASLEEP, ALWAYS), (SEEN_AGE, seen), (SAMPLE_AGE, overdue), (POLL_AGE, overdue))
+        if name != POLL_AGE or "database" in labels
     ]
     series += [
-        input_series(SAMPLED, {"job": "never-sleeps"}, f"600x{MINUTES}"),
-        input_series(SAMPLED, {"job": "awake-and-rarely-sampled"}, f"600x{MINUTES}"),
+        input_series(SAMPLE_AGE, {"job": "never-sleeps"}, f"600x{MINUTES}"),
+        input_series(SAMPLE_AGE, {"job": "awake-and-rarely-sampled"}, f"600x{MINUTES}"),
         input_series(ASLEEP, {"job": "awake-and-rarely-sampled"}, ZERO),
         input_series("relay_pool_limit", {"job": "awake-and-rarely-sampled"}, ALWAYS),
     ]
@@ -117,7 +127,12 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
         for case in ("lost", "visited-but-never-woken")
         for labels in ('namespace="single"', 'namespace="several", database="north"')
     ]
-    assert await finds(tmp_path, series, {alerting("RelayDatabaseUnread", by="namespace, job, database"): unread}) == ""
+    assert (
+        await check_expressions(
+            tmp_path, series, {firing_query("RelayDatabaseUnread", by="namespace, job, database"): unread}
+        )
+        == ""
+    )
 
 
 @pytest.mark.needs("promtool")
@@ -134,7 +149,7 @@ async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_p
     ]
     series.append(input_series("relay_listen_connected", {"job": "never-sleeps", "database": "(others)"}, ZERO))
     expected = [f'{{job="{case}"}}' for case in ("failing", "deaf", "never-sleeps")]
-    assert await finds(tmp_path, series, {alerting("RelayPollingOnly", by="job"): expected}) == ""
+    assert await check_expressions(tmp_path, series, {firing_query("RelayPollingOnly", by="job"): expected}) == ""
 
 
 @pytest.mark.needs("promtool")
@@ -157,13 +172,13 @@ async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tm
             ("relay_lanes_age_seconds", lane, f"5x{MINUTES}"),
         )
     ]
-    expected = {alerting("RelayLanesBlocked", by="database"): ["{}", '{database="blocked"}']}
-    assert await finds(tmp_path, series, expected) == ""
+    expected = {firing_query("RelayLanesBlocked", by="database"): ["{}", '{database="blocked"}']}
+    assert await check_expressions(tmp_path, series, expected) == ""
 
 
 @pytest.mark.parametrize("name", ["", "north"])
 @pytest.mark.needs("promtool")
 async def test_the_panels_about_sleep_have_values(tmp_path: Path, name: str) -> None:
-    shown = {f"group({each})": ["{}"] for each in all_panels() if ASLEEP in each or SEEN in each}
+    shown = {f"group({each})": ["{}"] for each in all_panels() if ASLEEP in each or SEEN_AGE in each}
     assert len(shown) == 3
-    assert await finds(tmp_path, for_an_hour(page({name: sleeping()}, {name: SLEEPS})), shown) == ""
+    assert await check_expressions(tmp_path, constant_series(page({name: sleeping()}, {name: SLEEPS})), shown) == ""

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.telemetry.metrics.promtool import course, firing, for_an_hour
-from tests.integration.telemetry.metrics.series import ASLEEP, SAMPLED, SEEN, by_database
-from tests.support.configuration import named
+from tests.integration.telemetry.metrics.promtool import check_firing, constant_series, scrape_pair
+from tests.integration.telemetry.metrics.series import ASLEEP, SAMPLE_AGE, SEEN_AGE, by_database
+from tests.support.configuration import named_databases
 from tests.support.databases import insert, run
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.telemetry.scrape import ReplicaClient, Scrape
 
 SLEEP = {"sleep_after_s": 1, "visit_s": 3600}
 
@@ -34,59 +34,62 @@ async def prepare(installation: Installation, receiver: Receiver, **groups: dict
 @pytest.mark.parametrize("is_named", [False, True], ids=["single", "named"])
 @pytest.mark.needs("promtool")
 async def test_a_database_that_sleeps_after_its_work_makes_no_alert_fire(
-    tmp_path: Path, installation: Installation, web: Web, receiver: Receiver, *, is_named: bool
+    tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver, *, is_named: bool
 ) -> None:
-    groups = {"databases": named({"north": installation.dsn})} if is_named else {}
+    groups = {"databases": named_databases({"north": installation.dsn})} if is_named else {}
     await prepare(installation, receiver, database=SLEEP, **groups)
     await insert(installation.dsn, 20)
     await run(installation.dsn, "UPDATE outbox.job SET created_at = now() - interval '1 h'")
     await installation.start()
-    first, since_s = await web.scraped(asleep_with("relay_jobs_delivered_total", 20)), time.monotonic()
-    seen = await course(web, lambda s: total(s, SEEN) > total(first, SEEN) + 0.5, first, since_s)
-    assert await firing(tmp_path, seen.series(lambda _: True), set()) == ""
+    first, since_s = await web.wait_for_scrape(asleep_with("relay_jobs_delivered_total", 20)), time.monotonic()
+    seen = await scrape_pair(web, lambda s: total(s, SEEN_AGE) > total(first, SEEN_AGE) + 0.5, first, since_s)
+    assert await check_firing(tmp_path, seen.series(lambda _: True), set()) == ""
 
 
 @pytest.mark.needs("promtool")
 async def test_the_jobs_of_a_paused_destination_are_not_orphaned_in_sleep(
-    tmp_path: Path, installation: Installation, web: Web, receiver: Receiver
+    tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP)
     await installation.command("pause", "shop", "--why", "a test")
     await insert(installation.dsn)
     await installation.start()
-    scrape = await web.scraped(asleep_with("relay_backlog_due", 1))
-    assert await firing(tmp_path, for_an_hour(scrape), {"RelayDestinationPaused"}) == ""
+    scrape = await web.wait_for_scrape(asleep_with("relay_backlog_due", 1))
+    assert await check_firing(tmp_path, constant_series(scrape), {"RelayDestinationPaused"}) == ""
 
 
 async def test_a_replica_that_stays_asleep_learns_the_sample_of_another(
-    installation: Installation, web: Web, receiver: Receiver
+    installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP | {"visit_s": 1})
     await installation.command("pause", "shop", "--why", "a test")
-    other = Web(free_port())
+    other = ReplicaClient(free_port())
     await installation.start()
     installation.environment["RELAY_WEB_PORT"] = str(other.port)
     await installation.start("two")
     for each in (web, other):
-        await each.scraped(asleep_with("relay_destination_paused", 1))
+        await each.wait_for_scrape(asleep_with("relay_destination_paused", 1))
     await installation.command("resume", "shop")
     for each in (web, other):
-        await each.scraped(asleep_with("relay_destination_paused", 0))
+        await each.wait_for_scrape(asleep_with("relay_destination_paused", 0))
 
 
 @pytest.mark.needs("promtool")
 async def test_a_single_database_whose_visits_fail_is_unread(
-    tmp_path: Path, installation: Installation, web: Web, receiver: Receiver
+    tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP | {"visit_s": 1})
     await installation.start()
-    await web.scraped(lambda s: total(s, ASLEEP) == 1)
+    await web.wait_for_scrape(lambda s: total(s, ASLEEP) == 1)
     await run(installation.dsn, "ALTER TABLE outbox.visit RENAME TO away")
     try:
-        first, since_s = await web.scraped(lambda s: min(total(s, SEEN), total(s, SAMPLED)) > 2), time.monotonic()
-        seen = await course(web, lambda s: total(s, SAMPLED) > total(first, SAMPLED) + 1, first, since_s)
-        await web.answers("/readyz", 503)
+        first, since_s = (
+            await web.wait_for_scrape(lambda s: min(total(s, SEEN_AGE), total(s, SAMPLE_AGE)) > 2),
+            time.monotonic(),
+        )
+        seen = await scrape_pair(web, lambda s: total(s, SAMPLE_AGE) > total(first, SAMPLE_AGE) + 1, first, since_s)
+        await web.wait_for_response("/readyz", 503)
     finally:
         await run(installation.dsn, "ALTER TABLE outbox.away RENAME TO visit")
-    growing = seen.series(lambda name: name in (SEEN, SAMPLED))
-    assert await firing(tmp_path, growing, {"RelayDatabaseUnread"}, among="RelayDatabase.*") == ""
+    growing = seen.series(lambda name: name in (SEEN_AGE, SAMPLE_AGE))
+    assert await check_firing(tmp_path, growing, {"RelayDatabaseUnread"}, among="RelayDatabase.*") == ""

@@ -24,11 +24,11 @@ async def test_a_timer_that_is_set_aside_counts_during_the_sleep_until_it_is_can
     try:
         await connection.execute(SCHEDULE)
         await installation.start()
-        await web.scraped(shows(relay_timers_set_aside=1, relay_database_asleep=1))
+        await web.wait_for_scrape(shows(relay_timers_set_aside=1, relay_database_asleep=1))
     finally:
         await connection.execute("ALTER TABLE outbox.job DROP CONSTRAINT mine")
     await installation.succeed("timer", "cancel", "--set-aside", "--yes")
-    await web.scraped(shows(relay_timers_set_aside=0))
+    await web.wait_for_scrape(shows(relay_timers_set_aside=0))
 
 
 async def test_a_locked_timer_gets_later_and_keeps_its_database_awake(installation, web, connection, database):
@@ -43,5 +43,5 @@ async def test_a_locked_timer_gets_later_and_keeps_its_database_awake(installati
     async with connected(database) as producer, producer.transaction():
         await producer.execute(SCHEDULE)
         await installation.start()
-        await web.scraped(is_late)
+        await web.wait_for_scrape(is_late)
     assert values == sorted(values)

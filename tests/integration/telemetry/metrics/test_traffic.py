@@ -11,8 +11,8 @@ from relay.maintenance.gauges import Sampler
 from relay.operator.status.snapshot import load_status
 from relay.operator.status.traffic import load_traffic, percentile
 from relay.telemetry.counters import ATTEMPT_BUCKETS_S, Counters
-from tests.support.engine.plan import Planner, indexes, scanned
-from tests.support.table import Connection
+from tests.support.engine.plan import Planner, indexes, seq_scanned_tables
+from tests.support.queries import Connection
 
 
 def attempts(tally: Counters, delivered: int, failed: int, duration_s: float) -> None:
@@ -101,10 +101,10 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
     ],
 )
 def test_traffic_is_read_by_its_index(migrated: str, statement: str, parameters: dict[str, object]) -> None:
-    with closing(Planner(migrated)) as planner, planner.knowing("analysed"):
+    with closing(Planner(migrated)) as planner, planner.use_statistics("analysed"):
         plan = planner.explain(statement, parameters, "generic")
     # The table sample has one row.
-    assert (scanned(plan) - {"sample"}, "traffic_pkey" in indexes(plan)) == (set(), True)
+    assert (seq_scanned_tables(plan) - {"sample"}, "traffic_pkey" in indexes(plan)) == (set(), True)
 
 
 @pytest.mark.parametrize(("share", "low", "high"), [(0.5, 0.01, 0.025), (0.95, 2.5, 5.0)])

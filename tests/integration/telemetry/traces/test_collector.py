@@ -1,8 +1,8 @@
 """A failing collector does not affect deliveries."""
 
 from tests.support.installation import Installation, Replica
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
 from tests.support.telemetry.collector import Collector
 
 JOBS = 300

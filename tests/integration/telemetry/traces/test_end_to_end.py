@@ -16,9 +16,9 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from relay import __version__
 from tests.support.installation import Installation
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
+from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection
 from tests.support.telemetry.collector import Collector, Link, Span
 
 

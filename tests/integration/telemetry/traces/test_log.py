@@ -17,8 +17,8 @@ from relay.telemetry.log import CURRENT_DATABASE
 from relay.telemetry.traces import Traces
 from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver, status
-from tests.support.table import Connection
 from tests.support.telemetry.collector import Collector
 
 PAYLOAD = '{"card": 4111}'

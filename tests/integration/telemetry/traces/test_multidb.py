@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from tests.support.configuration import named
-from tests.support.databases import insert, origins
+from tests.support.configuration import named_databases
+from tests.support.databases import database_headers, insert
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.telemetry.collector import Collector
@@ -25,7 +25,7 @@ async def test_dead_jobs_that_share_one_slot_are_reported_for_their_own_database
     dsns, receiver.answer = several(*JOBS), refuse_orders
     shop = {"url": receiver.url("/shop"), "topics": ["order.*"], "permanent_statuses": [400], "max_in_flight": 1}
     ops = {"url": receiver.url("/ops"), "topics": ["relay.job.dead"]}
-    traced.configure({"shop": shop, "ops": ops}, databases=named(dsns))
+    traced.configure({"shop": shop, "ops": ops}, databases=named_databases(dsns))
     assert (await traced.command("sync")).code == 0
     for name, jobs in JOBS.items():
         await insert(dsns[name], jobs)
@@ -34,7 +34,7 @@ async def test_dead_jobs_that_share_one_slot_are_reported_for_their_own_database
     def announced(arrivals: list[Arrival]) -> Counter[str]:
         events = [each for each in arrivals if each.path == "/ops"]
         counts = [json.loads(each.body)["data"]["count"] for each in events]
-        return Counter(name for name, count in zip(origins(events), counts, strict=True) for _ in range(count))
+        return Counter(name for name, count in zip(database_headers(events), counts, strict=True) for _ in range(count))
 
     assert announced(await receiver.wait_until(lambda arrivals: announced(arrivals).total() == 5)) == JOBS
     assert await replica.stop() == 0

@@ -13,8 +13,8 @@ from relay.model.destination import Destination
 from relay.model.discard import DiscardedJob
 from relay.telemetry.log import CURRENT_DATABASE
 from relay.telemetry.traces import Traces
-from tests.support.pages import snippet, table
-from tests.support.table import Connection
+from tests.support.markdown import snippet, table
+from tests.support.queries import Connection
 
 PAGE = "docs/operate/tracing.md"
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"

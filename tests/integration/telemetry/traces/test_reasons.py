@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.installation import UNTIL_DUE
+from tests.support.installation import NO_EARLY_TRIES
 from tests.support.modes import Mode, modes
+from tests.support.queries import until
 from tests.support.receiver import status
-from tests.support.table import until
 from tests.support.telemetry.collector import Attributes, Collector
 
 HOUR_S = 3600
@@ -58,7 +58,7 @@ async def test_a_discarded_job_is_found_by_its_keys(mode: Mode, collector, conne
 @pytest.mark.long
 @modes("single", without=["endpoint", "run"])
 async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
-    await mode.configure("shop", retry=HOURS | UNTIL_DUE)
+    await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(422)
     await mode.insert("shop", priority=3)
     await mode.start()
@@ -74,7 +74,7 @@ async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: 
 @pytest.mark.long
 @modes("single", without=["run"])
 async def test_the_attempts_at_a_failing_destination_are_probes_and_extra_ones(mode: Mode, collector):
-    await mode.configure("shop", retry=HOURS | UNTIL_DUE)
+    await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(500)
     await mode.insert("shop", 500)
     await mode.start()

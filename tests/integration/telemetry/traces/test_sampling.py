@@ -18,15 +18,15 @@ from relay.model.destination import Destination, OAuth2, RequestTemplate
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
-from tests.support.answers import first_attempt_of
 from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
 from tests.support.ports import free_port
+from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver
+from tests.support.responders import first_attempt_of
 from tests.support.samples import TRACESTATE, traced_job
-from tests.support.table import Connection
 from tests.support.telemetry.collector import Collector
-from tests.support.telemetry.scrape import Web
+from tests.support.telemetry.scrape import ReplicaClient
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 SPAN_ID = "00f067aa0ba902b7"
@@ -227,7 +227,7 @@ async def test_a_cancelled_attempt_has_the_outcome_released(sampling: Sampling) 
 async def test_a_replica_counts_each_job_with_an_invalid_context_once(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
-    web = Web(free_port())
+    web = ReplicaClient(free_port())
     traced.environment |= {"OTEL_TRACES_SAMPLER": "parentbased_always_off", "RELAY_WEB_PORT": str(web.port)}
     is_first_of_a_malformed_job = first_attempt_of(1)
 
@@ -240,7 +240,7 @@ async def test_a_replica_counts_each_job_with_an_invalid_context_once(
         await connection.execute(INSERT, (traceparent,))
     replica = await traced.start()
     delivered = len(MALFORMED) + 3
-    scrape = await web.scraped(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == delivered)
+    scrape = await web.wait_for_scrape(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == delivered)
     assert scrape.value("relay_jobs_malformed_total", destination="shop") == len(MALFORMED)
     assert len(receiver.arrivals) == delivered + 1
     assert await replica.stop() == 0

@@ -6,9 +6,9 @@ from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
 from tests.support.installation import SECRET, Installation
-from tests.support.receiver import Arrival, Receiver, receiving
+from tests.support.queries import Connection, until
+from tests.support.receiver import Arrival, Receiver, raw_receiver
 from tests.support.receiver import Connection as RawConnection
-from tests.support.table import Connection, until
 
 # None of these may be logged. Receivers also have tokens in the path of a URL.
 SECRETS = {
@@ -63,7 +63,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
 ) -> None:
     receiver.answer = worst
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
-    async with receiving(repeat) as parrot:
+    async with raw_receiver(repeat) as parrot:
         urls = {
             "echo": receiver.url(f"/echo/{end}"),
             "moved": receiver.url(f"/moved/{end}"),

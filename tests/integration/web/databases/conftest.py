@@ -8,12 +8,12 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.operator.endpoints.catalog import sync_catalog
-from tests.support.beats import beating
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.postgres import Postgres
-from tests.support.table import EMPTY
-from tests.support.web.dashboard import ServedDashboard, site_of
+from tests.support.queries import RESET_SQL
+from tests.support.web.dashboard import ServedDashboard, multidb_site
 from tests.support.web.seed import seed
 
 
@@ -31,7 +31,7 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
     """The DSNs of north and south. Their rows differ only in texts such as `only-in-north`."""
     for name, dsn in pair.items():
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
-            await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
+            await connection.execute(re.sub(rb"DROP INDEX.*", b"", RESET_SQL))
             await seed(connection)
             await sync_catalog(pool, POLICY, generation=0, actor=f"only-in-{name}")
             for statement in (
@@ -40,12 +40,12 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
                 "UPDATE outbox.destination SET paused_why = %s WHERE paused_at IS NOT NULL",
             ):
                 await connection.execute(statement.encode(), (f"only-in-{name}",))
-    async with beating(*pair.values()):
+    async with keep_replicas_alive(*pair.values()):
         yield pair
 
 
 @pytest.fixture
 async def dashboard(twins: dict[str, str]) -> AsyncIterator[ServedDashboard]:
     """The dashboard and the API of both."""
-    async with site_of(twins) as found:
+    async with multidb_site(twins) as found:
         yield found

@@ -5,7 +5,7 @@ from typing import Any
 from psycopg import sql
 
 from tests.support.databases import connected
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
@@ -28,14 +28,14 @@ VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
 """
 
 
-async def well(dsn: str) -> str:
+async def make_healthy(dsn: str) -> str:
     """Gives a database the configured destinations and a replica, which needs `_beats`; returns its DSN."""
     async with connected(dsn) as connection:
         await connection.execute(_REGISTER)
     return dsn
 
 
-async def listed(site: ServedDashboard, until_answered: str | None = None) -> dict[str, Any]:
+async def list_databases(site: ServedDashboard, until_answered: str | None = None) -> dict[str, Any]:
     """Returns the entries of the list by name, once it has an answer of this database."""
     found: dict[str, Any] = {}
 
@@ -44,6 +44,6 @@ async def listed(site: ServedDashboard, until_answered: str | None = None) -> di
         found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
         return until_answered is None or bool(found[until_answered]["backlog"])
 
-    async with site.program(TOKENS["viewer"]) as program:
+    async with site.api_client(TOKENS["viewer"]) as program:
         await eventually(is_answered)
     return found

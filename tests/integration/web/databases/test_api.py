@@ -10,7 +10,7 @@ from relay.web.admin.openapi import document
 from tests.integration.web.databases.outboxes import HOOK, contents
 from tests.support.databases import PASSWORD, silent_server
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, site_of
+from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, multidb_site
 from tests.support.web.routes import API
 
 NORTH, SOUTH = "/admin/api/v1/databases/north", "/admin/api/v1/databases/south"
@@ -28,7 +28,7 @@ BODIES: dict[str, dict[str, Any]] = {
 async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashboard, twins: dict[str, str]) -> None:
     for name, other in (("north", "south"), ("south", "north")):
         before, texts = await contents(twins[other]), ""
-        async with dashboard.program(TOKENS["admin"]) as program:
+        async with dashboard.api_client(TOKENS["admin"]) as program:
             for method, path in OF_OUTBOX:
                 body = BODIES.get(path, {}) if method == "POST" else None
                 answer = await program.request(method, f"/admin/api/v1/databases/{name}{path}", json=body)
@@ -43,7 +43,7 @@ async def test_the_same_tenant_in_two_databases_is_two_tenants(
     dashboard: ServedDashboard, twins: dict[str, str]
 ) -> None:
     tenant = "tenants/eu%2Facme"
-    async with dashboard.program(ENDPOINTS_TOKEN) as program:
+    async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         added = (await program.post(f"{NORTH}/{tenant}/endpoints", json=HOOK)).json()["endpoint"]
         before = await contents(twins["north"])
         assert added["tenant"] == "eu/acme"
@@ -57,14 +57,14 @@ async def test_the_same_tenant_in_two_databases_is_two_tenants(
 
 
 async def test_a_link_to_the_portal_names_its_database(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(ENDPOINTS_TOKEN) as program:
+    async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         links = [(await program.post(f"{each}/tenants/acme/portal/link")).json()["url"] for each in (NORTH, SOUTH)]
     assert [PortalKeys(POLICY.keys).token_database(link.split("#")[1]) for link in links] == ["north", "south"]
 
 
 async def test_a_path_without_a_database_is_answered_with_the_right_form() -> None:
-    async with silent_server() as silent, site_of({"north": silent.dsn}, base="/relay") as site:
-        async with site.program(TOKENS["admin"]) as program:
+    async with silent_server() as silent, multidb_site({"north": silent.dsn}, base="/relay") as site:
+        async with site.api_client(TOKENS["admin"]) as program:
             for method, path in (*OF_OUTBOX, ("GET", "/tenants/eu%2Facme/endpoints")):
                 answer = await program.request(method, f"/admin/api/v1{path}")
                 assert answer.status_code == 400
@@ -77,7 +77,7 @@ async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names
 ) -> None:
     async def statuses(token: str | None, database: str) -> list[int]:
         asked = (("GET", "status"), ("POST", "route"), ("GET", "topics"), ("POST", "tenants/acme/portal/link"))
-        async with dashboard.program(token) as program:
+        async with dashboard.api_client(token) as program:
             answers = [await program.request(how, f"/admin/api/v1/databases/{database}/{path}") for how, path in asked]
         return [each.status_code for each in answers]
 
@@ -91,7 +91,7 @@ async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names
 async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_parameters(
     dashboard: ServedDashboard,
 ) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         answer = await program.post(f"{NORTH}/dead/discard?customer=42", json={"destination": "billing"})
     assert answer.status_code == 400
 
@@ -99,8 +99,8 @@ async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_param
 async def test_an_unreachable_database_is_named_without_its_password() -> None:
     async with (
         silent_server() as silent,
-        site_of({"north": silent.dsn}, timeout_s=0.2) as site,
-        site.program(TOKENS["viewer"]) as program,
+        multidb_site({"north": silent.dsn}, timeout_s=0.2) as site,
+        site.api_client(TOKENS["viewer"]) as program,
     ):
         answer = await program.get(f"{NORTH}/status")
     assert answer.status_code == 503
@@ -111,8 +111,8 @@ async def test_an_unreachable_database_is_named_without_its_password() -> None:
 async def test_a_silent_database_delays_no_request_for_another(database: str) -> None:
     async with (
         silent_server() as silent,
-        site_of({"north": silent.dsn, "south": database}) as site,
-        site.program(TOKENS["viewer"]) as program,
+        multidb_site({"north": silent.dsn, "south": database}) as site,
+        site.api_client(TOKENS["viewer"]) as program,
     ):
         waiting = [asyncio.create_task(program.get(f"{NORTH}/status")) for _ in range(10)]
         await silent.asked.wait()
@@ -121,7 +121,7 @@ async def test_a_silent_database_delays_no_request_for_another(database: str) ->
 
 
 async def test_the_document_has_every_route_with_a_database(dashboard: ServedDashboard) -> None:
-    async with dashboard.program(ENDPOINTS_TOKEN) as program:
+    async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         served = (await program.get("/admin/api/openapi.json")).json()
     # The validator takes seconds for the whole document.
     paths = {path: served["paths"][path] for path in ("/v1/databases", "/v1/databases/{database}/jobs/{id}")}

@@ -11,19 +11,19 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.web.admin.multidb.summary import DatabaseSummary
 from relay.web.admin.multidb.summary_cache import SummaryCache
 from relay.web.admin.openapi import document
-from tests.integration.web.databases.outboxes import listed, well
-from tests.integration.web.documents import closed
+from tests.integration.web.databases.outboxes import list_databases, make_healthy
+from tests.integration.web.openapi import make_strict
 from tests.support.databases import PASSWORD, connected, silent_server
-from tests.support.table import Connection, rows, until
+from tests.support.queries import Connection, rows, until
 from tests.support.waiting import eventually
 from tests.support.web.dashboard import (
     ENDPOINTS_TOKEN,
     TOKENS,
     ServedDashboard,
-    directory_of,
     form_token,
+    load_directory,
     log_in,
-    site_of,
+    multidb_site,
 )
 
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
@@ -34,12 +34,15 @@ async def test_troubled_databases_come_first_each_with_its_cause(
     twins: dict[str, str], database: str, new_database: str
 ) -> None:
     gone = make_conninfo(database, dbname="gone", password=PASSWORD)
-    dsns = {"a-well": await well(database), "north": twins["north"], "x-gone": gone, "y-new": new_database}
-    async with site_of(dsns) as site, site.program(TOKENS["viewer"]) as program, site.browser() as viewer:
+    dsns = {"a-well": await make_healthy(database), "north": twins["north"], "x-gone": gone, "y-new": new_database}
+    async with multidb_site(dsns) as site, site.api_client(TOKENS["viewer"]) as program, site.browser() as viewer:
         answer = await program.get("/admin/api/v1/databases")
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(multidb=True))["components"]}
+    schema = {
+        "$ref": "#/components/schemas/DatabaseList",
+        "components": make_strict(document(multidb=True))["components"],
+    }
     Draft202012Validator(schema).validate(answer.json())
     found = answer.json()["databases"]
     states = [("x-gone", "unavailable"), ("y-new", "unavailable"), ("north", "attention"), ("a-well", "ok")]
@@ -54,8 +57,8 @@ async def test_troubled_databases_come_first_each_with_its_cause(
 
 
 async def test_a_database_that_was_never_synced_needs_attention(database: str) -> None:
-    async with site_of({"north": database}) as site:
-        unserved, *unsynced = (await listed(site))["north"]["remarks"]
+    async with multidb_site({"north": database}) as site:
+        unserved, *unsynced = (await list_databases(site))["north"]["remarks"]
     assert unserved["sentence"].startswith("no replica serves this database")
     assert [each["destination"] for each in unsynced] == ["billing", "search"]
     assert "run `relay sync --database north`" in unsynced[0]["sentence"]
@@ -65,10 +68,10 @@ async def test_a_database_that_was_never_synced_needs_attention(database: str) -
 async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:
     async with (
         silent_server() as silent,
-        site_of({"well": await well(database), "silent": silent.dsn}, wait_s=0.1) as site,
+        multidb_site({"well": await make_healthy(database), "silent": silent.dsn}, wait_s=0.1) as site,
         site.browser() as viewer,
     ):
-        assert list(await listed(site, until_answered="well")) == ["silent", "well"]
+        assert list(await list_databases(site, until_answered="well")) == ["silent", "well"]
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
         await silent.asked.wait()
@@ -79,8 +82,8 @@ async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> N
 
 
 async def test_a_second_name_of_a_database_is_reported_and_not_counted(twins: dict[str, str]) -> None:
-    async with site_of({"north": twins["north"], "again": twins["north"]}) as site:
-        found = await listed(site)
+    async with multidb_site({"north": twins["north"], "again": twins["north"]}) as site:
+        found = await list_databases(site)
     [second] = [each for each in found.values() if each["backlog"] is None]
     assert second["remarks"][0]["sentence"].startswith("the same database as ")
 
@@ -88,7 +91,7 @@ async def test_a_second_name_of_a_database_is_reported_and_not_counted(twins: di
 async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_look_well(database: str) -> None:
     answers = asyncio.Queue[DatabaseSummary]()
     answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
-    survey = SummaryCache(await directory_of({"north": database}), lambda _: answers.get(), wait_s=0.05)
+    survey = SummaryCache(await load_directory({"north": database}), lambda _: answers.get(), wait_s=0.05)
 
     async def has_the_last_answer() -> bool:
         return [(each.state, each.replicas) for each in await survey.summaries()] == [("awaited", 2)]
@@ -100,7 +103,7 @@ async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_loo
 async def test_the_list_keeps_no_connection(
     dashboard: ServedDashboard, twins: dict[str, str], connection: Connection
 ) -> None:
-    assert all(each["backlog"] for each in (await listed(dashboard)).values())
+    assert all(each["backlog"] for each in (await list_databases(dashboard)).values())
     names = [conninfo_to_dict(dsn)["dbname"] for dsn in twins.values()]
     await until(connection, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = ANY(%s)", names)
 
@@ -109,7 +112,10 @@ async def test_hundreds_are_shown_by_pages_with_the_faults_of_their_list(databas
     query = (
         "SELECT 'shop-' || n AS name, 'gone' AS dbname FROM generate_series(100, 399) n UNION ALL SELECT '<b>', 'gone'"
     )
-    async with site_of({}, listed={"dsn": database, "query": query}, wait_s=0.01) as site, site.browser() as viewer:
+    async with (
+        multidb_site({}, listed={"dsn": database, "query": query}, wait_s=0.01) as site,
+        site.browser() as viewer,
+    ):
         await log_in(viewer, TOKENS["viewer"])
         first, last, found = [(await viewer.get(f"/admin/?{each}")).text for each in ("", "page=6", "search=SHOP-25")]
         assert (await viewer.get("/admin/?page=0")).status_code == 400
@@ -122,7 +128,7 @@ async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
     dashboard: ServedDashboard, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
 ) -> None:
     for token, status in ((None, 401), (ENDPOINTS_TOKEN, 403)):
-        async with dashboard.program(token) as program:
+        async with dashboard.api_client(token) as program:
             assert (await program.get("/admin/api/v1/databases")).status_code == status
     assert (await anybody.get("/admin/")).status_code == 303
     data = {"form_token": form_token(await viewer.get("/admin/"))}
@@ -134,7 +140,7 @@ async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
 async def test_a_pause_reaches_all_databases_and_names_the_missed_one(twins: dict[str, str]) -> None:
     gone = make_conninfo(twins["north"], dbname="gone")
     async with (
-        site_of({"gone": gone, **twins}) as site,
+        multidb_site({"gone": gone, **twins}) as site,
         site.browser() as admin,
         connected(twins["north"]) as north,
         connected(twins["south"]) as south,

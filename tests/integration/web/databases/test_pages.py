@@ -9,8 +9,8 @@ from relay.config.portal_keys import PortalKeys
 from tests.integration.web.databases.outboxes import HOOK, contents
 from tests.integration.web.pages import buttons, remedies
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in, site_of
-from tests.support.web.routes import FORMS, LOOK
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in, multidb_site
+from tests.support.web.routes import FORMS, PAGES
 
 
 def targets(answer: httpx.Response) -> set[str]:
@@ -21,10 +21,10 @@ def targets(answer: httpx.Response) -> set[str]:
 
 async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[str, str]) -> None:
     before, texts, led_to = await contents(twins["north"]), "", set[str]()
-    async with site_of(twins, base="/relay") as site, site.browser() as admin:
+    async with multidb_site(twins, base="/relay") as site, site.browser() as admin:
         await log_in(admin, TOKENS["admin"], base="/relay")
         token = form_token(await admin.get("/relay/databases/south/"))
-        for asked in (*LOOK, *FORMS):
+        for asked in (*PAGES, *FORMS):
             # Job 117 is left for the form that cancels one job.
             ids = asked.ids.replace("117", "118")
             data = {"form_token": token, "why": "test", "ids": ids, "destination": asked.destination}
@@ -46,7 +46,7 @@ async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[st
 async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
     dashboard: ServedDashboard, admin: httpx.AsyncClient
 ) -> None:
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         added = await program.post("/admin/api/v1/databases/south/tenants/acme/endpoints", json=HOOK)
     name = added.json()["endpoint"]["name"]
     assert name not in (await admin.get("/admin/databases/north/endpoints")).text

@@ -9,7 +9,7 @@ from tests.support.web.dashboard import TOKENS, ServedDashboard
 async def test_a_ping_and_its_dry_run_name_the_database(dashboard: ServedDashboard, receiver: Receiver) -> None:
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], url=receiver.url())
     route = "/admin/api/v1/databases/south/destinations/billing/ping"
-    async with dashboard.program(TOKENS["admin"]) as program:
+    async with dashboard.api_client(TOKENS["admin"]) as program:
         shown = await program.post(route, json={"dry_run": True})
         await program.post(route, json={})
     assert shown.json()["headers"]["Relay-Database"] == "south"

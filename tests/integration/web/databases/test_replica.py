@@ -8,9 +8,9 @@ from tests.support.databases import connected
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
-from tests.support.table import Connection, until
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 API = "/admin/api/v1/databases"
@@ -40,8 +40,8 @@ async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_
             for each in (connection, producer):
                 await until(each, "SELECT count(*) = 1 FROM outbox.replica")
         async with (
-            ServedDashboard(f"http://127.0.0.1:{port}").program(TOKENS["admin"]) as program,
-            asyncio.timeout(PATIENCE_S),
+            ServedDashboard(f"http://127.0.0.1:{port}").api_client(TOKENS["admin"]) as program,
+            asyncio.timeout(WAIT_TIMEOUT_S),
         ):
 
             async def are_both_ok() -> bool:

@@ -14,13 +14,13 @@ from relay.runtime.startup import create_pool
 from relay.telemetry.counters import Gauge
 from relay.web.admin.openapi import document
 from relay.web.admin.templating import REFRESH_HEADER
-from tests.integration.web.databases.outboxes import listed, well
-from tests.integration.web.documents import closed
+from tests.integration.web.databases.outboxes import list_databases, make_healthy
+from tests.integration.web.openapi import make_strict
 from tests.support.databases import silent_server
+from tests.support.queries import Connection, until
 from tests.support.samples import ASLEEP, AWAKE
-from tests.support.table import Connection, until
-from tests.support.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
-from tests.support.web.known import Known
+from tests.support.web.dashboard import TOKENS, form_token, load_directory, log_in, multidb_site
+from tests.support.web.fake_sleep import FakeSleepSource
 
 QUIET = [Gauge("relay.jobs.unrouted", "", "", 0)]
 _VISITED = """
@@ -34,11 +34,13 @@ _CONNECTED = "SELECT count(*) = %s FROM pg_stat_activity WHERE application_name 
 @pytest.mark.usefixtures("_beats")
 async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_awake_one(database: str) -> None:
     names = [f"shop-{number}" for number in range(1_000)]
-    known = Known({**dict.fromkeys(names, ASLEEP), "awake": AWAKE}, dict.fromkeys(names, QUIET))
+    known = FakeSleepSource({**dict.fromkeys(names, ASLEEP), "awake": AWAKE}, dict.fromkeys(names, QUIET))
     async with (
         silent_server() as silent,
-        site_of({"awake": await well(database), **dict.fromkeys(names, silent.dsn)}, sleeper=known.sleeper()) as site,
-        site.program(TOKENS["viewer"]) as program,
+        multidb_site(
+            {"awake": await make_healthy(database), **dict.fromkeys(names, silent.dsn)}, sleep_view=known.sleep_view()
+        ) as site,
+        site.api_client(TOKENS["viewer"]) as program,
         site.browser() as viewer,
     ):
         answer = (await program.get("/admin/api/v1/databases")).json()
@@ -47,7 +49,10 @@ async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_aw
     assert (silent.connections, known.woken) == ([], [])
     assert [each["state"] for each in answer["databases"]] == ["ok", *["asleep"] * 1_000]
     assert [each["asleep"] for each in answer["databases"][:2]] == [None, {"seen_age_s": 120, "next_visit_s": 180}]
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(multidb=True))["components"]}
+    schema = {
+        "$ref": "#/components/schemas/DatabaseList",
+        "components": make_strict(document(multidb=True))["components"],
+    }
     Draft202012Validator(schema).validate({**answer, "databases": answer["databases"][:2]})
     assert "Nothing needs attention in 1,001 databases" in page
     assert "1,000 of 1,001 databases are sleeping" in page
@@ -64,12 +69,12 @@ async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missin
         "lost": SleepState(asleep=True, seen_age_s=631, next_visit_s=0),
         "new": SleepState(asleep=True, seen_age_s=math.inf, next_visit_s=0),
     }
-    known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": CachedFindings([dead])})
+    known = FakeSleepSource(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": CachedFindings([dead])})
     async with (
         silent_server() as silent,
-        site_of(dict.fromkeys(known.rests, silent.dsn), sleeper=known.sleeper()) as site,
+        multidb_site(dict.fromkeys(known.states, silent.dsn), sleep_view=known.sleep_view()) as site,
     ):
-        found = await listed(site)
+        found = await list_databases(site)
     assert [(name, each["state"], *(f["code"] for f in each["findings"])) for name, each in found.items()] == [
         ("lost", "unavailable", "database_unavailable"),
         ("new", "awaited"),
@@ -86,7 +91,7 @@ async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missin
 async def test_a_refresh_gets_a_notice_and_does_not_connect(name: str, base: str) -> None:
     async with (
         silent_server() as silent,
-        site_of({name: silent.dsn}, sleeper=Known({name: ASLEEP}).sleeper(), timeout_s=1) as site,
+        multidb_site({name: silent.dsn}, sleep_view=FakeSleepSource({name: ASLEEP}).sleep_view(), timeout_s=1) as site,
         site.browser() as viewer,
     ):
         assert (await viewer.get(f"{base}/", headers={REFRESH_HEADER: "1"})).status_code == 303
@@ -101,14 +106,14 @@ async def test_a_page_that_a_person_opens_reads_a_sleeping_database_and_lets_go(
     database: str, connection: Connection
 ) -> None:
     await connection.execute(_VISITED)
-    known = Known({"": ASLEEP})
-    async with site_of({"": database}, sleeper=known.sleeper()) as site, site.browser() as viewer:
+    known = FakeSleepSource({"": ASLEEP})
+    async with multidb_site({"": database}, sleep_view=known.sleep_view()) as site, site.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
         await until(connection, _CONNECTED, 0, "relay web")
-        async with site.program(TOKENS["viewer"]) as program:
+        async with site.api_client(TOKENS["viewer"]) as program:
             status = (await program.get("/admin/api/v1/status")).json()
-        known.rests[""] = AWAKE
+        known.states[""] = AWAKE
         refreshed = (await viewer.get("/admin/", headers={REFRESH_HEADER: "1"})).text
     assert [
         each for each in ("Nothing needs attention", "This database is sleeping", "by relay-7") if each not in page
@@ -118,11 +123,11 @@ async def test_a_page_that_a_person_opens_reads_a_sleeping_database_and_lets_go(
 
 
 async def test_a_change_wakes_its_database(twins: dict[str, str]) -> None:
-    known = Known(dict.fromkeys(twins, ASLEEP))
+    known = FakeSleepSource(dict.fromkeys(twins, ASLEEP))
     async with (
-        site_of(twins, sleeper=known.sleeper()) as site,
-        site.program(TOKENS["admin"]) as program,
-        site.program(TOKENS["viewer"]) as reader,
+        multidb_site(twins, sleep_view=known.sleep_view()) as site,
+        site.api_client(TOKENS["admin"]) as program,
+        site.api_client(TOKENS["viewer"]) as reader,
         site.browser() as admin,
     ):
         redrive = "/admin/api/v1/databases/south/dead/redrive"
@@ -142,7 +147,7 @@ async def test_a_pool_stays_open_for_a_slow_request_while_that_of_an_ended_one_c
     database: str, connection: Connection
 ) -> None:
     create = partial(create_pool, on_warning=print, stay_connected=False)
-    directory = await directory_of({"slow": database, "quick": database}, sleeps=True)
+    directory = await load_directory({"slow": database, "quick": database}, sleeps=True)
     pools = DatabasePools(directory, lambda section: create(section, section.name))
 
     async def quick() -> None:

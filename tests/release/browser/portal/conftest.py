@@ -7,7 +7,7 @@ from playwright.async_api import expect
 
 from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.fixtures import acme, database, installation  # noqa: F401 - fixtures
-from tests.support.table import Connection
+from tests.support.queries import Connection
 from tests.support.web.portal_history import History, portal_with_history
 
 # A condition is awaited for as long as an action is.

@@ -4,18 +4,18 @@ import json
 
 from aiohttp import web
 
-from tests.support.table import rows
+from tests.support.queries import rows
 from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
 
 
-async def follow(page, name):
+async def click_link(page, name):
     async with page.expect_navigation():
         await page.get_by_role("link", name=name, exact=True).first.click()
 
 
-async def press(page, name):
+async def click_button(page, name):
     async with page.expect_navigation():
         await page.get_by_role("button", name=name, exact=True).click()
 
@@ -24,7 +24,7 @@ async def insert(connection, key, entity="order-1", topic="order.paid", total=10
     await connection.execute(INSERT, (topic, entity, key, json.dumps({"total": total})))
 
 
-async def settled(connection, **statuses):
+async def wait_for_statuses(connection, **statuses):
     """Waits until the events with these keys have these statuses."""
 
     async def have_them() -> bool:

@@ -3,9 +3,9 @@
 import pytest
 from playwright.async_api import expect
 
-from tests.release.browser.axe import violations
+from tests.release.browser.axe import find_violations
 from tests.support.endpoints.rows import URL
-from tests.support.web.chromium import enter, tab
+from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import event
 
 OVERFLOW = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
@@ -27,14 +27,14 @@ async def test_no_page_has_a_finding_of_axe_or_is_wider_than_the_window(chromium
     paths = [
         each.replace("/events/{event}", event(history.blocking)).format(endpoint=history.endpoint) for each in paths
     ]
-    async with tab(chromium) as page:
-        empty = await enter(page, await history.link("globex"))
-        home = await enter(page, await history.link())
+    async with portal_window(chromium) as page:
+        empty = await enter_portal(page, await history.link("globex"))
+        home = await enter_portal(page, await history.link())
         for url in (f"{empty}/", *(home + path for path in paths), f"{home}/missing"):
             await page.goto(url)
             await show_as(page, "light", 1280)
             await page.evaluate("for (const each of document.querySelectorAll('details')) each.open = true")
-            assert await violations(page, rules) == [], url
+            assert await find_violations(page, rules) == [], url
             await show_as(page, "dark", 375)
             assert await page.evaluate(STYLE_VIOLATIONS) == [], url
             assert await page.evaluate(OVERFLOW) == 0, url
@@ -51,7 +51,7 @@ async def test_the_keyboard_alone_opens_a_link_and_adds_an_endpoint(chromium, hi
                 return
         pytest.fail(f"Tab does not reach {target}")
 
-    async with tab(chromium) as page:
+    async with portal_window(chromium) as page:
         await page.goto(await history.link("globex"))
         await expect(page.get_by_role("button", name="Continue")).to_be_focused()
         await page.keyboard.press("Enter")

@@ -9,9 +9,9 @@ import trustme
 from playwright.async_api import expect
 from standardwebhooks import Webhook
 
-from tests.support.manual.shop import shop
+from tests.support.doc_examples.shop import shop
 from tests.support.nginx import nginx
-from tests.support.ports import listens
+from tests.support.ports import wait_for_port
 
 # Creates two customers with an order each, and prints the cookie of a session of the second one's user.
 LOG_IN = """
@@ -48,7 +48,7 @@ async def deployed(tmp_path):
         certificate.cert_chain_pems[0].write_to_path(tmp_path / "app.example.crt")
         certificate.private_key_pem.write_to_path(tmp_path / "app.example.key")
         async with nginx(tmp_path, "", project.block("nginx")):
-            await asyncio.gather(*map(listens, project.ports.values()))
+            await asyncio.gather(*map(wait_for_port, project.ports.values()))
             yield project
 
 

@@ -5,12 +5,12 @@ import contextlib
 from aiohttp import web
 from playwright.async_api import expect
 
-from tests.support.endpoints.rows import URL, added
+from tests.support.endpoints.rows import URL, create_endpoint
+from tests.support.markdown import snippet
 from tests.support.nginx import nginx
-from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.web.chromium import enter, tab
+from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import site
 from tests.support.web.portal_history import BRAND
 
@@ -59,7 +59,7 @@ async def add_endpoint(page):
 
 
 async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chromium, acme, tmp_path):
-    async with application(acme, tmp_path) as (origin, portal), tab(chromium) as page:
+    async with application(acme, tmp_path) as (origin, portal), portal_window(chromium) as page:
         await page.goto(f"{origin}/frame")
         frame = page.frame_locator("iframe")
         await add_endpoint(frame)
@@ -76,7 +76,7 @@ async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chrom
 
 async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromium, acme, tmp_path):
     """This also shows that third-party cookies are blocked in these windows, as in any private one of Chromium."""
-    async with application(acme, tmp_path, directives=UNPARTITIONED) as (origin, _), tab(chromium) as page:
+    async with application(acme, tmp_path, directives=UNPARTITIONED) as (origin, _), portal_window(chromium) as page:
         await page.goto(f"{origin}/frame")
         async with page.context.expect_page() as opened:
             await activate(page.frame_locator("iframe").get_by_role("link", name="Open your webhooks"))
@@ -88,7 +88,7 @@ async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromi
 
 async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(chromium, acme, connection, tmp_path):
     """This proxy removes the path. Those of the iframes pass it on."""
-    async with application(acme, tmp_path, target="/") as (origin, _), tab(chromium) as page:
+    async with application(acme, tmp_path, target="/") as (origin, _), portal_window(chromium) as page:
         await page.goto(f"{origin}/back")
         await page.evaluate("location.href = '/redirect'")
         await add_endpoint(page)
@@ -103,13 +103,13 @@ async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_bac
 
 async def test_two_tenants_are_open_in_one_browser_and_a_link_works_in_one_browser_only(chromium, acme, history):
     link = await history.link()
-    async with tab(chromium) as page, tab(chromium) as stranger:
+    async with portal_window(chromium) as page, portal_window(chromium) as stranger:
         await stranger.goto(link)  # a preview that runs scripts
         await expect(stranger.get_by_role("button", name="Continue")).to_be_visible()
-        await enter(page, link)
+        await enter_portal(page, link)
         second = await page.context.new_page()
-        await enter(second, await history.link("globex"))
-        await added(acme, description="Added later")
+        await enter_portal(second, await history.link("globex"))
+        await create_endpoint(acme, description="Added later")
         await page.reload()
         await expect(page.get_by_role("link", name="Added later")).to_be_visible()
         await expect(second.get_by_role("heading", name="Get your first webhook")).to_be_visible()

@@ -6,10 +6,10 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints import secret_rotation, viewing
-from tests.support.endpoints.rows import DEAD, URL, added, job
+from tests.support.endpoints.rows import DEAD, URL, create_endpoint, job
 from tests.support.ports import free_port
-from tests.support.table import rows
-from tests.support.web.chromium import enter, launched, tab
+from tests.support.queries import rows
+from tests.support.web.chromium import enter_portal, launch_chromium, portal_window
 from tests.support.web.portal import site
 
 TYPO, CORRECT = "http://127.0.0.1:9/hooks/typo", "http://127.0.0.1:9/hooks/orders"
@@ -19,16 +19,16 @@ NOTE_RESTORING = "addEventListener('pageshow', (event) => event.persisted && (se
 @pytest.fixture(scope="module")
 async def caching(chromium):
     """Chromium as people run it. Playwright turns the back/forward cache off."""
-    async with launched(chromium.browser_type, ignore_default_args=["--disable-back-forward-cache"]) as browser:
+    async with launch_chromium(chromium.browser_type, ignore_default_args=["--disable-back-forward-cache"]) as browser:
         yield browser
 
 
 @contextlib.asynccontextmanager
 async def opened(browser, scope, path):
     port = free_port()
-    async with site(scope, port=port, url=f"http://127.0.0.1:{port}") as portal, tab(browser) as page:
+    async with site(scope, port=port, url=f"http://127.0.0.1:{port}") as portal, portal_window(browser) as page:
         await page.add_init_script(NOTE_RESTORING)
-        home = await enter(page, (await portal.sessions.create_link("acme")).url)
+        home = await enter_portal(page, (await portal.sessions.create_link("acme")).url)
         await page.goto(home + path)
         yield page
 
@@ -61,7 +61,7 @@ async def test_back_and_a_corrected_url_asks_what_is_meant(caching, acme, choice
 
 
 async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     async with opened(caching, acme, f"/endpoints/{name}/secret") as page:
         await page.get_by_text("Rotate…").click()
         await press(page, "Rotate secret", "was rotated")
@@ -73,7 +73,7 @@ async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
 
 
 async def test_a_double_click_and_a_reload_send_one_test(caching, acme, receiver):
-    async with opened(caching, acme, f"/endpoints/{await added(acme, receiver.url())}/test") as page:
+    async with opened(caching, acme, f"/endpoints/{await create_endpoint(acme, receiver.url())}/test") as page:
         button = page.get_by_role("button", name="Send test event")
         second_click = (
             "each => each.dispatchEvent(new MouseEvent('click', {detail: 2, bubbles: true, cancelable: true}))"
@@ -86,7 +86,7 @@ async def test_a_double_click_and_a_reload_send_one_test(caching, acme, receiver
 
 
 async def test_a_reload_resends_nothing(caching, acme, connection):
-    name = await added(acme)
+    name = await create_endpoint(acme)
     await job(connection, "acme", DEAD)
     async with opened(caching, acme, f"/endpoints/{name}/resend") as page:
         await press(page, "Resend failed events", "1 event will be sent again")
@@ -105,7 +105,7 @@ async def test_an_expired_session_says_that_nothing_was_saved_and_shows_the_inpu
 
 
 async def test_a_change_to_https_asks_for_the_headers(caching, acme):
-    name, secure = await added(acme, headers={"X-Key": "k3y"}), URL.replace("http:", "https:")
+    name, secure = await create_endpoint(acme, headers={"X-Key": "k3y"}), URL.replace("http:", "https:")
     async with opened(caching, acme, f"/endpoints/{name}/settings") as page:
         await page.get_by_label("URL").fill(secure)
         await press(page, "Save", "Nothing was saved", "alert")

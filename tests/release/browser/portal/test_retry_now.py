@@ -6,14 +6,14 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.release.browser.portal.customer import follow, insert, press, refuse, settled
+from tests.release.browser.portal.customer import click_button, click_link, insert, refuse, wait_for_statuses
 from tests.support.endpoints.installation import SECTION
-from tests.support.endpoints.rows import added
-from tests.support.installation import UNTIL_DUE
+from tests.support.endpoints.rows import create_endpoint
+from tests.support.installation import NO_EARLY_TRIES
 from tests.support.ports import free_port
+from tests.support.queries import until
 from tests.support.receiver import accept, status
-from tests.support.table import until
-from tests.support.web.chromium import enter, tab
+from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import KEYS, policy
 
 WAITING = "SELECT count(*) = %s FROM outbox.job WHERE status = 'pending' AND run_at > now() + interval '5 h'"
@@ -25,14 +25,14 @@ async def page(chromium, installation, acme, receiver):
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     installation.configure(
-        {}, endpoints={**SECTION, "retry": {"base_s": 21_600, **UNTIL_DUE}}, portal={"url": url, "port": port}
+        {}, endpoints={**SECTION, "retry": {"base_s": 21_600, **NO_EARLY_TRIES}}, portal={"url": url, "port": port}
     )
     await installation.start()
-    await added(acme, receiver.url(), description="ERP")
+    await create_endpoint(acme, receiver.url(), description="ERP")
     link = await PortalSessions(acme.database, policy(url=url), KEYS).create_link("acme")
-    async with tab(chromium) as found:
-        await enter(found, link.url)
-        await follow(found, "ERP")
+    async with portal_window(chromium) as found:
+        await enter_portal(found, link.url)
+        await click_link(found, "ERP")
         yield found
 
 
@@ -44,27 +44,27 @@ async def test_retry_one_event_then_the_endpoint_and_resend_without_losing_the_r
     receiver.answer = accept
 
     await page.reload()
-    await follow(page, "invoice.sent")
+    await click_link(page, "invoice.sent")
     await expect(page.get_by_role("region", name="Latest response")).to_contain_text("422")
     await expect(page.locator("#schedule")).to_contain_text("attempts: 6 h (11 times)")
-    await press(page, "Retry now")
-    await settled(connection, other="done", first="pending")
+    await click_button(page, "Retry now")
+    await wait_for_statuses(connection, other="done", first="pending")
     await page.reload()
-    await press(page, "Resend")
-    await settled(connection, other="done")
+    await click_button(page, "Resend")
+    await wait_for_statuses(connection, other="done")
     await page.reload()
     await expect(page.get_by_role("table", name="Delivery history")).to_contain_text(
         re.compile(r"1 of 12\s+Succeeded.*2 of 12\s+Succeeded.*1 of 12\s+Failed", re.DOTALL)
     )
 
-    await follow(page, "ERP")
-    await follow(page, "Resend")
+    await click_link(page, "ERP")
+    await click_link(page, "Resend")
     await expect(page.locator("#waiting")).to_contain_text("2 events are still waiting")
-    await press(page, "Retry now")
+    await click_button(page, "Retry now")
     await expect(page.get_by_role("status")).to_contain_text("are being retried")
-    await settled(connection, first="done", second="done")
+    await wait_for_statuses(connection, first="done", second="done")
     assert [each.key for each in receiver.arrivals[2:]] == ["other", "other", "first", "second"]
-    await follow(page, "Endpoints")
+    await click_link(page, "Endpoints")
     await expect(page.get_by_role("table", name="Your endpoints")).to_contain_text("3 done")
 
 
@@ -75,11 +75,11 @@ async def test_a_new_url_ends_a_retry_after_of_years(page, receiver, connection)
     await until(connection, WAITING, 1)
     receiver.answer = accept
 
-    await follow(page, "Settings")
+    await click_link(page, "Settings")
     await page.get_by_label("URL").fill(receiver.url("/repaired"))
-    await press(page, "Save")
+    await click_button(page, "Save")
 
-    await settled(connection, first="done", second="done")
+    await wait_for_statuses(connection, first="done", second="done")
     assert [(each.path, each.key) for each in receiver.arrivals[1:]] == [
         ("/repaired", "first"),
         ("/repaired", "second"),

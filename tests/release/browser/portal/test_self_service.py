@@ -11,13 +11,13 @@ from playwright.async_api import expect
 from standardwebhooks import Webhook
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.release.browser.portal.customer import follow, insert, press, refuse, settled
+from tests.release.browser.portal.customer import click_button, click_link, insert, refuse, wait_for_statuses
 from tests.support.endpoints.installation import SECTION
-from tests.support.endpoints.rows import added
+from tests.support.endpoints.rows import create_endpoint
 from tests.support.installation import SECRET
 from tests.support.ports import free_port
 from tests.support.receiver import accept
-from tests.support.web.chromium import enter, tab
+from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import KEYS, policy
 
 
@@ -30,8 +30,8 @@ async def page(chromium, installation, acme):
     installation.configure({}, endpoints={**SECTION, "retry": retry}, portal={"url": url, "port": port})
     await installation.start()
     link = await PortalSessions(acme.database, policy(url=url), KEYS).create_link("acme")
-    async with tab(chromium) as found:
-        await enter(found, link.url)
+    async with portal_window(chromium) as found:
+        await enter_portal(found, link.url)
         yield found
 
 
@@ -44,15 +44,15 @@ async def verified_by_node(snippet, secrets, arrival):
 
 
 async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver, connection):
-    await follow(page, "Browse the topics")
+    await click_link(page, "Browse the topics")
     await expect(page.get_by_role("group", name="Example of order.paid")).to_contain_text('"order_id": 42')
-    await follow(page, "Endpoints")
-    await follow(page, "Add an endpoint")
+    await click_link(page, "Endpoints")
+    await click_link(page, "Add an endpoint")
     await page.get_by_label("URL").fill(receiver.url())
     await page.get_by_label("All topics").uncheck()
     await page.get_by_label("order.paid").check()
     await page.get_by_label("Filter").fill('{"path": "$.total", "gte": 100}')
-    await press(page, "Add endpoint")
+    await click_button(page, "Add endpoint")
 
     await expect(page.locator("#secret")).to_be_hidden()
     await page.get_by_text("Show the secret").click()
@@ -60,26 +60,26 @@ async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver,
     await expect(page.get_by_role("group", name="Python")).to_contain_text("def verified")
     snippet = await page.get_by_label("Node.js").text_content()
     await page.get_by_text("Rotate…").click()
-    await press(page, "Rotate secret")
+    await click_button(page, "Rotate secret")
     second = await page.locator("#secret").text_content()
     assert first != second
 
     receiver.answer = refuse
-    await follow(page, "Test")
-    await press(page, "Send test event")
+    await click_link(page, "Test")
+    await click_button(page, "Send test event")
     await expect(page.get_by_role("status")).to_contain_text("The test event failed: 422")
     await expect(page.get_by_role("group", name="Response body")).to_have_text("<b>unknown customer</b>")
     receiver.answer = accept
 
-    await press(page, "Pause")
+    await click_button(page, "Pause")
     await insert(connection, "small", total=5)
     await insert(connection, "other", topic="invoice.sent")
     await insert(connection, "large")
     await page.reload()
     await expect(page.locator("#why")).to_contain_text("Events are queued until it is resumed")
     assert len(receiver.arrivals) == 1
-    await press(page, "Resume")
-    await settled(connection, small="discarded", other="discarded", large="done")
+    await click_button(page, "Resume")
+    await wait_for_statuses(connection, small="discarded", other="discarded", large="done")
     assert receiver.arrivals[-1].key == "large"
     for secret in (first, second):
         assert Webhook(secret).verify(receiver.arrivals[-1].body, dict(receiver.arrivals[-1].headers)) == {"total": 100}
@@ -87,63 +87,63 @@ async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver,
     assert await verified_by_node(snippet, [first, second, SECRET], receiver.arrivals[-1]) == [True, True, False]
 
     await connection.execute("UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay'")
-    await follow(page, "Overview")
-    await press(page, "Enable")
+    await click_link(page, "Overview")
+    await click_button(page, "Enable")
     await expect(page.get_by_role("heading", level=1)).to_contain_text("Active")
-    await follow(page, "Settings")
-    await follow(page, "Delete…")
-    await press(page, "Delete endpoint")
+    await click_link(page, "Settings")
+    await click_link(page, "Delete…")
+    await click_button(page, "Delete endpoint")
     await expect(page.get_by_role("heading", name="Get your first webhook")).to_be_visible()
 
 
 async def test_find_an_event_see_what_it_waits_behind_skip_that_and_resend(page, acme, receiver, connection):
-    await added(acme, receiver.url(), description="ERP", on_dead="block")
+    await create_endpoint(acme, receiver.url(), description="ERP", on_dead="block")
     receiver.answer = refuse
     await insert(connection, "paid")
     await insert(connection, "shipped", topic="order.shipped")
-    await settled(connection, paid="dead", shipped="blocked")
+    await wait_for_statuses(connection, paid="dead", shipped="blocked")
     receiver.answer = accept
 
     await page.reload()
-    await follow(page, "ERP")
+    await click_link(page, "ERP")
     waits = page.get_by_role("table", name="Blocked entities")
     await expect(waits).to_contain_text(re.compile(r"order-1\s+order.paid.*1\s+Resend required", re.DOTALL))
-    await follow(page, "Events")
+    await click_link(page, "Events")
     await page.get_by_label("Topic").select_option("order.shipped")
     await page.get_by_label("Entity").fill("order-1")
     await page.get_by_label("Key").fill("shipped")
     await page.get_by_label("From").fill("2020-01-01T00:00")
-    await press(page, "Search")
+    await click_button(page, "Search")
     await expect(page.get_by_role("rowheader")).to_have_text(["order.shipped"])
-    await follow(page, "order.shipped")
-    await follow(page, "an earlier event for order-1")
+    await click_link(page, "order.shipped")
+    await click_link(page, "an earlier event for order-1")
     await expect(page.get_by_role("group", name="Payload content")).to_contain_text('"total": 100')
     await expect(page.get_by_role("group", name="Response")).to_have_text(["<b>unknown customer</b>"])
 
-    await follow(page, "Skip…")
-    await press(page, "Skip event")
-    await settled(connection, paid="discarded", shipped="done")
-    await follow(page, "Events")
-    await follow(page, "order.shipped")
-    await press(page, "Resend")
+    await click_link(page, "Skip…")
+    await click_button(page, "Skip event")
+    await wait_for_statuses(connection, paid="discarded", shipped="done")
+    await click_link(page, "Events")
+    await click_link(page, "order.shipped")
+    await click_button(page, "Resend")
     assert [each.key for each in await receiver.wait_for(4)] == ["paid", "paid", "shipped", "shipped"]
 
 
 async def test_resend_all_that_failed_since_a_time_in_order(page, acme, receiver, connection):
-    await added(acme, receiver.url(), description="ERP")
+    await create_endpoint(acme, receiver.url(), description="ERP")
     receiver.answer = refuse
     for key in ("old", "a", "b", "c"):
         await insert(connection, key)
-    await settled(connection, old="dead", a="dead", b="dead", c="dead")
+    await wait_for_statuses(connection, old="dead", a="dead", b="dead", c="dead")
     await connection.execute("UPDATE outbox.job SET finished_at = now() - interval '2 d' WHERE idempotency_key = 'old'")
     receiver.answer = accept
     receiver.arrivals.clear()
 
     await page.reload()
-    await follow(page, "ERP")
-    await follow(page, "Resend")
+    await click_link(page, "ERP")
+    await click_link(page, "Resend")
     await page.get_by_label("Failed since").fill(f"{datetime.now(UTC) - timedelta(days=1):%Y-%m-%dT%H:%M}")
-    await press(page, "Resend failed events")
+    await click_button(page, "Resend failed events")
     await expect(page.get_by_role("status")).to_contain_text("3 events will be sent again")
-    await settled(connection, old="dead", a="done", b="done", c="done")
+    await wait_for_statuses(connection, old="dead", a="done", b="done", c="done")
     assert [each.key for each in receiver.arrivals] == ["a", "b", "c"]

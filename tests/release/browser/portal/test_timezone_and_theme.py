@@ -6,7 +6,7 @@ import pytest
 from playwright.async_api import expect
 
 from tests.support.endpoints.rows import job
-from tests.support.web.chromium import enter, tab
+from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import event
 
 GROUND = "getComputedStyle(document.body).backgroundColor"
@@ -22,8 +22,8 @@ async def search(page):
 
 
 async def test_a_time_has_the_offset_of_its_own_day(chromium, history, connection):
-    async with tab(chromium, **BERLIN) as page:
-        home = await enter(page, await history.link())
+    async with portal_window(chromium, **BERLIN) as page:
+        home = await enter_portal(page, await history.link())
         for created, shown in {"00:30Z": "02:30:00 CEST", "01:30Z": "02:30:00 CET"}.items():
             job_id = await job(connection, "acme", {"created_at": f"'2025-10-26 {created}'"})
             await page.goto(home + event(job_id))
@@ -34,8 +34,8 @@ async def test_a_time_has_the_offset_of_its_own_day(chromium, history, connectio
 
 
 async def test_inputs_are_local_and_a_change_of_the_clocks_widens_the_range(chromium, history):
-    async with tab(chromium, **BERLIN) as page:
-        home = await enter(page, await history.link())
+    async with portal_window(chromium, **BERLIN) as page:
+        home = await enter_portal(page, await history.link())
         await page.goto(f"{home}/events")
         since, until = page.get_by_label("From (Europe/Berlin)"), page.get_by_label("To (Europe/Berlin)")
         for typed, sent in {
@@ -54,8 +54,8 @@ async def test_inputs_are_local_and_a_change_of_the_clocks_widens_the_range(chro
 
 
 async def test_without_scripts_the_pages_work_in_utc_and_say_so(chromium, history):
-    async with tab(chromium) as first, tab(chromium, java_script_enabled=False, **BERLIN) as page:
-        home = await enter(first, await history.link())
+    async with portal_window(chromium) as first, portal_window(chromium, java_script_enabled=False, **BERLIN) as page:
+        home = await enter_portal(first, await history.link())
         await page.context.add_cookies(await first.context.cookies())
         await page.goto(f"{home}/events")
         await expect(page.get_by_text("Times are in UTC.")).to_be_visible()
@@ -75,10 +75,10 @@ async def test_the_look_of_a_link_holds_from_its_first_page_to_its_end(chromium,
         await page.wait_for_load_state()
         assert (await page.evaluate(GROUND), await page.locator(".brand").count()) == (GROUNDS[shown], 0)
 
-    async with tab(chromium, color_scheme=preferred) as page:
+    async with portal_window(chromium, color_scheme=preferred) as page:
         await page.goto(link.url)
         await check()
-        home = await enter(page, link.url)
+        home = await enter_portal(page, link.url)
         await page.get_by_role("link", name="Events", exact=True).click()
         await page.get_by_role("heading", name="Events").wait_for()
         await check()

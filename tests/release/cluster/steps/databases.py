@@ -6,7 +6,7 @@ from typing import Any
 from tests.release.cluster import page
 from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.traffic import Traffic
-from tests.support.pages import snippet
+from tests.support.markdown import snippet
 from tests.support.ports import free_port
 
 NAMES = ("north", "south")
@@ -22,7 +22,7 @@ async def prepare(it: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
     return values | page.values("values named", page.PAGE), [it.traffic_of(name) for name in NAMES]
 
 
-def assert_kept_apart(traffic: list[Traffic]) -> None:
+def assert_isolated(traffic: list[Traffic]) -> None:
     """Each job has arrived once, with the name of its database."""
     for each in traffic:
         assert {arrival.headers["Relay-Database"] for arrival in each.arrivals()} == {each.name}
@@ -50,4 +50,4 @@ async def upgrade_with_an_unreachable_database(it: HelmRelease) -> None:
         for each in traffic:
             await each.caught_up()
     await it.terminal.run("helm uninstall shards --namespace outbox --wait")
-    assert_kept_apart(traffic)
+    assert_isolated(traffic)

@@ -4,8 +4,8 @@ import re
 
 from tests.release.cluster.helm_release import UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
-from tests.support.pages import ROOT
-from tests.support.releases import RELEASES, installed
+from tests.support.markdown import ROOT
+from tests.support.releases import RELEASES, install_release
 
 SECRETS = ("relay-owner", "relay-database", "relay-billing")
 CHECK = "-- relay check"
@@ -26,7 +26,7 @@ async def install(it: HelmRelease) -> None:
 
 
 async def install_released(it: HelmRelease, commit: str) -> None:
-    it.use_chart_of(installed(commit))
+    it.use_chart_of(install_release(commit))
     it.values["image"]["tag"] = commit
     await install(it)
     assert await it.query(SCHEMA) == [RELEASES[commit]]

@@ -12,7 +12,7 @@ from aiohttp import web
 import outbox_receiver
 from tests.release.cluster.helm_release import REPLICAS, UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
-from tests.release.cluster.traffic import ENTITIES, answer_slowly
+from tests.release.cluster.traffic import ENTITIES, respond_slowly
 from tests.support.receiver import Arrival
 
 IMPORTED = "python -v -c 'import relay.cli.main, relay.runtime.run' 2>&1 | grep '^# code object from'"
@@ -110,7 +110,7 @@ async def delete_by_force(it: HelmRelease) -> None:
     it.receiver.answer = never
     await until(lambda: held, "a request in flight")
     await it.kubectl(f"delete pods --selector {REPLICAS.format('relay')} --force --grace-period=0")
-    it.receiver.answer = answer_slowly
+    it.receiver.answer = respond_slowly
     await it.rolled_out()
     await until(lambda: held <= it.traffic.answered("billing"), "the requests in flight to be repeated")
 

@@ -10,7 +10,7 @@ import httpx
 from tests.release.cluster import page
 from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.steps.examples import upgraded
-from tests.release.cluster.terminal import PATIENCE_S
+from tests.release.cluster.terminal import CLUSTER_TIMEOUT_S
 
 
 async def portal_beside_the_replicas(it: HelmRelease) -> None:
@@ -19,7 +19,7 @@ async def portal_beside_the_replicas(it: HelmRelease) -> None:
     await it.query("CREATE ROLE outbox_endpoints NOLOGIN")  # the schema's owner may not create roles
     example = page.values("values portal", "docs/produce/portal.md")
     async with upgraded(it, {"config": example["config"], "portal": example["portal"]}):
-        await it.kubectl(f"rollout status deploy/relay-portal --timeout={PATIENCE_S}s")
+        await it.kubectl(f"rollout status deploy/relay-portal --timeout={CLUSTER_TIMEOUT_S}s")
         [rule] = (await it.terminal.get("ingress/relay-portal"))["spec"]["rules"]
         [path] = rule["http"]["paths"]
         base, backend = path["path"], path["backend"]["service"]
