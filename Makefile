@@ -9,8 +9,8 @@ UV := $(BIN)/uv
 READY := .venv/.ready
 DEMO := .venv/.demo
 SITE := .venv/.site
-# The gate's tests. `make nightly` has the others.
-GATE := -m 'not long and not timed'
+# The tests that run in CI. `make nightly` runs the rest.
+CI_TESTS := -m 'not long and not timed'
 SUITES := tests/unit tests/integration tests/system tests/guarantees tests/stress/helper_tests
 # Paths in ARGS replace those of a target, unless they are the value of an option.
 WORDS = $(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(subst ',,$(subst ",,$(ARGS)))))
@@ -77,7 +77,7 @@ psql: $(DEMO) ## connect psql to the database started by `make dev`
 
 test: $(READY) ## run the core tests, like plain `pytest` (ARGS=tests/integration/cli runs that path instead)
 	@$(if $(PATHS),,echo "Running the delivery guarantee, engine SQL and unit tests (about 3 minutes on two cores).")
-	@$(BIN)/pytest -n $(WORKERS) --no-header $(if $(PATHS),$(GATE)) $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) --no-header $(if $(PATHS),$(CI_TESTS)) $(ARGS)
 
 test-slow: $(READY) ## run the slower integration and system tests (.ci/with lists the Debian packages they need)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
@@ -109,7 +109,7 @@ help: ## print this list
 ### Slower checks; `.venv/bin/pytest tests/stress/chaos --seed 1 --length full` runs one scenario
 
 test-upgrade: $(READY) ## test upgrades from earlier releases while their replicas and producers run (requires the git history)
-	@$(BIN)/pytest $(GATE) tests/release/upgrade
+	@$(BIN)/pytest $(CI_TESTS) tests/release/upgrade
 
 nightly: ## run the checks that .ci/run omits (requires root on Debian 12; ONLY='packaging chaos' selects groups or stages)
 	@bash .ci/nightly $(ONLY)

@@ -3,7 +3,7 @@
 # and tests the last commit. Only the set-up has a network, and no test may be skipped.
 # Each argument is a case, WHO-FROM: `user` or `root`, from a `clone` or from an `archive` without .git.
 #
-# The machine is as unkind as a laptop: 256 open files, a long TMPDIR, no SSL_CERT_* variable, and a clone that was made
+# The environment imitates a laptop: 256 open files, a long TMPDIR, no SSL_CERT_* variable, and a clone that was made
 # with core.autocrlf=true.
 set -euo pipefail
 

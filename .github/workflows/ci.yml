@@ -1,4 +1,4 @@
-# `.ci/run` is the gate: the job of that name runs all of it. The other jobs answer sooner, and cover other systems.
+# The `gate` job runs all of `.ci/run`. The other jobs finish sooner, and cover other systems.
 name: CI
 
 on:

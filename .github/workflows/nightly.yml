@@ -1,4 +1,4 @@
-# `make nightly` has every check that the gate leaves out. `make extended` runs only on demand, on a quiet machine.
+# `make nightly` has every check that CI omits. `make extended` runs only on demand, on a quiet machine.
 name: Nightly
 
 on:
