@@ -18,7 +18,7 @@ _FIRING = 'group by (alertname, destination, severity) (ALERTS{alertstate="firin
 
 
 class Alert(NamedTuple):
-    """An alert that has fired in each minute of a period. The destination may be empty."""
+    """An alert that fired continuously from `from_s` to `until_s`. `destination` may be empty."""
 
     from_s: float
     until_s: float
@@ -40,7 +40,9 @@ def fired_alerts(recording: Recording, until_s: float) -> list[Alert]:
 
 
 def _firing(recording: Recording, minutes: int) -> Iterator[tuple[int, dict[str, str]]]:
-    """promtool prints a result only if it is unexpected, so the test expects no alert in any minute."""
+    """Yield (minute, labels) for each firing alert. promtool prints only unexpected results, so the generated rule test
+    expects no alerts.
+    """
     test = {
         "interval": "1m",
         "input_series": _series(recording, minutes),
@@ -57,7 +59,10 @@ def _firing(recording: Recording, minutes: int) -> Iterator[tuple[int, dict[str,
 
 
 def _series(recording: Recording, minutes: int) -> list[dict[str, str]]:
-    """Returns the series that the rules read. A missed scrape leaves a gap, and a replica's last one ends them."""
+    """Return the series that the rules read.
+
+    A missed scrape leaves a gap, and a series goes stale after its replica's last scrape.
+    """
     used = set(re.findall(r"relay_\w+", RULES.read_text()))
     latest = defaultdict(dict)
     values = defaultdict(dict)

@@ -1,4 +1,4 @@
-"""The causes for alerts in the script, and whether alerts and causes match. No I/O."""
+"""The scripted events that should raise alerts, and the matching of alerts to these causes. No I/O."""
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -15,15 +15,18 @@ PAUSED, TOPIC = "RelayDestinationPaused", "RelayTopicFailing"
 COMMAND_S = 10 * MINUTE
 #: For how long an alarm may outlast its cause: a probe, the backlog, a sample and a scrape, on a busy machine.
 ALERT_LINGER_S = 15 * MINUTE
-# The range over which the rules look for the rise of a counter.
+# The time range over which the alert rules look for a counter increase.
 _RANGE_S = 15 * MINUTE
-# A shorter stall cannot fill the five minutes for which the alerts about a destination wait.
+# A shorter stall cannot trigger destination alerts, which must be pending for five minutes.
 _LONG_STALL_S = 2.5 * MINUTE
 
 
 @dataclass(frozen=True)
 class Cause:
-    """`must` has the minutes after which an alert has to fire without a break. Those in `may` are allowed too."""
+    """An event that explains alerts.
+
+    `must` maps each required alert to the minutes after which it must fire continuously; alerts in `may` are optional.
+    """
 
     text: str
     destination: str
@@ -42,7 +45,7 @@ class Cause:
 
 
 def scripted_causes(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
-    """Returns the causes, given when each of the operator's steps ended, and when the import had arrived."""
+    """Return the scripted causes, given the end time of each operator step and the time the import finished."""
     began_s = {each.name: each.at_s for each in script.STEPS}
 
     def ended(step: str) -> float:
@@ -65,7 +68,7 @@ def scripted_causes(ended_s: Mapping[str, float], imported_s: float) -> list[Cau
         Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.RETRY_LIFETIME_S[1], may=[LATE]),
         Cause("a job gets 500, and blocks its entity", "ledger", ledger[0], ended("discard"), may=[LATE, BLOCKED]),
         Cause("a job gets 500, and blocks its entity", "ledger", 43 * HOUR, began_s["discard"], {BLOCKED: 0}),
-        # Only the next job tells a bad one from an outage.
+        # A poison job looks like an outage until the next job succeeds.
         *(Cause("a bad job, and no other yet", "quiet", at_s, at_s + 10 * MINUTE, may=[FAILING]) for at_s in quiet),
         Cause("a bad job, and no other yet", "ledger", ledger[0], ledger[0] + 10 * MINUTE, may=[FAILING, BREAKER]),
     ]
@@ -76,7 +79,7 @@ def dead_letter_cause(destination: str, at_s: float) -> Cause:
 
 
 def stall_cause(from_s: float, until_s: float) -> Cause:
-    """A brief stall excuses only alerts about the replicas themselves."""
+    """Return the cause for a machine stall. A short stall explains only replica alerts; a long one explains all."""
     of_replicas, is_long = ["RelayLeasesLost", "RelayNoProgress"], until_s - from_s >= _LONG_STALL_S
     return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=of_replicas, excuses_all=is_long)
 
@@ -91,7 +94,7 @@ def evaluation_times(from_s: float, until_s: float) -> range:
 
 
 def find_cause(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
-    """Returns the cause with which an alert began, if it had one in each of its minutes."""
+    """Return the cause at the start of the alert, or None if any minute of the alert has no cause."""
     found = [
         next((each for each in causes if each.allows(alert.name, alert.destination, at_s)), None)
         for at_s in evaluation_times(alert.from_s, alert.until_s)
@@ -100,7 +103,7 @@ def find_cause(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
 
 
 def find_missing_alerts(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
-    """Yields a sentence for each alert that a cause demands before `end_s`, and that did not fire throughout."""
+    """Yield a message for each required alert that did not fire continuously before `end_s`."""
     for cause in causes:
         for name, after_min in cause.must.items():
             silent = set(evaluation_times(cause.from_s + after_min * MINUTE, min(cause.until_s, end_s) - MINUTE))

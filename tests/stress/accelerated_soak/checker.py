@@ -1,4 +1,7 @@
-"""Judges a recording. `python -m tests.stress.accelerated_soak.checker FOLDER` does so again, with the present rules of the chart."""
+"""Checks a recording of the accelerated soak test.
+
+To recheck one against the chart's current rules, run `python -m tests.stress.accelerated_soak.checker FOLDER`.
+"""
 
 import json
 import statistics
@@ -14,16 +17,16 @@ from tests.stress.accelerated_soak.stalls import find_stalls
 from tests.support import oracle
 
 _BUGS = frozenset({"lane_healed", "loop_crashed", "attempt_crashed"})
-# The log of attempts and the hourly traffic are kept for a week, so two days cannot show their limit.
+# Attempts and hourly traffic are retained for a week, so these tables are still growing after two days.
 _KEPT_LONGER = frozenset({"attempt", "traffic"})
-# A value counts as steady if it rises by less than a twentieth, or by less than its slack. Between two vacuums, a
-# table of one row swings by about that many KiB.
+# A value is stable if it grows by less than 5% or by less than its slack. The table slack is about how many KiB a
+# one-row table fluctuates between vacuums.
 _SHARE = 0.05
 _SLACK = {"memory": 0, "descriptors": 3, "connections": 3, "rows": 20, "table": 256}
 
 
 class RecordingChecker:
-    """Each check yields a sentence for each fault, and passes its figures to `report`."""
+    """Checks a recording. Each check yields one message per violation and passes its statistics to `report`."""
 
     def __init__(self, folder: Path, report: Callable[[str], None]) -> None:
         self._recording, self._report = Recording(folder), report
@@ -53,7 +56,7 @@ class RecordingChecker:
         return [fault for check in checks for fault in check()]
 
     def excused_share(self) -> float:
-        """The share of the run in which long stalls excuse any alert and any delay."""
+        """Return the fraction of the run in which long stalls exempt all alerts and delays."""
         return statistics.fmean(
             causes.is_exempt(at_s, self._causes) for at_s in causes.evaluation_times(0, self._end_s)
         )
@@ -71,7 +74,10 @@ class RecordingChecker:
         yield from (f"a replica has logged {name}" for name in _BUGS & logged.keys())
 
     def _promises(self) -> Iterator[str]:
-        """The oracle knows a job by its place among the commits. A stalled receiver reads abandoned requests late."""
+        """Check the delivery guarantees, identifying jobs by commit order.
+
+        Abandoned requests are exempt from ordering, because a stalled receiver reads them late.
+        """
         places = {job: place for place, job in enumerate(self._committed_s)}
         requests = []
         for each in self._requests:
@@ -137,7 +143,7 @@ class RecordingChecker:
         yield from causes.find_missing_alerts(fired, self._causes, self._end_s)
 
     def _alarms(self) -> Iterator[str]:
-        """Findings and events may call a destination failing only when its alert may."""
+        """Check that findings and events report a destination as failing only when the matching alert is allowed."""
         alarms = [
             ("an event", each.destination, each.at_s)
             for each in self._read("events")
@@ -162,13 +168,13 @@ class RecordingChecker:
             yield "done jobs were not kept for one day"
 
     def _to_keep(self, at_s: float) -> int:
-        """Returns how many jobs wait, or have arrived within a day. The outages make that number rise and fall."""
+        """Return how many jobs retention should keep at `at_s`: those waiting or delivered within the last day."""
         jobs = [job for job, committed_s in self._committed_s.items() if committed_s <= at_s]
         events = sum(at_s - DAY < each.at_s <= at_s for each in self._read("events"))
         return events + sum(self._accepted_s.get(job, at_s) > at_s - DAY for job in jobs)
 
     def _growth(self) -> Iterator[str]:
-        """Compares the last six hours with six earlier ones, by which retention had deleted the import."""
+        """Check for growth by comparing hours 42 to 48 with hours 30 to 36, when retention has deleted the import."""
         readings = defaultdict(list)
         for each in self._read("processes"):
             readings["memory", "of a replica in KiB"].append((each.at_s, each.kib))

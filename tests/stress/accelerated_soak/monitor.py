@@ -1,4 +1,4 @@
-"""Records what an operator could see of a run, and when the machine stalled. It parses little, to save CPU time."""
+"""Records metrics, status, logs and machine stalls during a run. It does little parsing, to save CPU time."""
 
 import asyncio
 import contextlib
@@ -34,7 +34,7 @@ SELECT (SELECT json_object_agg(relname, pg_total_relation_size(relid) / 1024)
 
 
 class Monitor:
-    """Each method takes one look."""
+    """Each method records one observation."""
 
     def __init__(
         self,
@@ -63,7 +63,10 @@ class Monitor:
             self._recording.add("status", text=text)
 
     async def _get(self, port: int, path: str) -> str | None:
-        """A stall or a rollout may fail a request. The judge demands that most have worked."""
+        """Return the response body, or None if a stall or rollout fails the request.
+
+        The checker requires most to succeed.
+        """
         with contextlib.suppress(aiohttp.ClientError, TimeoutError):
             url, headers = f"http://127.0.0.1:{port}{path}", {"Authorization": f"Bearer {TOKEN}"}
             async with self._http.get(url, headers=headers, raise_for_status=True) as response:
@@ -81,7 +84,7 @@ class Monitor:
             self._recording.add("tables", **await (await cursor.execute(_TABLES)).fetchone())
 
     async def processes(self) -> None:
-        """`starved_s` is the real time for which a replica has waited for a CPU since its start."""
+        """Record each replica's resource use. `starved_s` is its total real time spent waiting for a CPU."""
         for replica in self._replicas.serving.values():
             folder = Path(f"/proc/{replica.process.pid}")
             self._recording.add(

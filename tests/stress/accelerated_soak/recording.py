@@ -1,4 +1,4 @@
-"""The files of a run. They are written as it goes, so that it can be watched, and judged again without a new run."""
+"""The recording of a run, written incrementally so that it can be watched live and rechecked later."""
 
 import json
 import time

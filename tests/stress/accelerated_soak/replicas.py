@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 
 class Replicas:
-    """`serving` has the replicas that have started and were not told to stop, by their ports."""
+    """The running replicas. `serving` maps ports to replicas that have started and have not been told to stop."""
 
     def __init__(self, installation: Installation, recording: Recording) -> None:
         self._installation, self._recording = installation, recording
@@ -20,7 +20,7 @@ class Replicas:
         self.serving: dict[int, Replica] = {}
 
     async def add(self) -> None:
-        """Starts a replica. One that gives up, since its database seems not to answer, is started again."""
+        """Start a replica, retrying if it exits during startup because the database seems unresponsive."""
         name, port = f"r{next(self._numbers)}", free_port()
         self._installation.environment["RELAY_WEB_PORT"] = str(port)
         while True:

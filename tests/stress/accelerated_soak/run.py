@@ -1,4 +1,4 @@
-"""Plays the script on the fast clock. It judges nothing: a step that fails is recorded, and the run goes on."""
+"""Runs the script on an accelerated clock without checking results. A failed step is recorded and the run continues."""
 
 import asyncio
 import copy
@@ -35,7 +35,7 @@ _SCHEDULE = """SELECT outbox.schedule('report.due', %(number)s::text, now() + %(
 _TRIES = 20
 # No job is inserted in the last minutes, so that all can arrive.
 _LAST_S = 20 * MINUTE
-# Jobs come and quotas begin on the full minute, so a look at that moment would always see the same passing state.
+# Jobs and quotas start on the full minute, so observations are offset to avoid always seeing that transient state.
 _PHASE_S = 20
 
 
@@ -45,7 +45,7 @@ async def run_script(installation: Installation, folder: Path, seed: int, until_
     async with Receiver(run.answer) as receiver:
         await run.install(receiver)
         await run.play()
-        # The kit would wait a minute for their end, which is too short for a stall on this clock.
+        # Wait here without a timeout: the default one-minute wait is too short for a stall on the accelerated clock.
         for replica in installation.replicas:
             replica.process.kill()
         await eventually(lambda: not any(each.is_alive for each in installation.replicas), within_s=None, every_s=5)
@@ -106,7 +106,7 @@ class _Run:
                 self._try(self._produce),
                 *(self._try(partial(self._operate, each)) for each in script.STEPS if each.at_s < self._until_s),
                 *(self._repeat(each, MINUTE) for each in often),
-                self._repeat(watch.status, 7 * MINUTE),  # out of step with the jobs
+                self._repeat(watch.status, 7 * MINUTE),  # Avoids synchronizing with the job inserts.
                 self._repeat(watch.tables, 10 * MINUTE),
                 self._repeat(watch.pulse, 1),
             )

@@ -1,6 +1,6 @@
-"""What happens in the 48 hours. They begin in the morning, and times are in seconds from then.
+"""The events of the 48-hour soak test. It starts in the morning, and times are seconds since the start.
 
-The first hours have most kinds of trouble once, so that the short form meets them.
+Most kinds of failure occur once in the first hours, so that a short run covers them.
 """
 
 import random
@@ -24,7 +24,7 @@ BLOCKED_ENTITY = 0
 
 
 class Step(NamedTuple):
-    """What an operator does: a command of the relay, or without one a rollout."""
+    """An operator action: a `relay` command, or a rollout if `command` is empty."""
 
     name: str
     at_s: float
@@ -42,9 +42,9 @@ STEPS = (
 
 
 def build_scenarios(seed: int) -> dict[str, FailureScenario]:
-    """Returns the jobs and the troubles of each receiver.
+    """Return the traffic and failures of each receiver.
 
-    `gateway` wants an OAuth token, the jobs of `reports` come from timers, and the first of `search` are an import.
+    `gateway` requires an OAuth token, `reports` gets its jobs from timers, and `search` starts with a bulk import.
     """
     rng = random.Random(seed)
 

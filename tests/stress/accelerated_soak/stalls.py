@@ -1,4 +1,7 @@
-"""When the machine was too busy for the fast clock. Nothing that a replica says counts, so no bug can excuse itself."""
+"""Finds periods when the machine was too busy for the accelerated clock.
+
+Replica output is not used, so a relay bug cannot pass as a stall.
+"""
 
 import itertools
 from collections.abc import Iterator
@@ -8,7 +11,7 @@ from tests.stress.accelerated_soak.script import MINUTE, SPEED
 
 
 def find_stalls(recording: Recording) -> list[tuple[float, float]]:
-    """Returns the periods in which the receivers or the database stood still, or a replica mostly waited for a CPU."""
+    """Return the periods in which the receivers or database stalled, or a replica mostly waited for a CPU."""
     joined = []
     for from_s, until_s in sorted(_moments(recording)):
         if joined and from_s <= joined[-1][1]:
@@ -22,7 +25,7 @@ def _moments(recording: Recording) -> Iterator[tuple[float, float]]:
     yield from ((each.at_s - each.for_s, each.at_s) for each in recording.read("stalls"))
     for one, two in itertools.pairwise(sorted(recording.read("processes"), key=lambda each: each.replica)):
         if one.replica != two.replica:
-            # A start takes minutes on this clock. The first look at a replica has all that it has waited meanwhile.
+            # Startup takes minutes on this clock, and a replica's first reading includes all CPU waits since then.
             if SPEED * two.starved_s > MINUTE / 2:
                 yield two.at_s - MINUTE, two.at_s
         elif SPEED * (two.starved_s - one.starved_s) > MINUTE / 2:

@@ -1,6 +1,7 @@
-"""Two days and nights on the fast clock, with two replicas and default settings. The short form has the first hours.
+"""A 48-hour soak test on an accelerated clock, with two replicas and default settings.
 
-script.py says what happens, and causes.py which alerts that may raise. The recording stays in .cache/days.
+A short run covers only the first hours. script.py defines the events, and causes.py the alerts that they may raise. The
+recording is kept in .cache/days.
 """
 
 import time
@@ -18,7 +19,7 @@ from tests.support.scenario import Length
 
 @pytest.mark.linux
 @pytest.mark.needs("faketime", "promtool")
-async def test_two_days_keep_the_promises_and_raise_only_the_alerts_that_have_a_cause(
+async def test_48_hour_soak_keeps_guarantees_and_raises_only_expected_alerts(
     length: Length, seed: int, report: Callable[[object], None]
 ) -> None:
     folder = ROOT / ".cache/days" / f"{time.strftime('%Y%m%d-%H%M%S')}-{seed}"

@@ -1,4 +1,4 @@
-"""The kinds of load on one destination or endpoint, with default settings. Each measures, and judges nothing."""
+"""Load patterns for one destination or endpoint with default settings. Cases only measure; the tests assert."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ _WAIT = """SELECT count(*) FILTER (WHERE status <> 'done'),
 
 @dataclass(frozen=True)
 class Case:
-    """The `mode` is "destination", "endpoint", or "runs" for a destination that `relay run --until-idle` serves."""
+    """Base class of the cases. `mode` is "destination", "endpoint", or "runs" (served by `relay run --until-idle`)."""
 
     name: str
     _: KW_ONLY
@@ -50,7 +50,7 @@ class Case:
 
     @contextlib.asynccontextmanager
     async def served(self, installation, url):
-        """Delivers to `url` with the replicas, or with one run after the other."""
+        """Deliver to `url` while the context is open, using replicas or consecutive `--until-idle` runs."""
         await self._configure(installation, url)
         if self.mode != "runs":
             await asyncio.gather(*(installation.start(f"replica-{number}") for number in range(self.replicas)))
@@ -90,10 +90,10 @@ async def _run_again_and_again(installation):
 
 @dataclass(frozen=True)
 class ThroughputCase(Case):
-    """A backlog for a receiver that takes `per_s` jobs a second.
+    """Measures how much of a receiver's capacity (`per_s` jobs per second) a backlog uses.
 
-    The share is the deliveries of `for_s`, divided by what the receiver can take in that time. The backlog is inserted
-    while the replicas run, so the time in which they learn the limit counts, except for its first `from_s`.
+    `share` is the deliveries during `for_s` divided by the capacity. The backlog is inserted while the replicas run, so
+    the time they need to learn the limit counts, except for the first `from_s` seconds.
     """
 
     receiver: Callable
@@ -113,9 +113,9 @@ class ThroughputCase(Case):
 
 @dataclass(frozen=True)
 class PoisonJobCase(Case):
-    """Good jobs for a receiver that answers the `bad` ones with `status`. With `every_s`, bad ones keep coming.
+    """Measures the longest insert-to-delivery time of healthy jobs behind `bad` poison jobs.
 
-    The wait is the longest time from the INSERT of a good job to its delivery.
+    Poison jobs get `status`. With `every_s`, new poison jobs keep arriving.
     """
 
     bad: int
@@ -152,9 +152,9 @@ class PoisonJobCase(Case):
 
 @dataclass(frozen=True)
 class SteadyTrafficCase(Case):
-    """Steady traffic for 100 s at a receiver without a limit. Its answers take 0.1 s, unless it has a trouble.
+    """100 s of steady traffic to an unlimited receiver, which responds in 0.1 s unless it hangs, fails or slows.
 
-    The wait is that of a good job for its first attempt. `later_s` is the longest from 15 s after the slow spell.
+    `wait_s` is a healthy job's longest wait for its first attempt. `later_s` is the same from 15 s after the slowdown.
     """
 
     per_s: float

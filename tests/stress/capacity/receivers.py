@@ -1,4 +1,4 @@
-"""Receivers that take little: real programs with a limit, and large ones that must not be mistaken for them."""
+"""Receivers for the capacity tests: real servers with low limits, and unlimited ones that must not be throttled."""
 
 import asyncio
 import contextlib
@@ -47,20 +47,20 @@ async def _limited(folder, zone, limit, *, takes_s, retry_after):
 
 
 def limit_conn(folder, *, retry_after=False):
-    """nginx passes 8 requests at once to an application that takes 100 ms, and answers the others with 429."""
+    """nginx allows 8 concurrent requests to an application that takes 100 ms, and returns 429 for the rest."""
     zone = "limit_conn_zone $server_port zone=all:1m; limit_conn_status 429; limit_conn_log_level info;"
     return _limited(folder, zone, "limit_conn all 8;", takes_s=0.1, retry_after=retry_after)
 
 
 def limit_req(folder, *, retry_after=False):
-    """nginx passes 20 requests a second with bursts of 10, and answers the others with 429."""
+    """nginx allows 20 requests per second with bursts of 10, and returns 429 for the rest."""
     zone = "limit_req_zone $server_port zone=all:1m rate=20r/s; limit_req_status 429; limit_req_log_level info;"
     return _limited(folder, zone, "limit_req zone=all burst=10 nodelay;", takes_s=0.0, retry_after=retry_after)
 
 
 @contextlib.asynccontextmanager
 async def gunicorn(folder):
-    """Four workers take a second for each request. The others wait in the socket's queue."""
+    """gunicorn with four workers that take 1 s per request. Other requests wait in the listen queue."""
     (folder / "slow.py").write_text(_APPLICATION)
     async with run_gunicorn(folder, "slow") as port:
         yield f"http://127.0.0.1:{port}/"

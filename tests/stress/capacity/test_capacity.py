@@ -1,7 +1,7 @@
-"""Flow control against real receivers, with default settings. For a large receiver, the slots are the capacity.
+"""Flow control against real receivers, with default settings.
 
-Most cases mostly wait, so several run at a time. A case with many deliveries a second runs alone: beside others its
-receiver would answer late, and so have less capacity than its share is divided by.
+For a receiver without a limit, capacity is set by the relay's slots. Most cases are mostly idle, so they run
+concurrently. High-throughput cases run alone: CPU contention would slow their receiver below its nominal capacity.
 """
 
 import asyncio
@@ -51,7 +51,8 @@ def waits():
 
 
 def steady():
-    # An endpoint has a quarter of the slots, which the requests that hang must not fill.
+    # An endpoint has a quarter of a destination's slots, so its rate is lower to keep hanging requests from filling
+    # them.
     for mode, per_s in (("destination", 5), ("endpoint", 1.25)):
         yield SteadyTrafficCase("a topic hangs", per_s, hangs=True, mode=mode)
         yield SteadyTrafficCase("a third gets 502", per_s, fails=True, mode=mode)
@@ -60,7 +61,7 @@ def steady():
 
 
 def for_each(cases, *short):
-    """Parametrises a test. The short form has only the cases with these titles."""
+    """Parametrize a test over `cases`. A short run includes only the cases whose titles are in `short`."""
     titled = {str(case): case for case in cases}
     return pytest.mark.parametrize("case", long_except(titled.values(), *(titled[each] for each in short)), ids=str)
 
@@ -71,7 +72,7 @@ def shown(figures):
 
 @pytest.fixture(scope="module")
 def measure(sandbox, postgres, template):
-    """Returns the figures of a case, which gets a database of its own."""
+    """Return a function that runs a case in its own database and returns the measurements."""
     room, numbers = asyncio.Semaphore(AT_ONCE), itertools.count()
 
     async def measure(case):
@@ -89,7 +90,7 @@ def measure(sandbox, postgres, template):
 
 @pytest.fixture(scope="module")
 async def together(request, measure):
-    """Measures the cases of all chosen tests that use this fixture, and returns the finished task of each."""
+    """Run the cases of all selected tests that use this fixture concurrently, and return each case's finished task."""
     chosen = [item for item in request.session.items if item.path == request.path and "together" in item.fixturenames]
     cases = [item.callspec.params["case"] for item in chosen]
     tasks = {case: asyncio.create_task(measure(case)) for case in cases}
@@ -99,7 +100,7 @@ async def together(request, measure):
 
 # These cases take longest, so they begin first.
 @for_each(steady(), "all troubles, destination, 2")
-def test_trouble_at_the_receiver_delays_no_first_attempt_of_steady_traffic(case, together, report):
+def test_receiver_failures_do_not_delay_first_attempts_under_steady_traffic(case, together, report):
     figures = together[case].result()
     report(shown(figures))
     assert figures["wait_s"] <= 10
@@ -127,7 +128,7 @@ def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, together, 
     "behind 100 with 404, endpoint, 1",
     "behind 100 with 502, destination, 1",
 )
-def test_good_jobs_wait_only_briefly_for_bad_ones(case, together, report):
+def test_poison_jobs_delay_healthy_jobs_only_briefly(case, together, report):
     figures = together[case].result()
     report(shown(figures))
     assert figures["wait_s"] <= case.most_s

@@ -1,4 +1,4 @@
-"""A receiver keeps a copy of captured tables, on the oldest and the newest PostgreSQL."""
+"""A receiver mirrors tables through change capture, on the oldest and newest supported PostgreSQL."""
 
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ from tools.matrix import MAJORS
 
 
 @pytest.mark.parametrize("major", [MAJORS[0], MAJORS[-1]])
-async def test_the_copy_follows_the_tables_through_random_writes_migrations_and_kills(major, seed, length, report):
+async def test_mirror_matches_the_tables_after_random_writes_migrations_and_kills(major, seed, length, report):
     result = await run_mirror(major, length(SHORT, LONG), seed)
     report("  ".join(f"{name} {number}" for name, number in result.counts.items()))
 
@@ -20,11 +20,11 @@ async def test_the_copy_follows_the_tables_through_random_writes_migrations_and_
 
 
 @pytest.mark.timeout(300)
-async def test_with_plain_after_triggers_the_copy_differs_from_the_table():
+async def test_mirror_diverges_when_capture_uses_plain_after_triggers():
     result = await run_mirror("embedded", replace(SHORT, plain=True), seed=1)
 
     assert (result.failures, result.doubts) == ([], [])
     assert result.differences
     assert result.gaps
-    # The other table has kept its capture.
+    # Only `orders` diverges, because the other table keeps its normal capture triggers.
     assert {each.split()[0] for each in result.differences + result.gaps} == {"orders"}

@@ -1,5 +1,5 @@
-"""Faults for a minute at a single database that is always awake, of which every third is a crash of its server."""
+"""A 60-second chaos run on a single database that never sleeps. Every third fault is a PostgreSQL crash."""
 
 
-def test_the_promises_hold_and_no_crash_forgets_a_claim(chaos, seed):
+def test_guarantees_hold_and_claims_survive_postgresql_crashes(chaos, seed):
     chaos(seed, seconds=60, without=["databases", "sleep", "until_idle"], allows_late=True)

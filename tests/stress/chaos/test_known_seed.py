@@ -1,5 +1,5 @@
-"""The chaos run of the gate. It limits no time, and its seed is the same every time."""
+"""The chaos run for CI: it uses a fixed seed and makes no timing assertions."""
 
 
-def test_the_promises_hold_under_the_faults_of_the_first_seed(chaos):
+def test_guarantees_hold_in_a_chaos_run_with_a_fixed_seed(chaos):
     chaos(1, with_=["held", "timers"], without=["distance", "slow_commits"], allows_late=True)

@@ -1,9 +1,9 @@
-"""A chaos run in which the faults go on for a quarter of an hour."""
+"""A chaos run that injects faults for 15 minutes."""
 
 import pytest
 
 pytestmark = [pytest.mark.timed, pytest.mark.long]
 
 
-def test_the_promises_hold_in_time_for_several_databases(chaos, seed):
+def test_guarantees_and_time_bounds_hold_with_multiple_databases(chaos, seed):
     chaos(seed, seconds=900, with_=["databases"])

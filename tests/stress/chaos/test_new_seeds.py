@@ -1,4 +1,4 @@
-"""Chaos runs with new seeds, in which a late job is a failure too."""
+"""Chaos runs with random seeds, in which a late delivery also fails the test."""
 
 import pytest
 
@@ -11,6 +11,6 @@ SHORT, LONG = 2, 20
 @pytest.mark.parametrize(
     "step", [*range(SHORT), *(pytest.param(n, marks=pytest.mark.long) for n in range(SHORT, LONG))]
 )
-def test_the_promises_hold_in_time(chaos, seed, step):
-    """With `--seed`, the runs have that seed and the following ones."""
+def test_guarantees_and_time_bounds_hold_with_random_seeds(chaos, seed, step):
+    """With `--seed N`, the runs use seeds N, N + 1 and so on."""
     chaos(seed + step)

@@ -1,4 +1,4 @@
-"""The pages of a claim hardly depend on what else the table holds."""
+"""The number of pages that a claim reads is nearly independent of the other rows in the job table."""
 
 from collections.abc import Callable, Mapping
 
@@ -19,7 +19,9 @@ from tests.support.scenario import Length
         pytest.param({**claim_pages.QUICK, "broken": 10_000_000}, id="10 million due", marks=pytest.mark.long),
     ],
 )
-async def test_a_claim_costs_at_most_1_5_times_its_cost_when_small(sizes: Mapping[str, int], report: Callable) -> None:
+async def test_claim_on_a_large_table_reads_at_most_1_5x_the_pages_of_a_small_table(
+    sizes: Mapping[str, int], report: Callable
+) -> None:
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=claim_pages.OPTIONS) as postgres:
         pages = await claim_pages.measure_claim_pages(postgres, sizes)
     ratios = {situation: large / small for situation, (small, large) in pages.items()}
@@ -35,7 +37,7 @@ async def test_delivered_jobs_and_their_deletion_add_few_pages_to_a_claim(length
     assert pages["deleted meanwhile"] <= 1.25 * pages["kept"]
 
 
-async def test_an_earlier_job_of_the_entity_costs_few_pages_while_vacuum_is_held_back(report: Callable) -> None:
+async def test_claim_reads_few_pages_per_earlier_job_of_an_entity_while_vacuum_is_blocked(report: Callable) -> None:
     pages = (await recurring.measure())["pages_for_each_earlier_job"]
     report(pages)
     assert pages["no backlog"] <= 3.5

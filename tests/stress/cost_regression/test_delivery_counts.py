@@ -1,4 +1,4 @@
-"""What a replica with default settings asks of the database: for a backlog, for a trickle, and without jobs."""
+"""The database load of a replica with default settings: with a backlog, with light traffic, and while idle."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -20,7 +20,7 @@ from tests.support.scenario import Length
 
 @pytest.fixture(scope="module")
 def counting() -> Iterator[tuple[Sandbox, Postgres]]:
-    """A server that waits for the disk, and counts statements."""
+    """A PostgreSQL server with durable commits and statement statistics."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         yield sandbox, postgres
 
@@ -31,7 +31,7 @@ async def relay(counting: tuple[Sandbox, Postgres]) -> AsyncIterator[RunningSide
         yield started
 
 
-def test_a_job_of_a_backlog_costs_little_more_than_its_baseline(
+def test_per_job_cost_of_draining_a_backlog_stays_near_the_baseline(
     counting: tuple[Sandbox, Postgres], length: Length, report: Callable
 ) -> None:
     jobs = length(3_000, 20_000)
@@ -51,20 +51,22 @@ def test_a_job_of_a_backlog_costs_little_more_than_its_baseline(
     assert [name for name, (usual, times) in BASELINE.items() if not 0 < counts[name] <= times * usual] == []
 
 
-async def test_a_job_of_a_trickle_takes_few_statements(relay: RunningSide, length: Length, report: Callable) -> None:
+async def test_light_traffic_needs_at_most_4_statements_per_job(
+    relay: RunningSide, length: Length, report: Callable
+) -> None:
     each = await measure_trickle(relay, length(5, 20))
     report(each)
-    # Usually 2.4 and 1.0.
+    # Typical values are 2.4 statements and 1.0 claims per job.
     assert each.statements <= 4
     assert each.claims <= 2.5
 
 
 async def test_an_idle_replica_sends_at_most_70_statements_a_minute(relay: RunningSide, report: Callable) -> None:
-    await measure_trickle(relay, 5)  # the statements of its start are not meant
+    await measure_trickle(relay, 5)  # Warm up, to exclude startup statements.
     # The last jobs trigger up to two more samples of the gauges, at most 12 s apart. Those are not idle work.
     await asyncio.sleep(25)
     # Several loops run about once per minute with jitter, so a single minute can contain two runs or none.
     minute = await measure_idle_cost(relay, 120)
     report(minute)
-    # Usually about 57. One more sample of the gauges is 15 statements.
+    # Typically about 57. Each additional gauge sample adds 15 statements.
     assert 0 < minute.statements <= 70

@@ -1,4 +1,4 @@
-"""Promise 4: a broken destination delays no other."""
+"""Guarantee 4: a failing destination does not delay other destinations."""
 
 from collections.abc import Callable
 
@@ -9,7 +9,7 @@ from tests.support.scenario import Length
 
 
 @pytest.mark.timed
-async def test_beside_a_hanging_destination_others_wait_at_most_1_5_times_as_long(
+async def test_hanging_destination_raises_latency_of_others_by_at_most_50_percent(
     length: Length, report: Callable
 ) -> None:
     figures = await hanging.measure(pairs=5, seconds=length(3.0, 8.0))

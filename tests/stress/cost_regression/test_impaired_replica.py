@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 
 NAMES = ("one", "two", "three")
 PER_S, WARM_UP_JOBS, JOBS = 20, 100, 300
-# With such commits, this rate keeps the idle flag down.
+# With commits this slow, a rate of PER_S keeps the idle flag cleared, so producers send no NOTIFY.
 SLOW_COMMITS = {"commit_delay": "25000", "commit_siblings": "0"}
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', %s, '{}') RETURNING id"
 KNOW_EACH_OTHER = "SELECT count(joined_at) = 3 AND min(seen_at) >= max(joined_at) FROM outbox.replica"
@@ -34,7 +34,7 @@ async def slow(arrival: Arrival) -> web.StreamResponse:
 
 @pytest.fixture(params=[True, False], ids=["notify", "poll"])
 async def notifies(request: pytest.FixtureRequest, installation: Installation) -> AsyncIterator[bool]:
-    """Whether producers send a NOTIFY. If not, the installation has a server with slow commits."""
+    """Whether producers send NOTIFY. For False, the installation is moved to a server with slow commits."""
     if request.param:
         yield True
         return
@@ -55,13 +55,13 @@ async def produce(connection: Connection, destinations: Sequence[str], jobs: int
 
 
 async def first_attempts(receiver: Receiver, ids: set[int]) -> Counter[str]:
-    """Waits until these jobs have arrived, and returns how many came first at each path."""
+    """Wait for these jobs to arrive, and return the number of first attempts per request path."""
     await eventually(lambda: ids <= {each.sequence for each in receiver.arrivals})
     paths = {each.sequence: each.path for each in reversed(receiver.arrivals)}
     return Counter(paths[id_] for id_ in ids)
 
 
-# A destination of a hundred gets too few jobs to open its circuit breaker.
+# With 100 destinations, each one gets too few jobs to open its circuit breaker.
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("impairment", "count"), [(status(401), 100), (never_respond, 1), (slow, 1)], ids=["stale", "hangs", "slow"]
@@ -73,7 +73,7 @@ async def test_an_impaired_replica_gets_at_most_half_of_the_first_attempts(
     installation.base_settings = {}
     async with Receiver(cancels=True) as receiver, connected(installation.dsn) as connection:
         for name in NAMES:
-            # With the usual slots, a replica whose requests hang would soon be full, which also limits its share.
+            # With the default slots, a replica whose requests hang would fill up, which alone would limit its share.
             settings = {"url": receiver.url(f"/{name}"), "max_in_flight": 512 if impairment is never_respond else 64}
             installation.configure_one(name, dict.fromkeys(destinations, settings))
             await installation.start(name)

@@ -1,4 +1,4 @@
-"""An entity with very many jobs takes few claims and requests. Neither it nor a locked one holds up other entities."""
+"""An entity with many jobs needs few claims and requests, and busy or locked entities do not delay others."""
 
 from collections.abc import AsyncIterator, Callable
 
@@ -13,21 +13,23 @@ from tests.support.scenario import Length
 
 @pytest.fixture
 async def durable() -> AsyncIterator[Installation]:
-    """An installation with default settings, on a server that waits for the disk."""
+    """An installation with default settings, on a server with durable commits."""
     async with temp_installation() as installation:
         yield installation
 
 
-async def test_a_burst_is_put_aside_in_few_claims(durable: Installation, length: Length, report: Callable) -> None:
+async def test_burst_for_one_entity_is_parked_in_few_claims(
+    durable: Installation, length: Length, report: Callable
+) -> None:
     figures = await lanes.burst_claims(durable, length)
     report(figures)
     assert figures["burst_others_undelivered"] == 0
-    # The last claim may see that nothing is left.
+    # Allow for a final claim that finds nothing left.
     assert figures["burst_claims"] <= figures["burst_claims_bound"] + 2
 
 
 @pytest.mark.timed
-async def test_a_locked_lane_delays_others_at_most_fivefold(
+async def test_locked_lane_raises_latency_of_other_lanes_at_most_5x(
     durable: Installation, length: Length, report: Callable
 ) -> None:
     figures = await lanes.held_lane(durable, length)
@@ -36,7 +38,7 @@ async def test_a_locked_lane_delays_others_at_most_fivefold(
 
 
 @pytest.mark.timed
-async def test_a_fresh_entity_waits_for_few_deliveries_of_busy_ones(
+async def test_new_entity_waits_behind_few_deliveries_of_busy_entities(
     durable: Installation, length: Length, report: Callable
 ) -> None:
     figures = await lanes.hot_lanes(durable, length)

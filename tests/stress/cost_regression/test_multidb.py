@@ -1,4 +1,4 @@
-"""One replica with many databases: its connections and its memory are bounded, and no database delays another."""
+"""One replica with many databases: connections and memory are bounded, and databases do not delay each other."""
 
 from collections.abc import Callable
 
@@ -11,7 +11,7 @@ from tests.support.scenario import Length
 
 
 async def measured(length: Length, *parts: str) -> Figures:
-    """Takes these measurements. In none may a result be wrong, or a replica need more than 250 MiB."""
+    """Run the given benchmark parts, and assert that they report no errors and use at most 250 MiB per replica."""
     figures = await measure(length=length, only=parts)
     assert figures["faults"] == []
     assert figures["memory"] <= 250
@@ -20,7 +20,7 @@ async def measured(length: Length, *parts: str) -> Figures:
 
 @pytest.fixture(scope="module")
 async def counts(length: Length) -> Figures:
-    """The backlogs drain while the replicas of `connections` rest."""
+    """Results of three parts, run together so that the backlogs drain while `connections` waits on idle replicas."""
     return await measured(length, "connections", "deliveries", "in_flight")
 
 
@@ -28,12 +28,14 @@ def test_all_databases_share_the_slots_of_a_destination(counts: Figures) -> None
     assert counts["in_flight"] <= SLOTS
 
 
-def test_an_idle_replica_gives_up_the_connections_of_a_backlog(counts: Figures) -> None:
+def test_idle_replica_releases_the_connections_opened_for_a_backlog(counts: Figures) -> None:
     assert counts["connections"] <= IDLE_CONNECTIONS
 
 
 @pytest.mark.timed
-async def test_silent_databases_delay_no_other(length: Length, report: Callable[[object], None]) -> None:
+async def test_unresponsive_databases_do_not_delay_other_databases(
+    length: Length, report: Callable[[object], None]
+) -> None:
     figures = await measured(length, "silent")
     report(figures)
     p99_ms, _ = figures["measured"]["silent"]
@@ -42,7 +44,7 @@ async def test_silent_databases_delay_no_other(length: Length, report: Callable[
 
 @pytest.mark.timed
 @pytest.mark.long
-async def test_a_busy_database_delays_another_little_more_than_a_busy_destination_does(
+async def test_busy_database_causes_at_most_3x_the_delay_of_a_busy_destination(
     length: Length, report: Callable[[object], None]
 ) -> None:
     figures = await measured(length, "quiet")

@@ -1,4 +1,4 @@
-"""How many database pages a sample reads with two million jobs."""
+"""The number of database pages that a metrics sample reads with two million jobs."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -13,7 +13,7 @@ from tests.support.engine.backlog import disable_autovacuum, fill
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers, seq_scanned_tables
 from tests.support.postgres import Postgres
 
-TWO_MILLION = 143_000  # the backlog has 14 jobs for each of these
+TWO_MILLION = 143_000  # The fixture creates 14 jobs per unit.
 MANY = 400  # destinations
 DESTINATIONS = ["plain", "lanes", "backoff", "hot", "flight", "expired", "dead", "skipped"]
 _FILL_MANY = """
@@ -54,7 +54,7 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
 
 @pytest.fixture(scope="module")
 def full(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """Two million jobs of all kinds."""
+    """A planner on a database with two million jobs of all kinds."""
     dsn = postgres.create_database("two_million", template=template)
     fill(dsn, TWO_MILLION)
     with closing(Planner(dsn)) as planner:
@@ -63,7 +63,7 @@ def full(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.fixture(scope="module")
 def wide(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """Half a million due jobs of 400 registered destinations, and jobs of 20,000 unregistered ones."""
+    """A planner on a database with 500,000 due jobs for 400 destinations, plus 20,000 unregistered destinations."""
     dsn = postgres.create_database("wide", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         disable_autovacuum(connection)
@@ -75,7 +75,7 @@ def wide(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_a_sample_reads_fewer_than_20_000_pages(full: Planner, mode: Mode, statistics: Statistics) -> None:
+def test_metrics_sample_reads_fewer_than_20_000_pages(full: Planner, mode: Mode, statistics: Statistics) -> None:
     [[jobs]] = full.fetch("SELECT count(*) FROM outbox.job")
     assert jobs > 2_000_000
     with full.use_statistics(statistics):
@@ -89,7 +89,7 @@ def test_a_sample_reads_fewer_than_20_000_pages(full: Planner, mode: Mode, stati
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_a_sample_reads_under_100_pages_per_destination_plus_20_000(wide: Planner, mode: Mode) -> None:
+def test_metrics_sample_reads_under_100_pages_per_destination_plus_20_000(wide: Planner, mode: Mode) -> None:
     found = statements([f"d{number}" for number in range(1, MANY + 1)])
     pages = {name: buffers(wide.explain(name, parameters, mode, analyze=True)) for name, parameters in found.items()}
     assert sum(pages.values()) < 100 * MANY + 20_000, pages

@@ -1,4 +1,4 @@
-"""Two replicas with many sleeping databases keep within their connections and their memory, even if all get jobs."""
+"""Two replicas with many sleeping databases stay within connection and memory limits, even if all databases wake."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def test_max_awake_bounds_the_connections_of_a_replica(counts: Figures, length: 
     assert counts["connections"] <= length(SHORT, LONG).max_awake * (POOL_SIZE + 1) + 6
 
 
-def test_the_server_refuses_no_connection(counts: Figures) -> None:
+def test_waking_all_databases_causes_no_rejected_connections(counts: Figures) -> None:
     assert counts["refused"] == 0
 
 

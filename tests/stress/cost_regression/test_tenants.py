@@ -1,4 +1,4 @@
-"""Many endpoints, of which a tenth are broken: they cost little while idle, and delay no other tenant."""
+"""With many endpoints, 10% of them failing, idle cost stays low and tenants do not delay each other."""
 
 from collections.abc import Callable
 
@@ -21,7 +21,7 @@ async def measured(length: Length, *parts: str) -> Figures:
 
 @pytest.fixture(scope="module")
 async def counts(length: Length) -> Figures:
-    """The scrapes and the deliveries take place while the replicas of `idle` rest."""
+    """Results of four parts, run together so that scrapes and deliveries overlap the waiting time of `idle`."""
     return await measured(length, "idle", "scrape", "deliveries", "hosts")
 
 
@@ -30,7 +30,7 @@ async def times(length: Length) -> Figures:
     return await measured(length, "deliveries", "backlog")
 
 
-def test_an_idle_replica_runs_at_most_three_times_the_statements_of_one_with_ten_endpoints(counts: Figures) -> None:
+def test_idle_statements_with_many_endpoints_are_at_most_3x_those_with_ten(counts: Figures) -> None:
     assert counts["ratios"]["idle_statements"] <= 3, counts["measured"]
 
 
@@ -38,13 +38,13 @@ def test_the_memory_of_a_replica_that_delivers_to_every_endpoint_is_bounded(coun
     assert counts["memory_mib"] <= MOST_MIB
 
 
-def test_a_host_with_tls_takes_no_more_memory_than_the_manual_plans(counts: Figures, length: Length) -> None:
+def test_memory_per_tls_host_stays_within_the_documented_sizing(counts: Figures, length: Length) -> None:
     # docs/deploy/sizing.md allows 100 MiB for the process, and 80 KiB for a connection and a session with each host.
     assert counts["hosts_memory_mib"] <= 100 + min(length(SHORT, LONG).hosts, MAX_CONNECTIONS // 2) * 80 / 1024
 
 
 @pytest.mark.timed
-def test_healthy_endpoints_get_a_quarter_of_the_rate_of_one_destination(
+def test_endpoint_throughput_is_at_least_a_quarter_of_single_destination_throughput(
     times: Figures, report: Callable[[object], None]
 ) -> None:
     report(times)
@@ -53,11 +53,11 @@ def test_healthy_endpoints_get_a_quarter_of_the_rate_of_one_destination(
 
 @pytest.mark.timed
 @pytest.mark.parametrize(("name", "most"), [("quiet_tenant_p99", 3), ("quiet_destination_p99", 2)])
-def test_a_busy_tenant_and_broken_ones_delay_quiet_jobs_little_more_than_a_busy_destination_does(
+def test_busy_and_failing_tenants_delay_quiet_jobs_little_more_than_a_busy_destination(
     times: Figures, length: Length, name: str, most: float
 ) -> None:
     p99_ms, baseline_ms = times["measured"][name]
-    # The p99 of a short turn is its second longest wait, which a single pause of the machine decides.
+    # In a short round the p99 is the second-longest wait, so a single machine stall can determine it.
     assert times["ratios"][name] <= most or (length.is_short and p99_ms <= baseline_ms + 50)
 
 

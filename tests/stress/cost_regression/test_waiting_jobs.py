@@ -1,4 +1,4 @@
-"""What replicas with default settings read beside jobs that wait: while idle, and while a snapshot is held."""
+"""Buffer reads with many waiting jobs and default settings: while idle, and during a long-running transaction."""
 
 import asyncio
 import contextlib
@@ -31,7 +31,7 @@ async def installed(sandbox, folder, dsn, destinations):
         yield installation, connection
 
 
-async def test_idle_reads_at_most_double_from_1_000_to_100_000_scheduled_jobs(
+async def test_idle_reads_at_most_double_between_1_000_and_100_000_scheduled_jobs(
     sandbox, tmp_path, several, receiver, length, report
 ):
     seconds = length(90, 600)
@@ -45,7 +45,7 @@ async def test_idle_reads_at_most_double_from_1_000_to_100_000_scheduled_jobs(
                 await installation.start(f"r{number}")
             renewed = "SELECT FROM outbox.backlog WHERE complete AND took_s = 0"
             await eventually(lambda: rows(connection, renewed), "a renewed count", within_s=600, every_s=1)
-            await asyncio.sleep(25)  # every replica has read that count, and reported its buffers
+            await asyncio.sleep(25)  # Let every replica read that count and flush its buffer statistics.
             before = await buffers_read(connection)
             await asyncio.sleep(seconds)
             return await buffers_read(connection) - before
@@ -56,7 +56,7 @@ async def test_idle_reads_at_most_double_from_1_000_to_100_000_scheduled_jobs(
     assert of_three <= 3 * many
 
 
-async def test_a_backlog_at_most_doubles_the_cost_of_a_healthy_job_under_a_snapshot(
+async def test_backlog_at_most_doubles_reads_per_healthy_job_during_a_long_transaction(
     sandbox, tmp_path, several, receiver, length, report
 ):
     seconds, backlog = length(120, 600), length(100_000, 1_000_000)
@@ -74,7 +74,7 @@ async def test_a_backlog_at_most_doubles_the_cost_of_a_healthy_job_under_a_snaps
             await holder.execute("SELECT FROM outbox.destination")
             await deliver(connection, "healthy", 20_000)
             await installation.start()
-            # Without a backlog, the jobs are counted only if a sample happens to meet one.
+            # Without a backlog, a job count exists only if a sample happens to see a job, so do not wait for one.
             ready = """SELECT FROM outbox.sample s
                         WHERE s.mark IS NOT NULL AND (%s = 0 OR EXISTS (SELECT FROM outbox.backlog WHERE complete))"""
 
@@ -83,7 +83,7 @@ async def test_a_backlog_at_most_doubles_the_cost_of_a_healthy_job_under_a_snaps
                 return await rows(connection, ready, waiting)
 
             await eventually(has_a_mark, within_s=600, every_s=1)
-            await asyncio.sleep(25)  # the sessions have reported the buffers so far
+            await asyncio.sleep(25)  # Let the sessions flush their buffer statistics.
             before, jobs, began_s = await buffers_read(connection), 0, time.monotonic()
             while (passed_s := time.monotonic() - began_s) < seconds:
                 added = await connection.execute(_ADD, [int(passed_s * JOBS_PER_S) - jobs])

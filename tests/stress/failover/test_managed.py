@@ -1,4 +1,4 @@
-"""Replicas go on while a managed platform switches over, loses its primary, or changes the password."""
+"""Replicas keep delivering through a managed platform's switchover, failover or password rotation."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,7 +29,7 @@ PERIOD_S = 20.0
     [(Cluster.switch_over, 15), (lambda cluster: cluster.leader().kill(), TTL_S + 20)],
     ids=["switchover", "failover"],
 )
-async def test_patroni_changes_the_primary_under_load(
+async def test_no_job_is_lost_when_patroni_changes_the_primary_under_load(
     sandbox: Sandbox, tmp_path: Path, receiver: Receiver, happens: Callable[[Cluster], None], most_s: float
 ) -> None:
     with patroni() as cluster:
@@ -43,14 +43,14 @@ async def test_patroni_changes_the_primary_under_load(
                 for replica in replicas:
                     await replica.event("database_back")
             acknowledged = await producing
-            # At most one commit was under way.
+            # At most one commit was in progress when the primary changed.
             assert len(acknowledged) >= JOBS - 1
             await wait_for_delivery(receiver, acknowledged)
         assert cluster.leader() is not before
     check_order_and_duplicates(receiver)
 
 
-async def test_a_password_changes_every_20_s_under_load(
+async def test_delivery_continues_while_the_database_password_rotates_every_20_s(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver, length: Length
 ) -> None:
     await migrate(new_database)
@@ -63,7 +63,7 @@ async def test_a_password_changes_every_20_s_under_load(
             for _ in range(length(2, 3)):
                 await asyncio.sleep(PERIOD_S)
                 password = await asyncio.to_thread(rotation.change)
-                # The platform writes the file a moment later. Meanwhile the server refuses every login.
+                # The platform updates the password file slightly later. Until then, the server rejects every login.
                 await asyncio.sleep(0.5)
                 rotation.file.write_text(password)
                 async with asyncio.timeout(5):

@@ -1,4 +1,4 @@
-"""A standby takes over under load: what a synchronous one keeps, and what an asynchronous one forgets."""
+"""Standby promotion under load: a synchronous standby keeps all jobs, and an asynchronous one loses recent commits."""
 
 import asyncio
 from pathlib import Path
@@ -31,7 +31,7 @@ async def test_a_synchronous_standby_loses_no_acknowledged_job(
             for replica in replicas:
                 await replica.event("database_back")
             acknowledged = await producing
-            # At most one commit was under way.
+            # At most one commit was in progress during the failover.
             assert len(acknowledged) >= 1999
             await wait_for_delivery(receiver, acknowledged)
     check_order_and_duplicates(receiver)
@@ -47,7 +47,7 @@ async def test_an_asynchronous_standby_loses_the_last_commits(
             await wait_for_delivery(receiver, ["before"])
             await has_one_job(servers.standby, "done")
             await asyncio.to_thread(servers.cut)
-            # Committed, acknowledged and delivered; the standby never hears of it.
+            # This job is committed and delivered, but never replicated to the standby.
             await produce(servers.dsn("relay"), ["forgotten"])
             await wait_for_delivery(receiver, ["forgotten"])
             await fail_over(servers)
@@ -82,6 +82,6 @@ async def test_a_job_whose_outcome_was_not_replicated_is_sent_again(
             await fail_over(servers)
             for replica in replicas:
                 await replica.event("database_back")
-            # Once its lease has lapsed there.
+            # The job is sent again once its lease expires on the promoted standby.
             await receiver.wait_for(2)
         assert [arrival.key for arrival in receiver.arrivals] == ["twice", "twice"]

@@ -1,4 +1,4 @@
-"""Disks of PostgreSQL that are full: that of the jobs, and that of its log."""
+"""PostgreSQL runs out of disk space, either for the job tables or for the WAL."""
 
 import asyncio
 import shutil
@@ -17,21 +17,21 @@ pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
 @pytest.fixture
 def disk(sandbox: Sandbox) -> Path:
-    """A disk of 64 MiB that belongs to the server's user; it goes with this process's mounts."""
+    """A 64 MiB tmpfs owned by the server's user. It disappears with this process's mount namespace."""
     disk = sandbox.path / "disk"
     disk.mkdir()
     run("mount", "-t", "tmpfs", "-o", f"size=64m,uid={NOBODY},gid={NOBODY},mode=700", "tmpfs", str(disk))
     return disk
 
 
-async def test_nothing_is_lost_when_the_disk_of_the_jobs_is_full(disk: Path, traffic: Traffic, report) -> None:
+async def test_no_job_is_lost_when_the_job_tablespace_is_full(disk: Path, traffic: Traffic, report) -> None:
     async with connected(traffic.dsn) as connection:
         await connection.execute(f"CREATE TABLESPACE small LOCATION '{disk}'".encode())
         await connection.execute(b"ALTER TABLE outbox.job SET TABLESPACE small")
         await connection.execute(b"ALTER TABLE outbox.attempt SET TABLESPACE small")
     await traffic.flows()
     async with connected(traffic.dsn) as connection, connection.transaction():
-        # What this could still see makes no room, and there is enough to do for a job without room to come.
+        # The open snapshot stops vacuum from freeing space, and the backlog ensures that a write needs a new page.
         await connection.execute(b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await connection.execute(b"SELECT 1")
         await backlog(traffic)
@@ -45,7 +45,7 @@ async def test_nothing_is_lost_when_the_disk_of_the_jobs_is_full(disk: Path, tra
 
 
 async def backlog(traffic: Traffic) -> None:
-    """Five hundred jobs for each destination."""
+    """Insert 500 jobs per destination."""
     async with connected(traffic.dsn) as connection:
         await connection.execute(
             b"INSERT INTO outbox.job (topic, payload) SELECT 'event', '{}' FROM generate_series(1, 500)"
@@ -53,7 +53,7 @@ async def backlog(traffic: Traffic) -> None:
 
 
 @pytest.mark.long
-async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traffic: Traffic, report) -> None:
+async def test_no_job_is_lost_when_the_wal_disk_is_full(disk: Path, traffic: Traffic, report) -> None:
     await traffic.flows()
     server = traffic.server
     await asyncio.to_thread(server.stop)
@@ -64,7 +64,7 @@ async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traf
     await asyncio.to_thread(server.start)
     await traffic.flows()
     fill(disk / "ballast")
-    # It needs a new segment, finds no room for it, and ends itself: what it cannot log it must not do.
+    # PostgreSQL cannot create a new WAL segment, so it panics and shuts down.
     with pytest.raises(psycopg.OperationalError):
         await switched(traffic)
     (disk / "ballast").unlink()
@@ -77,14 +77,14 @@ async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traf
 
 
 async def switched(traffic: Traffic) -> None:
-    """Begins one segment of the log after the other."""
+    """Switch to new WAL segments until the server fails."""
     async with connected(traffic.dsn) as connection:
         while True:
             await connection.execute(b"SELECT pg_logical_emit_message(false, 'fault', ''), pg_switch_wal()")
 
 
 def fill(file: Path) -> None:
-    """Writes until nothing more goes in."""
+    """Write to `file` until the disk is full."""
     with file.open("wb", buffering=0) as ballast:
         try:
             while ballast.write(b"\0" * 8192):

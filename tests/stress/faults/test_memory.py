@@ -1,4 +1,4 @@
-"""Payloads of 1 MiB in every slot, and what a limit on memory leaves of a replica."""
+"""Replica memory use with 1 MiB payloads in every slot, and behavior at a memory limit."""
 
 import resource
 from pathlib import Path
@@ -16,14 +16,14 @@ pytestmark = [pytest.mark.timed, pytest.mark.timeout(180)]
 MIB = 1_048_576
 JOBS, KILLS = 150, 3
 BUDGET_MIB = 16
-# What a process needs and its budget (docs/reference/measurements.md), with room for twice the budget.
+# Base process memory (docs/reference/measurements.md), plus the payload budget, plus twice the budget as headroom.
 LIMIT_MIB = 80 + 3 * BUDGET_MIB
 INSERT_15_EACH = """
 INSERT INTO outbox.job (topic, destination, payload)
 SELECT 't', name, (SELECT to_json(repeat('x', %s))) FROM unnest(%s::text[]) AS name, generate_series(1, 15)
 """
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
-# On a busy machine a request may miss its deadline, which is recorded and charged.
+# On a busy machine a request may miss its deadline, which is recorded and counts as an attempt.
 RELEASED_UNCHARGED = """
 SELECT sum(attempts - 1) = (SELECT count(*) FROM outbox.attempt WHERE error_class <> 'lease_expired')
        AND sum(claims) > sum(attempts)
@@ -32,13 +32,13 @@ SELECT sum(attempts - 1) = (SELECT count(*) FROM outbox.attempt WHERE error_clas
 
 
 def memory(replica: Replica) -> tuple[int, int]:
-    """The bytes of its address space, which RLIMIT_AS limits, and those that are resident."""
+    """Return the replica's virtual size (which RLIMIT_AS limits) and resident size, in bytes."""
     size, resident, *_ = map(int, Path(f"/proc/{replica.process.pid}/statm").read_text().split())
     return size * resource.getpagesize(), resident * resource.getpagesize()
 
 
 async def kill_at_the_limit(replica: Replica) -> None:
-    """Kills a replica as soon as it has too much memory, as the kernel does in a container."""
+    """Kill the replica as soon as it exceeds LIMIT_MIB, like the OOM killer in a container."""
     await eventually(lambda: memory(replica)[1] > LIMIT_MIB * MIB, "the limit", within_s=30, every_s=0.005)
     await replica.kill()
 
@@ -55,17 +55,17 @@ async def test_payloads_of_1_mib_stay_within_the_payload_budget(installation: In
     report(await jobs.judged())
 
 
-async def test_1_mib_payloads_of_20_destinations_take_at_most_100_mib_beside_the_default_budget(
+async def test_large_payloads_for_20_destinations_use_at_most_the_budget_plus_100_mib(
     installation: Installation, jobs: Jobs, report
 ) -> None:
-    """The limit is that of docs/deploy/sizing.md."""
+    """The limit comes from docs/deploy/sizing.md."""
     names = [f"shop-{number}" for number in range(20)]
     async with listening(Counter(delay_s=1.5).take) as port:
         each = {"url": f"http://127.0.0.1:{port}/", "deadline_s": 60}
         replica_settings = {"lease_s": 120, "drain_s": 70, "termination_grace_s": 90}
         installation.configure(dict.fromkeys(names, each), replica=replica_settings)
         replica = await installation.spawn()
-        # The small jobs give the destinations their slots, so that one claim can take the large jobs of all.
+        # Small jobs go first to ramp up each destination's slots, so that one claim can take all the large jobs.
         for payload_bytes in (10, MIB - 2):
             await jobs.connection.execute(INSERT_15_EACH, [payload_bytes, names])
             await eventually(lambda: value(jobs.connection, ALL_DONE), "all jobs to be done", within_s=80, every_s=0.2)
@@ -76,7 +76,7 @@ async def test_1_mib_payloads_of_20_destinations_take_at_most_100_mib_beside_the
 async def test_the_default_budget_fits_a_container_of_128_mib(installation: Installation, jobs: Jobs, report) -> None:
     jobs.receiver.answer = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
-    # A private mount shows the limit to the replica only, and changes no cgroup.
+    # A private mount fakes the cgroup limit for the replica only. No real cgroup is changed.
     limit = f"mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && echo {128 * MIB}"
     files = "tee memory.max > memory/memory.limit_in_bytes && cd - > /dev/null"
     shell = f"exec unshare --mount sh -c '{limit} | {files} && exec \"$@\"' sh"
@@ -88,7 +88,7 @@ async def test_the_default_budget_fits_a_container_of_128_mib(installation: Inst
     assert not replica.logged("memory_limit_low")
 
 
-async def test_a_claim_whose_result_does_not_fit_into_memory_costs_no_attempt(
+async def test_claim_that_runs_out_of_memory_does_not_consume_an_attempt(
     installation: Installation, jobs: Jobs
 ) -> None:
     installation.configure(jobs.destinations, replica={"lease_s": 600})
@@ -105,20 +105,20 @@ async def test_a_claim_whose_result_does_not_fit_into_memory_costs_no_attempt(
     await jobs.judged()
 
 
-async def test_kills_at_the_memory_limit_cost_attempts_but_no_job(
+async def test_out_of_memory_kills_consume_attempts_but_lose_no_jobs(
     installation: Installation, jobs: Jobs, report
 ) -> None:
     jobs.receiver.answer = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     for _ in range(KILLS):
-        # The usual budget is 256 MiB, more than the limit leaves room for.
+        # The default budget of 256 MiB does not fit within the limit.
         await kill_at_the_limit(await installation.spawn("small"))
     assert await value(jobs.connection, "SELECT count(*) FROM outbox.job WHERE status = 'running'") > 0
     installation.configure(jobs.destinations, replica={"payload_budget_bytes": BUDGET_MIB * MIB})
     replica = await installation.spawn("budgeted")
     report(await jobs.recovers())
     await jobs.all_done(replica)
-    # The same limit is enough for one whose budget fits into it.
+    # With the smaller budget, the replica stays under the same limit.
     assert replica.peak_mib() < LIMIT_MIB
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") <= KILLS + 1
     assert await stop_replica(replica) == 0

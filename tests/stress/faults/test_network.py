@@ -30,7 +30,7 @@ FAULTS: list[tuple[str, float, Fault]] = [
 
 
 def faults(short: str) -> pytest.MarkDecorator:
-    """Each fault in turn. Only that of this name is in the short form."""
+    """Parametrize a test over FAULTS. A short run includes only the fault named `short`."""
     params = [
         pytest.param(lasts_s, fault, id=name, marks=() if name == short else pytest.mark.long)
         for name, lasts_s, fault in FAULTS
@@ -38,7 +38,7 @@ def faults(short: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize(("lasts_s", "fault"), params)
 
 
-# The breaker's longest pause after an outage of this length, and one more probe that may hang for its deadline.
+# The circuit breaker's longest backoff after such an outage, plus one probe that may hang until its deadline.
 RECEIVER_BACK_S = 2 * LONGER_THAN_A_LEASE_S
 
 BEFORE_TRANSACTION_TIMEOUT = {"14", "15", "16"}
@@ -47,7 +47,7 @@ BEFORE_TRANSACTION_TIMEOUT = {"14", "15", "16"}
 async def survives(
     fault: AbstractContextManager[None], lasts_s: float, traffic: Traffic, report, within_s: float, **how: bool
 ) -> None:
-    """Jobs flow again within so long after the fault, and nothing is lost by it."""
+    """Inject `fault` for `lasts_s`, then assert that delivery resumes within `within_s` and that no job is lost."""
     await traffic.flows()
     with fault:
         await asyncio.sleep(lasts_s)
@@ -56,14 +56,14 @@ async def survives(
 
 
 @faults(short="partition_longer_than_a_lease")
-async def test_nothing_is_lost_between_the_relay_and_postgresql(
+async def test_no_job_is_lost_to_network_faults_between_relay_and_postgresql(
     lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
     await survives(fault(NetworkLink("127.0.0.2", traffic.server.port)), lasts_s, traffic, report, DATABASE_RECOVERY_S)
 
 
 @faults(short="reset")
-async def test_nothing_is_lost_between_the_relay_and_its_receivers(
+async def test_no_job_is_lost_to_network_faults_between_relay_and_receivers(
     lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
     wire = NetworkLink("127.0.0.1", traffic.receiver.port)
@@ -78,7 +78,7 @@ async def test_nothing_is_lost_when_database_connections_go_silent(sandbox: Sand
         assert proxy.silenced >= len(REPLICAS)
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         if MAJOR in BEFORE_TRANSACTION_TIMEOUT:
-            # The rows that a silent session has locked stay locked until its connection is closed.
+            # Without transaction_timeout, a silent session holds its row locks until its connection is closed.
             proxy.cut()
         report(await traffic.judged())
 
@@ -97,7 +97,7 @@ async def test_nothing_is_lost_when_receiver_connections_go_silent(sandbox: Sand
 @pytest.mark.parametrize(
     "lost", ["reply", *(pytest.param(each, marks=pytest.mark.long) for each in ("commit", "reply_with_error"))]
 )
-async def test_nothing_is_lost_when_connections_break_at_commits(
+async def test_no_job_is_lost_when_connections_break_during_commit(
     lost: Loss, sandbox: Sandbox, server: Postgres, report
 ) -> None:
     dsn = server.create_database("faults")

@@ -1,4 +1,4 @@
-"""Faults of PostgreSQL: its processes, its role, its limits, and its locks."""
+"""PostgreSQL faults: killed or frozen processes, demotion, connection limits and table locks."""
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ _RELAYS = b"SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'relay 
 
 
 async def postmaster_killed(traffic: Traffic) -> None:
-    """Its children notice and end by themselves; a new one waits for that."""
+    """Kill the postmaster, and restart it once its child processes have exited."""
     server = traffic.server
     assert server.pid is not None
     os.kill(server.pid, signal.SIGKILL)
@@ -31,7 +31,7 @@ async def postmaster_killed(traffic: Traffic) -> None:
 
 
 async def backend_killed(traffic: Traffic) -> None:
-    """PostgreSQL trusts its shared memory no more: it ends every session and recovers."""
+    """Kill one backend, which makes PostgreSQL terminate all sessions and run crash recovery."""
     async with connected(traffic.dsn) as connection:
         [[pid], *_] = await (await connection.execute(_RELAYS)).fetchall()
         os.kill(pid, signal.SIGKILL)
@@ -41,7 +41,7 @@ async def backend_killed(traffic: Traffic) -> None:
 
 
 async def answers(traffic: Traffic) -> bool:
-    """Whether the database takes connections."""
+    """Return whether the database accepts connections."""
     try:
         async with connected(traffic.dsn):
             return True
@@ -50,22 +50,22 @@ async def answers(traffic: Traffic) -> bool:
 
 
 async def stopped_for_longer_than_a_lease(traffic: Traffic) -> None:
-    """Every process of the server stands still; the kernel goes on to acknowledge what it is sent."""
+    """Freeze all server processes. The kernel still acknowledges TCP packets."""
     await outages.silent(traffic.server, LEASE_S + 3)
 
 
 async def demoted(traffic: Traffic) -> None:
-    """It comes back as a standby, which answers and writes nothing, until it is promoted."""
+    """Restart the server as a read-only standby, then promote it."""
     await asyncio.to_thread(traffic.server.stop)
     await asyncio.to_thread(traffic.server.start, standby=True)
     await traffic.says("database_away")
-    await asyncio.sleep(3)  # each loop, and the listener, meets the standby
+    await asyncio.sleep(3)  # Let every loop and the listener connect to the standby.
     async with connected(traffic.dsn) as connection:
         await connection.execute(b"SELECT pg_promote()")
 
 
 async def out_of_connections(traffic: Traffic) -> None:
-    """The relay's connections are cut, and its role gets no new one."""
+    """Terminate the relay's connections and temporarily reject new ones."""
     async with connected(traffic.dsn) as connection:
         await connection.execute(b"ALTER ROLE relay_faults CONNECTION LIMIT 0")
         await connection.execute(b"SELECT pg_terminate_backend(pid) FROM (" + _RELAYS + b") relays")
@@ -83,14 +83,14 @@ async def reindexed(traffic: Traffic) -> None:
 
 
 async def locked_for_five_seconds(traffic: Traffic) -> None:
-    """As a migration of somebody's that rewrites the table."""
+    """Hold an exclusive lock on the job table, like a migration that rewrites it."""
     async with await AsyncConnection.connect(traffic.dsn) as connection:
         await connection.execute(b"LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         await asyncio.sleep(5)
 
 
 async def maintained(traffic: Traffic, statement: bytes) -> None:
-    """The statement, ten times in a row, each of which holds everybody off."""
+    """Run a maintenance statement that blocks other sessions, 10 times in a row."""
     async with connected(traffic.dsn) as connection:
         for _ in range(10):
             await connection.execute(statement)
@@ -98,7 +98,7 @@ async def maintained(traffic: Traffic, statement: bytes) -> None:
 
 
 async def dumped(traffic: Traffic) -> None:
-    """pg_dump, three times, while everything goes on."""
+    """Run pg_dump three times during traffic."""
     for _ in range(3):
         argv = (str(traffic.server.binaries / "pg_dump"), "--schema=outbox", traffic.dsn)
         dump = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.DEVNULL)
@@ -111,7 +111,7 @@ LONG = [backend_killed, vacuumed_full, reindexed, locked_for_five_seconds, dumpe
 
 
 @pytest.mark.parametrize("trouble", [*SHORT, *(pytest.param(each, marks=pytest.mark.long) for each in LONG)])
-async def test_nothing_is_lost_when_postgresql_is(trouble: Trouble, traffic: Traffic, report) -> None:
+async def test_no_job_is_lost_during_postgresql_faults(trouble: Trouble, traffic: Traffic, report) -> None:
     await traffic.flows()
     await trouble(traffic)
     report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))

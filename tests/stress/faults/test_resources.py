@@ -1,6 +1,6 @@
-"""Faults of what a replica lives on: descriptors, its loop, time, names, and somewhere to log and to report to.
+"""Faults in a replica's resources: file descriptors, ports, event loop, clock, DNS, log output and trace export.
 
-Memory is in test_memory.py.
+Memory is covered in test_memory.py.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ SLOTS = 64
 BLOCKED_S = 2 * LEASE_S
 # On a slow machine an attempt may miss its deadline.
 _NOT_SENT = "SELECT DISTINCT detail FROM outbox.attempt WHERE error_class NOT IN ('deadline', 'lease_expired')"
-# A call that does not return, in the thread of the loop: a handler of a signal runs there.
+# SIGUSR1 blocks the event loop, because Python runs signal handlers in the main thread.
 _BLOCKS = f"import signal, time; signal.signal(signal.SIGUSR1, lambda *_: time.sleep({BLOCKED_S}))"
 
 
@@ -45,7 +45,7 @@ async def test_no_attempt_fails_for_lack_of_descriptors(installation: Installati
 
 @contextmanager
 def few_ports() -> Iterator[None]:
-    """Leaves 20 local ports to the network of `namespace.enter`."""
+    """Temporarily limit the test's network namespace (see `namespace.enter`) to 20 local ports."""
     ports = Path("/proc/sys/net/ipv4/ip_local_port_range")
     usual = ports.read_text()
     ports.write_text("61000 61019")
@@ -83,7 +83,7 @@ async def test_a_process_stopped_for_longer_than_a_lease_loses_nothing(
     report(await jobs.judged())
 
 
-async def test_another_replica_delivers_the_jobs_of_a_blocked_one(
+async def test_another_replica_takes_over_jobs_from_a_replica_with_a_blocked_event_loop(
     sandbox: Sandbox, installation: Installation, jobs: Jobs, report
 ) -> None:
     (sandbox.path / "sitecustomize.py").write_text(_BLOCKS)
@@ -98,7 +98,7 @@ async def test_another_replica_delivers_the_jobs_of_a_blocked_one(
         return await accept(arrival)
 
     jobs.receiver.answer = answer
-    # More than the slots: those that wait for one must not be sent after the block either.
+    # Insert more jobs than slots: claimed jobs that are waiting for a slot must not be sent after unblocking either.
     await jobs.insert(300)
     blocked = await installation.spawn("blocked")
     await jobs.receiver.wait_arrived(SLOTS)
@@ -114,7 +114,7 @@ async def test_another_replica_delivers_the_jobs_of_a_blocked_one(
     report(await jobs.judged())
 
 
-async def test_a_hanging_resolver_delays_only_the_names_it_serves(
+async def test_hanging_dns_resolver_delays_only_destinations_that_need_it(
     sandbox: Sandbox, installation: Installation, jobs: Jobs, report
 ) -> None:
     file = sandbox.path / "resolv.conf"
@@ -139,14 +139,14 @@ async def test_a_hanging_resolver_delays_only_the_names_it_serves(
 
 
 def fakes_time() -> str:
-    """The library that does."""
+    """Return the path of libfaketime."""
     libraries = [*Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")]
     assert libraries, "no libfaketimeMT.so.1; Debian: apt-get install faketime"
     return str(libraries[0])
 
 
 @pytest.mark.parametrize("jump", ["+1d", pytest.param("-1d", marks=pytest.mark.long)])
-async def test_a_clock_that_jumps_a_day_changes_nothing(
+async def test_clock_jump_of_one_day_does_not_affect_delivery(
     sandbox: Sandbox, installation: Installation, jobs: Jobs, report, jump: str
 ) -> None:
     clock = sandbox.path / "clock"
@@ -162,7 +162,7 @@ async def test_a_clock_that_jumps_a_day_changes_nothing(
     report(await jobs.recovers())
     await jobs.insert(100)
     await jobs.all_done(replica)
-    # Signatures carry the database's time.
+    # Signature timestamps come from the database clock.
     assert all(abs(int(each.headers["webhook-timestamp"]) - time.time()) < 300 for each in jobs.receiver.answered)
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
     assert len(jobs.receiver.answered) == 201
@@ -179,7 +179,7 @@ async def test_a_clock_that_jumps_a_day_changes_nothing(
     ],
     ids=["a full disk", "closed", "a pipe that nobody reads any more"],
 )
-async def test_a_log_that_cannot_be_written_holds_up_no_delivery(
+async def test_unwritable_log_does_not_block_delivery(
     installation: Installation, jobs: Jobs, report, shell: str
 ) -> None:
     installation.environment["RELAY_LOG_LEVEL"] = "debug"
@@ -194,7 +194,7 @@ async def test_a_log_that_cannot_be_written_holds_up_no_delivery(
 
 @contextmanager
 def collector(trouble: Literal["hangs", "is gone"]) -> Iterator[socket.socket]:
-    """A collector that takes every connection and says nothing, or takes none."""
+    """Yield a fake OpenTelemetry collector that either accepts connections and never responds, or refuses them."""
     with socket.socket() as listener:
         listener.settimeout(0)
         listener.bind(("127.0.0.1", 0))
@@ -204,11 +204,11 @@ def collector(trouble: Literal["hangs", "is gone"]) -> Iterator[socket.socket]:
 
 
 @pytest.mark.parametrize("trouble", ["hangs", "is gone"])
-async def test_a_collector_in_trouble_holds_up_no_delivery_and_no_end(
+async def test_unavailable_trace_collector_does_not_block_delivery_or_shutdown(
     installation: Installation, jobs: Jobs, report, trouble: Literal["hangs", "is gone"]
 ) -> None:
     with collector(trouble) as listener:
-        # One that hangs is waited for much longer than the test may take.
+        # For a hanging collector, the export timeout is much longer than the test's own timeout.
         timeout_s = {"hangs": "600", "is gone": "1"}[trouble]
         told = {"ENDPOINT": f"http://127.0.0.1:{listener.getsockname()[1]}", "TIMEOUT": timeout_s}
         installation.environment |= {f"OTEL_EXPORTER_OTLP_{name}": text for name, text in told.items()}
@@ -218,7 +218,7 @@ async def test_a_collector_in_trouble_holds_up_no_delivery_and_no_end(
         await jobs.all_done(replica)
         report(await jobs.recovers())
         if trouble == "hangs":
-            listener.accept()[0].close()  # it was asked
+            listener.accept()[0].close()  # Proves that the exporter connected.
         else:
             await eventually(lambda: replica.logged("traces_not_exported"), "a complaint", within_s=30)
         assert await stop_replica(replica) == 0

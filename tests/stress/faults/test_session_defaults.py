@@ -1,4 +1,4 @@
-"""Defaults that mean us ill, of the role and of the database."""
+"""The relay works despite unfavorable session defaults on its role, and unusual database encodings."""
 
 import asyncio
 
@@ -15,7 +15,8 @@ from tests.support.postgres_versions import ONLY_STANDARD_STRINGS
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
-# Other tests run each statement under such a role. These run the whole relay, its listener and its verbs.
+# Other tests run individual statements with such defaults. These tests run the whole relay, including its listener and
+# commands.
 HOSTILE = {
     "TimeZone": "Pacific/Chatham",
     "DateStyle": "SQL, DMY",
@@ -35,34 +36,34 @@ HOSTILE = {
 OLD_STRINGS = {"standard_conforming_strings": "off", "escape_string_warning": "off"}
 
 
-async def test_everything_works_with_hostile_defaults_of_the_role(sandbox: Sandbox, server: Postgres, report) -> None:
+async def test_relay_works_with_unfavorable_role_defaults(sandbox: Sandbox, server: Postgres, report) -> None:
     async with connected(server.dsn()) as connection:
         defaults = HOSTILE | (OLD_STRINGS if connection.info.server_version < ONLY_STANDARD_STRINGS else {})
     async with start_traffic(sandbox, server, server.create_database("faults"), defaults=defaults) as traffic:
         await traffic.flows(300)
         await locked_for_a_second(traffic)
-        # By the role's own limits, each statement that met the lock would have failed for want of time.
+        # With the role's own timeouts, every statement that hit the lock would have timed out.
         assert traffic.installation.logged("database_away") == []
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         report(await traffic.judged())
 
 
 async def locked_for_a_second(traffic: Traffic) -> None:
-    """For longer than the role's limit on a statement, and shorter than the relay's."""
+    """Lock the job table for longer than the role's statement timeout, but shorter than the relay's."""
     async with await AsyncConnection.connect(traffic.dsn) as connection:
         await connection.execute(b"LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         await asyncio.sleep(1)
 
 
 @pytest.mark.long
-async def test_everything_works_in_a_database_in_latin1(sandbox: Sandbox, server: Postgres, report) -> None:
+async def test_relay_works_in_a_latin1_database(sandbox: Sandbox, server: Postgres, report) -> None:
     async with start_traffic(sandbox, server, await encoded(server, "LATIN1")) as traffic:
         await traffic.flows(300)
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
         report(await traffic.judged())
 
 
-async def test_a_database_in_sql_ascii_is_refused_and_stays_empty(server: Postgres) -> None:
+async def test_migrate_rejects_a_sql_ascii_database_and_creates_nothing(server: Postgres) -> None:
     dsn = await encoded(server, "SQL_ASCII")
     with pytest.raises(RelayError, match="SQL_ASCII"):
         await migrate(dsn)
@@ -72,7 +73,7 @@ async def test_a_database_in_sql_ascii_is_refused_and_stays_empty(server: Postgr
 
 
 async def encoded(server: Postgres, encoding: str) -> str:
-    """An empty database in this encoding; its DSN."""
+    """Create an empty database with this encoding and return its DSN."""
     async with await AsyncConnection.connect(server.dsn(), autocommit=True) as connection:
         await connection.execute(f"CREATE DATABASE faults TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'".encode())
     return server.dsn("faults")

@@ -1,7 +1,7 @@
-"""Limits for the whole fleet hold while replicas join, stop, die and freeze.
+"""Fleet-wide limits hold while replicas join, stop, die and freeze.
 
-One replica becomes eight and one again under a backlog. One is killed, and one is frozen for longer than its lease. All
-tests judge what the receiver saw of the same run.
+The fleet scales from 1 replica to 8 and back under a backlog. One replica is killed, and one is frozen for longer than
+its lease. All tests check the requests received during the same run.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ DESTINATIONS: dict[str, dict[str, object]] = {
     "narrow": {"max_in_flight_total": TOTAL},
     "serial": {"max_in_flight_total": 1},
 }
-# What the limits allow at most.
+# The maximum throughput that each destination's limit allows.
 MOST_PER_S = {"rated": RATE_PER_S, "narrow": TOTAL / 0.1, "serial": 1 / 0.03}
 BACKLOG = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -45,7 +45,7 @@ RETURNING id
 
 @dataclass(frozen=True)
 class Phases:
-    """When the limits were lifted, the stable phases, and when the frozen replica continued; monotonic, in seconds."""
+    """Monotonic times of the run: when the limits were lifted, the stable phases, and when the frozen replica resumed."""
 
     ended_s: float
     stable_s: Sequence[tuple[float, float]]
@@ -61,11 +61,11 @@ class Seen:
     phases: Phases
 
     def limited(self, destination: str) -> list[Arrival]:
-        """The requests to a destination while it had its limit."""
+        """Return the requests to `destination` that started before the limits were lifted."""
         return [each for each in self.arrivals if each.path == f"/{destination}" and each.started < self.phases.ended_s]
 
     def is_late(self, arrival: Arrival) -> bool:
-        """Whether the frozen replica may have had this request open, and sent it when it continued."""
+        """Return whether the frozen replica may have started this request before the freeze and sent it on resuming."""
         return arrival.headers["Replica"] == "replica-2" and 0 <= arrival.started - self.phases.continued_s < 1
 
 
@@ -76,7 +76,7 @@ async def answer(arrival: Arrival) -> web.StreamResponse:
 
 
 def configure(installation: Installation, receiver: Receiver, *, limited: bool) -> None:
-    """Writes the configuration, with the limits or without. Each replica sends its name."""
+    """Write the configuration with or without the fleet limits. Each replica sends its name in a header."""
     name: dict[str, object] = {"headers": {"Replica": {"env": "RELAY_REPLICA_NAME"}}}
     installation.configure(
         {
@@ -89,7 +89,10 @@ def configure(installation: Installation, receiver: Receiver, *, limited: bool) 
 
 
 async def scale(installation: Installation, length: Length) -> tuple[Replica, Phases]:
-    """Runs 1, 8 and 1 replicas, and returns the last one. The short form has only one stable phase."""
+    """Scale from 1 replica to 8 and back, and return the remaining replica and the phases.
+
+    A short run has only one stable phase.
+    """
     seconds = length(10.0, 30.0)
     stable = []
 
@@ -129,7 +132,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
         configure(installation, receiver, limited=True)
         committed = []
         for name, per_s in MOST_PER_S.items():
-            jobs = int(per_s * length(60, 200))  # some are left when the limits are lifted
+            jobs = int(per_s * length(60, 200))  # Enough that some remain when the limits are lifted.
             committed += [job for (job,) in await rows(connection, BACKLOG, name, jobs)]
         last, phases = await scale(installation, length)
         configure(installation, receiver, limited=False)
@@ -139,13 +142,13 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     return Seen(committed, receiver.answered, phases)
 
 
-def test_no_ten_seconds_exceed_the_total_rate_by_more_than_a_tenth(seen, report):
+def test_fleet_exceeds_its_rate_limit_by_at_most_10_percent_in_any_10_s(seen, report):
     worst = max_in_window([each.started for each in seen.limited("rated")], 10.0) / (10 * RATE_PER_S)
     report(f"the fullest 10 s had {worst:.3f} of the limit")
     assert worst <= 1.1
 
 
-def test_a_stable_fleet_uses_nine_tenths_of_the_total_rate(seen, report):
+def test_stable_fleet_reaches_90_percent_of_its_rate_limit(seen, report):
     starts_s = [each.started for each in seen.limited("rated")]
     least = min(rate_ratio(starts_s, phase, RATE_PER_S) for phase in seen.phases.stable_s)
     report(f"the emptiest stable phase had {least:.3f} of the limit")
@@ -153,14 +156,14 @@ def test_a_stable_fleet_uses_nine_tenths_of_the_total_rate(seen, report):
 
 
 @pytest.mark.parametrize("destination", ["narrow", "serial"])
-def test_no_more_requests_are_open_than_the_total_allows(destination, seen, report):
+def test_concurrent_requests_never_exceed_max_in_flight_total(destination, seen, report):
     counted = [each for each in seen.limited(destination) if not seen.is_late(each)]
     most = peak_in_flight(counted)
     report(f"at most {most} of {len(counted)} requests were open")
     assert 0 < most <= DESTINATIONS[destination]["max_in_flight_total"]
 
 
-def test_every_job_arrives_in_the_order_of_its_entity(seen):
+def test_every_job_arrives_in_per_entity_order(seen):
     requests = oracle.from_arrivals(seen.arrivals)
     excused = {each for each in oracle.duplicates(requests) if seen.is_late(each.source)}
     assert oracle.find_violations((each for each in requests if each not in excused), seen.committed) == []

@@ -1,4 +1,4 @@
-"""Every route of the dashboard and of its API by the OpenAPI document and beyond it: an answer, and never a 5xx."""
+"""Fuzz every dashboard and API route with valid and invalid input. No request may return a 5xx status."""
 
 import json
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.seed import seed
 
 _DOCUMENT = document()
-# No test event is allowed and no replica runs, so nothing is sent to a URL that was drawn.
+# Test events are disabled and no replica runs, so nothing is sent to a generated URL.
 _POLICY = policy(tests_per_hour=0)
 _numbers = st.integers(-1, 130) | st.integers() | st.sampled_from([2**63 - 1, 2**63])
 _whole = st.recursive(
@@ -80,7 +80,7 @@ _headers = st.dictionaries(
     st.binary(max_size=20).map(lambda value: bytes(byte for byte in value if byte > 31 and byte != 127).strip()),
     max_size=1,
 )
-# A path with a line break is nobody's: it does not come to the dashboard, and the server answers 404 in its own words.
+# Exclude line breaks: such a path matches no route, so the server's generic 404 handles it instead of the dashboard.
 _places = st.one_of(_numbers.map(str), st.sampled_from(["billing", "search", "nobody"]), texts).filter(
     lambda place: "\n" not in place
 )
@@ -123,7 +123,7 @@ async def _endpoint_of_acme(dsn: str) -> str:
 
 
 async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
-    """An administrator's program and browser at the dashboard of a seeded outbox, and the token for its forms."""
+    """Seed the outbox, and return an admin API client, a logged-in admin browser, and the browser's form token."""
     found = await stack.enter_async_context(site(dsn, endpoints=_POLICY))
     async with connected(dsn) as connection:
         await seed(connection)

@@ -1,4 +1,4 @@
-"""Command lines: usage, a sentence and an exit code of the table in relay.cli, and never a traceback."""
+"""Fuzz the CLI: every command line ends with a documented exit code and message, never a traceback."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ from relay.cli.main import main
 from tests.stress.fuzz.common import SECRET, Fuzz, count_outcome, texts
 from tests.support.configuration import write
 
-# They do not end by themselves.
+# Commands that run until they are stopped.
 _ENDLESS = {"run", "portal", "demo", "listen", "tail"}
 
 
@@ -30,7 +30,7 @@ def _verbs(group: click.Group, before: tuple[str, ...] = ()) -> Iterator[tuple[t
 
 
 _VERBS = dict(_verbs(main))
-# What a process can be given: no NUL, and what is not UTF-8 as Python hands it on.
+# Valid process arguments: no NUL, and invalid UTF-8 as the surrogate escapes that Python produces.
 _argument = st.one_of(
     texts.map(lambda text: text.replace("\0", "").encode("utf-8", "replace").decode()),
     st.binary(max_size=9).map(os.fsdecode),
@@ -47,7 +47,7 @@ _environment = st.one_of(*[st.just({})] * 5, st.fixed_dictionaries({"RELAY_DATAB
 
 @st.composite
 def _line(draw: st.DrawFn) -> list[str]:
-    """A verb with its words and some of its options; seldom what it does not know."""
+    """Generate a command with its arguments and some of its options, and occasionally an unknown argument."""
     verb = draw(st.sampled_from(sorted(_VERBS)))
     words = list(verb)
     for parameter in _VERBS[verb].params:
@@ -58,7 +58,7 @@ def _line(draw: st.DrawFn) -> list[str]:
     return words + draw(st.sampled_from([[]] * 9 + [["--nonsense"]]) | st.lists(_argument, max_size=1))
 
 
-def test_a_command_line_ends_in_a_sentence_and_a_documented_code(
+def test_any_command_line_exits_with_a_documented_code_and_no_traceback(
     fuzz: Fuzz, new_database: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     file = tmp_path / "relay.yaml"

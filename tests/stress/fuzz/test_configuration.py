@@ -1,4 +1,4 @@
-"""A configuration file and an environment: settings that work, or lines of file, key and reason without a secret."""
+"""Fuzz the config file and environment: they either load, or give located errors that reveal no secret."""
 
 import json
 import re
@@ -85,7 +85,7 @@ _tree = st.fixed_dictionaries(
 
 @st.composite
 def _mangled(draw: st.DrawFn) -> bytes:
-    """The example with some of it replaced."""
+    """Generate the example configuration with random parts replaced."""
     text = _EXAMPLE[draw(st.sampled_from([0, 0, 200])) :]
     for _ in range(draw(st.integers(1, 4))):
         place = draw(st.integers(0, len(text)))
@@ -93,7 +93,7 @@ def _mangled(draw: st.DrawFn) -> bytes:
     return text.encode("utf-8", "surrogatepass")
 
 
-# What a YAML document may say beside its values, and how numbers, texts and nesting grow without end.
+# YAML syntax fragments (anchors, tags, directives), plus oversized numbers, strings and nesting.
 _MARKS = [
     "&a ", "&a &b ", "*a", "*b", "!!bool ", "!!int ", "!!float ", "!!null ", "!!str ", "!!set ", "!!omap ", "!!map ",
     "!!seq ", "!!binary ", "!!timestamp ", "!!merge ", "!x ", "!a!b ", "!<tag:x> ", "! ", "<<: *a\n", "<<: [*a, *b]\n",
@@ -111,7 +111,7 @@ _ALIASES = [
 
 @st.composite
 def _marked(draw: st.DrawFn) -> bytes:
-    """A secret among what only YAML understands, in an encoding that somebody's editor may write."""
+    """Generate a mix of YAML syntax fragments and a secret, in one of the encodings that editors use."""
     few = st.lists(st.sampled_from([*_MARKS, SECRET, "database: ", "dsn: ", "\n", "\n  ", "a: "]) | texts, max_size=9)
     text = draw(st.sampled_from(["", "a: &a 1\n", "log:\n  level: ", *_ALIASES])) + "".join(draw(few))
     encoding = draw(
@@ -135,7 +135,7 @@ _variables = st.dictionaries(
 )
 
 
-def test_a_configuration_works_or_is_refused_with_its_place(fuzz: Fuzz, tmp_path: Path) -> None:
+def test_any_configuration_loads_or_is_rejected_with_an_error_location(fuzz: Fuzz, tmp_path: Path) -> None:
     file = tmp_path / "relay.yaml"
 
     @given(_file, st.just({}) | _variables)
@@ -155,7 +155,7 @@ def test_a_configuration_works_or_is_refused_with_its_place(fuzz: Fuzz, tmp_path
 
 
 def _use(settings: Settings) -> None:
-    """All that a replica asks of settings before its first job."""
+    """Use the settings as a replica does at startup, and assert that no secret is shown."""
     said = [repr(settings), str(settings), *warnings(settings)]
     for destination in settings.resolved_destinations():
         said.append(repr(destination))
@@ -168,7 +168,7 @@ def _use(settings: Settings) -> None:
 
 
 def _explained(text: str) -> None:
-    """Each line names the place and the reason, and shows no secret."""
+    """Assert that each error line gives a location and a reason, and shows no secret."""
     assert SECRET not in text
     text.encode()
     for line in text.split("\n"):

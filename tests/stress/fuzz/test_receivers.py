@@ -1,4 +1,4 @@
-"""The sender against sockets that answer with anything: an answer or a fault, and nothing of it in the next answer."""
+"""Fuzz the sender with arbitrary response bytes, which must never leak into the next response."""
 
 import asyncio
 import itertools
@@ -20,7 +20,7 @@ _BODY = b'{"order": 42}'
 
 
 class Player:
-    """A server that plays `script` to a request for /noise, then does `end`; every other path gets its name back."""
+    """A server that replies to /noise with `script` and then performs `end`. Other paths are echoed in the body."""
 
     def __init__(self) -> None:
         self.script: list[bytes] = []
@@ -29,10 +29,10 @@ class Player:
         self.open = 0
 
     async def serve(self, connection: Connection) -> None:
-        """One connection."""
+        """Handle the requests of one connection."""
         self.open += 1
         try:
-            # Otherwise the kernel holds a piece back, and it arrives during the next request.
+            # Without TCP_NODELAY, the kernel may delay a chunk until the next request.
             connection.writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while True:
                 head, _ = await connection.request()
@@ -55,8 +55,8 @@ class Player:
         return self.end == "stay"
 
 
-def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
-    # All cases share the sender, with its kept connections.
+def test_malformed_response_does_not_corrupt_the_next_response(fuzz: Fuzz) -> None:
+    # All cases share one sender and its keep-alive connections.
     with private_loop() as (runner, stack):
         player, names = Player(), itertools.count()
         receiver = runner.run(stack.enter_async_context(raw_receiver(player.serve)))
@@ -72,7 +72,7 @@ def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
             assert isinstance(result, Response) or result.error_class is not ErrorClass.INTERNAL
             count_outcome("answers" if isinstance(result, Response) else f"{result.error_class} faults")
             await player.played.wait()
-            # What is under way arrives: the loop looks at its sockets once a turn.
+            # Let in-transit bytes arrive: the event loop polls its sockets once per iteration.
             for _ in range(3):
                 await asyncio.sleep(0)
             path = f"/{next(names)}"
@@ -80,7 +80,7 @@ def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
             assert isinstance(result, Response), result
             assert (result.status, result.body) == (200, path.encode())
             assert player.open <= 2
-            # A long run must not keep every connection.
+            # Drop closed connections, so that a long run does not accumulate them.
             receiver.connections = [each for each in receiver.connections if not each.writer.is_closing()]
 
         @given(fuzzed_responses(), st.integers(0, 8), st.sampled_from(["close", "close", "close", "reset", "stay"]))

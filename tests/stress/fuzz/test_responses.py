@@ -1,4 +1,4 @@
-"""A receiver's bytes, in whatever pieces: an answer, a fault of one line, or not enough yet; and bounded memory."""
+"""Fuzz the response parser: any bytes give a size-limited response, a one-line error, or a request for more data."""
 
 import re
 
@@ -17,7 +17,7 @@ from relay.model.destination import Destination
 from tests.stress.fuzz.common import Fuzz, count_outcome
 from tests.stress.fuzz.responses import fuzzed_responses, split_randomly
 
-# In how many ways each text is cut; a parser that stops in the middle is another one at each place.
+# The number of ways to split each input into chunks. Each split point interrupts the parser in a different state.
 WAYS = 24
 _DESTINATION = Destination("shop", "http://127.0.0.1/")
 _JOB = Job(1, "shop", "t", None, "k", "text/plain", b"", {}, attempts=1, claims=1)
@@ -41,7 +41,7 @@ def _bounded(answer: Response, text: bytes) -> None:
     assert sum(len(name) + len(value) for name, value in answer.headers.items()) <= MAX_HEAD_BYTES
 
 
-def test_the_same_bytes_are_the_same_answer_in_any_pieces(fuzz: Fuzz) -> None:
+def test_response_parses_the_same_however_it_is_split_into_chunks(fuzz: Fuzz) -> None:
     @given(fuzzed_responses(), st.lists(st.integers(1, 2**32), min_size=WAYS - 1, max_size=WAYS - 1))
     def check(text: bytes, cuts: list[int]) -> None:
         assert len({_judge(text, each) for each in (0, *cuts)}) == 1

@@ -1,4 +1,4 @@
-"""A producer's rows: refused by a constraint that has a name, or delivered byte for byte by a real replica."""
+"""Fuzz job inserts: each row is either rejected by a named constraint or delivered byte for byte by a real replica."""
 
 import json
 from collections.abc import Collection
@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 MIB = 1_048_576
 _LOGIN = "fuzz_producer"
 _PATIENCE_S = 120
-# What the table refuses without one of its own constraints: no text of JSON, no text at all, out of the type's range.
+# Errors that come from column types instead of constraints: invalid JSON, invalid text, or an out-of-range number.
 _BY_TYPE = (
     errors.InvalidTextRepresentation, errors.UntranslatableCharacter, errors.NumericValueOutOfRange,
     errors.StatementTooComplex,
@@ -82,7 +82,7 @@ _columns = st.builds(
 )
 
 
-async def test_a_row_is_refused_by_name_or_delivered_byte_for_byte(
+async def test_job_row_is_rejected_by_a_named_constraint_or_delivered_byte_for_byte(
     fuzz: Fuzz, installation: Installation, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('fuzz', '{*}')")
@@ -117,7 +117,7 @@ def _insert(producer: psycopg.Connection[Any], columns: dict[str, Any], let_in: 
         count_outcome("refused by name")
     except _BY_TYPE:
         count_outcome("refused by type")
-    except (psycopg.DataError, UnicodeEncodeError) as error:  # NUL, half a character: the driver's own
+    except (psycopg.DataError, UnicodeEncodeError) as error:  # psycopg itself rejects NUL and lone surrogates.
         if getattr(error, "sqlstate", None):
             raise
         count_outcome("refused by the driver")

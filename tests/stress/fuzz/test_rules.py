@@ -1,4 +1,4 @@
-"""The pure rules: a value or the one error that they name, whatever the text."""
+"""Fuzz the pure parsing and validation functions: any text gives a valid result or the documented error."""
 
 import math
 import re
@@ -91,10 +91,10 @@ RULES = {
 }  # fmt: skip
 
 
-def test_each_rule_gives_a_value_or_its_own_error(fuzz: Fuzz) -> None:
+def test_parsers_return_a_valid_result_or_their_documented_error(fuzz: Fuzz) -> None:
     @given(_text, _now)
     def check(text: str, now_epoch_s: float) -> None:
-        # A text as it is, twice, and its halves: what is nearly right breaks more than what is not.
+        # Also try the text doubled and halved, because nearly valid input finds more bugs than random input.
         half = len(text) // 2
         for each in (text, text + text, text[:half], text[half:]):
             for name, rule in RULES.items():

@@ -1,4 +1,4 @@
-"""The judge of the 48 hours notices an alert without a cause, and a cause without its alert."""
+"""The accelerated soak's checker detects unexpected alerts and missing alerts."""
 
 import pytest
 
@@ -16,17 +16,17 @@ def test_an_alert_that_lasts_as_long_as_its_cause_passes() -> None:
 
 
 @pytest.mark.parametrize("change", [{"from_s": 0}, {"until_s": 6 * HOUR}, {"name": OLD}, {"destination": "crm"}])
-def test_any_other_alert_has_no_cause(change: dict[str, object]) -> None:
+def test_alert_with_the_wrong_time_name_or_destination_has_no_cause(change: dict[str, object]) -> None:
     assert find_cause(ALERT._replace(**change), [OUTAGE]) is None
 
 
 @pytest.mark.parametrize("alerts", [[], BROKEN[:1], BROKEN[1:], BROKEN], ids=["none", "brief", "late", "broken"])
-def test_an_alert_must_fire_without_a_break(alerts: list[Alert]) -> None:
+def test_expected_alert_counts_as_missing_unless_it_fires_continuously(alerts: list[Alert]) -> None:
     assert len(list(find_missing_alerts(alerts, [OUTAGE], DAY))) == 1
 
 
 @pytest.mark.parametrize(("minutes", "excuses"), [(1, False), (5, True)])
-def test_only_a_long_stall_excuses_the_alerts_of_a_destination(minutes: int, *, excuses: bool) -> None:
+def test_only_a_long_machine_stall_exempts_destination_alerts(minutes: int, *, excuses: bool) -> None:
     stalled = stall_cause(2 * HOUR, 2 * HOUR + minutes * MINUTE)
     needless = Alert(2 * HOUR, 2 * HOUR + MINUTE, OLD, "crm", "critical")
     assert (find_cause(needless, [stalled]) is stalled) == excuses

@@ -1,4 +1,4 @@
-"""The receiver's copy of captured tables shows an event that is lost, repeated or out of order."""
+"""`TableCopy`, the receiver's mirror of captured tables, detects lost, repeated and reordered events."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def after(*events, existing=()):
     return copy
 
 
-def test_all_events_in_order_give_the_table():
+def test_applying_all_events_in_order_reproduces_the_table():
     copy = after(CREATED, FIRST, event("snapshot", 1), SECOND, DELETED, CREATED)
     assert (copy.gaps, copy.differences({NAME: CREATED["row"]})) == ([], [])
 
@@ -31,7 +31,7 @@ def test_all_events_in_order_give_the_table():
     ("events", "table"),
     [((), {NAME: CREATED["row"]}), ((CREATED,), {}), ((CREATED,), {NAME: FIRST["row"]}), ((CREATED,), {NAME: OMITTED})],
 )
-def test_a_missing_a_surplus_and_a_stale_row_are_differences(events, table):
+def test_missing_extra_and_stale_rows_are_reported_as_differences(events, table):
     assert len(after(*events).differences(table)) == 1
 
 
@@ -46,16 +46,16 @@ def test_a_missing_a_surplus_and_a_stale_row_are_differences(events, table):
         (CREATED, FIRST, SECOND, DELETED, event("snapshot", 2)),
     ],
 )
-def test_an_event_that_does_not_follow_from_the_copy_is_a_gap(events):
+def test_event_inconsistent_with_the_copy_is_reported_as_a_gap(events):
     assert len(after(*events).gaps) == 1
 
 
-def test_a_row_from_before_the_capture_begins_with_any_event_but_its_creation():
+def test_preexisting_row_may_start_with_any_event_except_created():
     assert after(FIRST, SECOND, existing={NAME}).gaps == []
     assert len(after(CREATED, existing={NAME}).gaps) == 1
 
 
-def test_a_repeated_idempotency_key_changes_nothing():
+def test_event_with_a_repeated_idempotency_key_is_ignored():
     copy = after(CREATED, FIRST)
     copy.apply("0", CREATED)
     assert (copy.gaps, copy.rows) == ([], {NAME: FIRST["row"]})

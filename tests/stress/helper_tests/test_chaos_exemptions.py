@@ -1,4 +1,4 @@
-"""What the chaos run excuses at its receiver, and what it does not."""
+"""Which reorderings, overlaps and duplicates the chaos oracle tolerates, and which it reports."""
 
 from dataclasses import replace
 
@@ -17,28 +17,28 @@ def request(job: int, began_s: float, ended_s: float, **more: object) -> Receive
 
 
 @pytest.mark.parametrize(("began_s", "inversions"), [(2.1, 0), (3.0, 1)])
-def test_only_a_replica_that_was_just_let_go_may_send_an_earlier_job(began_s, inversions):
+def test_out_of_order_send_is_allowed_only_right_after_a_replica_unfreezes(began_s, inversions):
     verdict = RunResult(0)
     oracle._check_order([request(2, 1.0, 1.1, replica="two"), request(1, began_s, 4.0)], verdict, FROZEN)
     assert (verdict.inversions, verdict.late_sends) == (inversions, 1 - inversions)
 
 
 @pytest.mark.parametrize(("repeats", "overlaps"), [([], 1), ([request(1, 1.0, 1.1)], 0)])
-def test_the_receiver_may_still_work_on_an_earlier_job_if_that_was_repeated(repeats, overlaps):
+def test_overlap_with_an_abandoned_request_is_allowed_if_its_job_was_resent(repeats, overlaps):
     verdict = RunResult(0)
     oracle._check_order([request(1, 0.0, 3.0, closed_s=0.5), *repeats, request(2, 2.0, 2.1)], verdict, freezes=[])
     assert verdict.overlaps == overlaps
 
 
 @pytest.mark.parametrize(("abandoned", "overlaps"), [({(1, 6)}, 0), ({(1, 5), (2, 1)}, 1)])
-def test_a_stalled_receiver_may_still_work_on_a_timed_out_attempt_of_a_job_that_has_ended(abandoned, overlaps):
+def test_overlap_with_a_timed_out_attempt_of_a_finished_job_is_allowed(abandoned, overlaps):
     verdict = RunResult(0)
     oracle._check_order([request(1, 0.0, 3.0, closed_s=0.0, attempt=6), request(2, 0.1, 0.2)], verdict, [], abandoned)
     assert verdict.overlaps == overlaps
 
 
 @pytest.mark.parametrize(("closed_s", "freezes", "overlaps"), [(None, [], 1), (None, FROZEN, 0), (0.9, [], 0)])
-def test_a_job_may_begin_only_while_no_live_replica_waits_for_another_of_its_lane(closed_s, freezes, overlaps):
+def test_lane_overlap_is_reported_only_if_a_live_replica_awaits_the_earlier_request(closed_s, freezes, overlaps):
     verdict = RunResult(0)
     oracle._check_lane_overlaps(
         [request(1, 0.0, 3.0, closed_s=closed_s), request(2, 1.0, 1.1, replica="two")], verdict, freezes
@@ -47,7 +47,7 @@ def test_a_job_may_begin_only_while_no_live_replica_waits_for_another_of_its_lan
 
 
 @pytest.mark.parametrize(("given_up", "duplicates"), [(set(), 1), ({(1, 1)}, 0)])
-def test_a_repeat_with_its_retries_is_one_duplicate_unless_the_relay_had_given_up(given_up, duplicates):
+def test_resend_with_retries_is_one_duplicate_unless_the_first_request_was_abandoned(given_up, duplicates):
     verdict = RunResult(0, repeatable=set())
     arrivals = [request(1, 0.0, 0.1), request(1, 1.0, 1.1, attempt=2, status=500), request(1, 2.0, 2.1, attempt=3)]
     oracle._check_duplicates(arrivals, given_up, verdict)

@@ -1,4 +1,4 @@
-"""The chaos run tells an overlap from a request that was given up, however late its receiver gets to read both."""
+"""The chaos responder distinguishes overlapping requests from abandoned ones, even if it reads both late."""
 
 import asyncio
 import socket
@@ -28,7 +28,10 @@ def hanging() -> Responder:
 
 @pytest.fixture
 async def connect(hanging: Responder) -> AsyncIterator[Connect]:
-    """The sockets block, so the receiver stands still while the test uses them. Over TLS it notices a close latest."""
+    """Yield a function that opens a blocking TLS socket to the receiver.
+
+    Blocking sockets stall the receiver while the test uses them, and TLS is the slowest case for detecting a close.
+    """
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     authority.issue_cert("127.0.0.1").configure_cert(server)
     authority.configure_trust(client)
@@ -50,7 +53,7 @@ def request(job: int) -> bytes:
 
 
 @pytest.mark.parametrize("gives_up", [True, False], ids=["given up", "still awaited"])
-async def test_a_request_is_open_when_the_next_one_begins_unless_its_sender_has_closed_the_connection(
+async def test_request_counts_as_open_until_the_sender_closes_the_connection(
     hanging: Responder, connect: Connect, *, gives_up: bool
 ) -> None:
     first, second = await connect(), await connect()

@@ -1,4 +1,4 @@
-"""The oracles of progress, effect and truth find what they are for, and nothing else."""
+"""The liveness oracle detects late jobs, ineffective commands and missing findings, without false positives."""
 
 import math
 
@@ -24,7 +24,7 @@ def verdict_on(journal, *arrivals):
 
 
 @pytest.mark.parametrize(("at_s", "late"), [(9.9, 0), (10.1, 1)])
-def test_a_job_is_late_after_its_bound(at_s, late):
+def test_job_is_late_if_it_arrives_after_its_time_bound(at_s, late):
     verdict = verdict_on(Journal([JOB]), arrival(JOB, at_s))
     assert (verdict.late, len(verdict.delays), verdict.faults) == (late, late, [])
 
@@ -41,32 +41,32 @@ def test_a_job_is_late_after_its_bound(at_s, late):
         (Exemption(16, 30), 1),
     ],
 )
-def test_an_excuse_covers_only_its_own_jobs_and_time(excuse, late):
+def test_exemption_covers_only_its_own_jobs_and_period(excuse, late):
     assert verdict_on(Journal([JOB], [excuse]), arrival(JOB, 15)).late == late
 
 
-def test_a_stall_and_an_excuse_at_the_same_time_count_once():
+def test_overlapping_stall_and_exemption_are_subtracted_once():
     assert Journal(stalls=[(1, 4), (6, 7)]).running_s(0, 10, [Exemption(3, 5)]) == 5
 
 
 @pytest.mark.parametrize("wrong", [{"status": 500}, {"job": JOB._replace(database="south")}])
-def test_a_refused_request_or_that_of_another_database_is_no_arrival(wrong):
+def test_failed_request_or_request_from_another_database_is_not_a_delivery(wrong):
     verdict = verdict_on(Journal([JOB]), arrival(**{"job": JOB, "at_s": 1} | wrong))
     assert (verdict.ineffective, verdict.faults) == (1, ["job 1 of steady in north never arrived"])
 
 
-def test_the_job_of_a_database_that_has_left_need_not_arrive():
+def test_job_of_a_removed_database_need_not_arrive():
     verdict = verdict_on(Journal([JOB], [Exemption(1, database="north")]))
     assert (verdict.late, verdict.faults) == (0, [])
 
 
-def test_a_delivery_from_before_a_replay_is_not_its_effect():
+def test_delivery_before_a_replay_does_not_count_as_the_replay():
     replayed = JOB._replace(since_s=6, command="replay", after_s=5)
     verdict = verdict_on(Journal([replayed]), arrival(JOB, 1))
     assert verdict.faults == ["job 1 of steady in north never arrived after `relay replay`"]
 
 
-def test_a_redriven_job_of_a_failing_destination_need_only_be_tried():
+def test_redriven_job_of_a_failing_destination_only_needs_an_attempt():
     redriven = JOB._replace(bound_s=math.inf, command="dead redrive")
     verdict = verdict_on(Journal([redriven]), arrival(JOB, 150, status=500))
     assert (verdict.late, verdict.faults) == (0, [])
@@ -79,7 +79,7 @@ def healthy(destination):
 @pytest.mark.parametrize(
     ("incident", "is_spared", "late"), [("bad_topic", True, 1), ("bad_topic", False, 0), ("silent", True, 0)]
 )
-def test_a_healthy_job_has_no_excuse_from_the_incident_of_its_destination(incident, is_spared, late):
+def test_healthy_job_is_not_exempted_by_a_partial_failure_of_its_destination(incident, is_spared, late):
     job = healthy("bad_topic")._replace(is_spared=is_spared)
     assert verdict_on(Journal([job], [Exemption(0, 100, incident=incident)]), arrival(job, 101)).late == late
 
@@ -88,7 +88,7 @@ def test_a_healthy_job_has_no_excuse_from_the_incident_of_its_destination(incide
     ("inserted_s", "tried_s", "waited_s", "late"),
     [(0, 2, 24.9, 0), (0, 2, 25.1, 1), (0, 0.5, 14.9, 0), (0, 0.5, 15.1, 1), (1.5, 2, 15.1, 1)],
 )
-def test_only_untried_jobs_ahead_of_a_healthy_one_add_to_its_bound(inserted_s, tried_s, waited_s, late):
+def test_only_unattempted_jobs_ahead_of_a_healthy_job_extend_its_time_bound(inserted_s, tried_s, waited_s, late):
     job = healthy("bad_topic")
     bad = [ExpectedJob("south", "bad_topic", id_, inserted_s, BOUND_S) for id_ in range(50)]
     journal = Journal([*bad, job], [Exemption(0, destination="bad_topic", incident="bad_topic")])
@@ -100,15 +100,15 @@ def test_only_untried_jobs_ahead_of_a_healthy_one_add_to_its_bound(inserted_s, t
     ("status", "at_s", "waited_s", "late"),
     [(204, 2, 19.9, 0), (204, 2, 20.1, 1), (429, 2, 10.1, 1), (204, 0.5, 10.1, 1), (204, 12, 10.1, 1)],
 )
-def test_only_what_a_small_receiver_takes_meanwhile_adds_to_the_bound(status, at_s, waited_s, late):
-    """At 0.7 of its capacity, 140 jobs take 10 s."""
+def test_only_jobs_accepted_during_the_wait_extend_a_small_receivers_time_bound(status, at_s, waited_s, late):
+    """At 70% of the receiver's capacity, 140 jobs take 10 s."""
     job = healthy("small_receiver")
     others = (arrival(job._replace(job=id_), at_s, status) for id_ in range(2, 142))
     assert verdict_on(Journal([job]), *others, arrival(job, job.since_s + waited_s)).late == late
 
 
 @pytest.mark.parametrize(("job", "at_s", "ineffective"), [(8, 3, 1), (7, 3, 0), (8, 6, 0)])
-def test_a_pause_keeps_later_jobs_back_until_the_resume(job, at_s, ineffective):
+def test_job_inserted_after_a_pause_must_not_arrive_before_the_resume(job, at_s, ineffective):
     journal = Journal(pauses=[Pause("north", "steady", last_job=7, ended_s=5)])
     assert verdict_on(journal, arrival(JOB._replace(job=job), at_s)).ineffective == ineffective
 
@@ -116,14 +116,14 @@ def test_a_pause_keeps_later_jobs_back_until_the_resume(job, at_s, ineffective):
 @pytest.mark.parametrize(
     ("at_s", "freezes", "late"), [(8, [], 1), (6, [], 0), (8, [("a", 2, 5)], 0), (8, [("b", 2, 5)], 1)]
 )
-def test_a_replaced_url_is_used_only_until_a_replica_can_have_reloaded(at_s, freezes, late):
+def test_request_to_a_replaced_url_is_late_after_the_reload_time_bound(at_s, freezes, late):
     verdict = RunResult(0)
     check_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
     assert verdict.late == late
 
 
 def inspected(findings, *, jobs=3, at_s=30, tried=True):
-    """The verdict on jobs that wait for a receiver that is down, and arrive after its repair."""
+    """Return the oracle's result for jobs that wait out a receiver outage while the status shows `findings`."""
     waiting = [ExpectedJob("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
     incident = Exemption(0, 100, destination="down", incident="down")
     by_database = {} if findings is None else {"north": findings}
@@ -143,7 +143,7 @@ def inspected(findings, *, jobs=3, at_s=30, tried=True):
         ({("destination_paused", "down")}, 3),
     ],
 )
-def test_a_job_beyond_its_bound_needs_a_finding_about_its_cause(findings, unexplained):
+def test_overdue_job_requires_a_finding_that_explains_the_delay(findings, unexplained):
     verdict = inspected(findings)
     assert (verdict.unexplained, verdict.explained, bool(verdict.faults)) == (
         unexplained,
@@ -157,5 +157,5 @@ def test_a_short_wait_and_a_few_retries_need_no_finding(jobs, at_s, unexplained)
     assert inspected(set(), jobs=jobs, at_s=at_s).unexplained == unexplained
 
 
-def test_a_job_that_was_never_tried_is_no_retry():
+def test_overdue_job_that_was_never_attempted_requires_a_finding():
     assert inspected(set(), jobs=1, tried=False).unexplained == 1

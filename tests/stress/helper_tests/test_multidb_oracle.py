@@ -10,7 +10,7 @@ from tests.stress.chaos.database_tags import database_tag, find_tags
 from tests.stress.chaos.multidb_oracle import PAGE_KINDS, Page, Record, check, check_page_coverage, check_slots
 from tests.stress.chaos.responder import ReceivedRequest, success_status
 
-# The same id and key in both.
+# Both databases have a job with the same id and key.
 RECORDS = {name: Record({(1, "a", database_tag(name).encode())}) for name in ("db1", "db2")}
 TO_DESTINATION = ReceivedRequest(
     "block", 1, None, "a", database_tag("db1").encode(), "r", redrive=False, attempt=1, began_s=0.0
@@ -28,7 +28,7 @@ def found(
     return figures
 
 
-def test_requests_outcomes_and_pages_of_the_right_database_are_no_fault() -> None:
+def test_data_attributed_to_the_correct_database_is_not_a_violation() -> None:
     settled = replace(
         RECORDS["db1"], successes=[(1, success_status("db1"))], failures=[(1, database_tag("db1")), (1, "")]
     )
@@ -38,37 +38,39 @@ def test_requests_outcomes_and_pages_of_the_right_database_are_no_fault() -> Non
 
 
 @pytest.mark.parametrize("header", ["db2", "db3", "", None])
-def test_a_request_without_the_name_of_its_database_is_misnamed(header: str | None) -> None:
+def test_wrong_or_missing_database_header_counts_as_misnamed(header: str | None) -> None:
     assert found(replace(TO_DESTINATION, relay_database=header)) == {"misnamed": 1}
 
 
-def test_an_endpoint_may_not_learn_its_database() -> None:
+def test_database_header_sent_to_an_endpoint_counts_as_misnamed() -> None:
     assert found(replace(TO_ENDPOINT, relay_database="db1")) == {"misnamed": 1}
 
 
 @pytest.mark.parametrize(("header", "figures"), [(None, {}), ("", {"misnamed": 1})])
-def test_a_single_database_is_not_named(header: str | None, figures: dict[str, int]) -> None:
+def test_database_header_in_single_database_mode_counts_as_misnamed(
+    header: str | None, figures: dict[str, int]
+) -> None:
     assert found(replace(TO_DESTINATION, relay_database=header), records={"": RECORDS["db1"]}) == figures
 
 
-def test_an_event_at_the_same_endpoint_of_another_database_has_crossed() -> None:
+def test_event_delivered_to_another_databases_endpoint_is_detected() -> None:
     assert found(replace(TO_ENDPOINT, database="db2")) == {"crossed": 1}
 
 
 @pytest.mark.parametrize(
     "outcome", [{"successes": [(1, success_status("db2"))]}, {"failures": [(1, database_tag("db2"))]}]
 )
-def test_the_outcome_of_the_same_id_in_another_database_is_misplaced(outcome: dict[str, list]) -> None:
+def test_outcome_stored_in_the_wrong_database_is_detected(outcome: dict[str, list]) -> None:
     assert found(records=RECORDS | {"db1": replace(RECORDS["db1"], **outcome)}) == {"misplaced": 1}
 
 
 @pytest.mark.parametrize("kind", PAGE_KINDS)
-def test_a_page_with_something_of_another_database_has_crossed(kind: str) -> None:
+def test_page_showing_another_databases_data_is_detected(kind: str) -> None:
     page = Page(kind, "db1", "/", 200, find_tags(f"{database_tag('db1')} {database_tag('db10')}"))
     assert found(pages=[page]) == {"crossed": 1}
 
 
-def test_a_kind_of_page_that_never_shows_a_database_is_a_fault() -> None:
+def test_page_kind_that_never_shows_its_databases_data_fails_the_coverage_check() -> None:
     pages = [Page(kind, "db1", "/", 200, set() if kind == "portal" else {"db1"}) for kind in PAGE_KINDS]
     assert check_page_coverage(["db1"], pages) == ["the portal shows nothing of db1, and answers [200]"]
 
@@ -83,7 +85,7 @@ def test_a_kind_of_page_that_never_shows_a_database_is_a_fault() -> None:
     ],
     ids=["in another database", "by another replica", "to another destination", "afterwards"],
 )
-def test_the_slots_of_a_replica_count_over_all_databases(third: dict[str, object], most: int) -> None:
+def test_replica_slot_limit_is_checked_across_all_databases(third: dict[str, object], most: int) -> None:
     first = replace(TO_DESTINATION, database="db1", closed_s=2.0)
     verdict = oracle.RunResult(0)
     check_slots([first, first, replace(first, database="db2", **third)], 2, verdict)
@@ -91,13 +93,13 @@ def test_the_slots_of_a_replica_count_over_all_databases(third: dict[str, object
 
 
 @pytest.mark.parametrize(("status", "left", "lost"), [("pending", False, 1), ("pending", True, 0), ("done", True, 1)])
-def test_only_a_database_that_has_left_may_keep_unsent_jobs(status: str, lost: int, *, left: bool) -> None:
+def test_only_a_removed_database_may_keep_unsent_jobs(status: str, lost: int, *, left: bool) -> None:
     verdict = oracle.RunResult(0, left=left)
     oracle._check_final_states([(1, "block", None, status, True, None)], [], verdict, freezes=[])
     assert (verdict.lost, verdict.left_behind) == (lost, 1 - lost)
 
 
-def test_a_fault_in_one_database_fails_the_run_and_names_it() -> None:
+def test_violation_in_one_database_fails_the_run_and_names_the_database() -> None:
     verdict = oracle.RunResult(7)
     verdict.add("db1", oracle.RunResult(7, jobs=2, inversions=1, faults=["out of order"]))
     verdict.add("db2", oracle.RunResult(7, jobs=3, left=True))

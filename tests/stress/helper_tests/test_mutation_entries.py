@@ -1,4 +1,4 @@
-"""The planted faults still fit the code and the tests."""
+"""The mutation definitions still match the source code and the tests."""
 
 import pytest
 
@@ -11,19 +11,19 @@ each_fault = pytest.mark.parametrize("fault", [*load_mutations(), *mechanism_mut
 
 
 @each_fault
-def test_each_old_text_occurs_exactly_once(fault: Mutation) -> None:
+def test_each_mutation_pattern_occurs_exactly_once_in_its_file(fault: Mutation) -> None:
     assert fault.replace
     for each in fault.replace:
         assert each.applied(ROOT) != text(each.file)
 
 
 @each_fault
-def test_the_test_of_a_fault_exists(fault: Mutation) -> None:
+def test_each_mutation_refers_to_an_existing_test(fault: Mutation) -> None:
     for file, _, name in (word.partition("::") for word in fault.check if word.startswith("tests/")):
         assert f"def {name.partition('[')[0]}" in text(file)
 
 
-def test_each_mechanism_of_the_table_can_be_switched_off() -> None:
+def test_each_documented_scheduler_mechanism_has_a_mutation() -> None:
     assert [each.check[-1] for each in mechanism_mutations()] == list(mechanism_tests().values())
 
 
@@ -39,8 +39,10 @@ def test_each_mechanism_of_the_table_can_be_switched_off() -> None:
 )
 @pytest.mark.long
 @pytest.mark.needs("git")
-def test_a_fault_is_caught_only_by_a_failure_with_its_text(old: str, program: str, verdict: str) -> None:
-    git(ROOT, "rev-parse", "HEAD")  # the copy needs a checkout
+def test_mutation_is_caught_only_if_the_check_fails_with_the_expected_text(
+    old: str, program: str, verdict: str
+) -> None:
+    git(ROOT, "rev-parse", "HEAD")  # Copying the source tree requires a git checkout.
     edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")
     assert runner.run_mutation(Mutation("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(
         verdict

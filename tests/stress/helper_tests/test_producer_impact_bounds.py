@@ -1,4 +1,4 @@
-"""The scenario of the application's locks accepts the stated waits, and each of its bounds can be broken."""
+"""The producer impact check accepts the documented lock waits and detects a violation of each bound."""
 
 from collections import Counter
 from typing import Any
@@ -10,7 +10,7 @@ from tests.stress.producer_impact.monitor import read_log
 
 
 def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
-    """Returns the broken bounds for a log with one wait."""
+    """Return the violations for a PostgreSQL log that contains a single lock wait."""
     own = {"pid": 2, "application_name": waiter}
     entries = [
         {"pid": 1, "message": f"connection authorized: user=a database=b application_name={holder}"},
@@ -38,7 +38,7 @@ def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
         ("shop ordered", "advisory lock [6,1,2,1]", "relay one", 2, False),
     ],
 )
-def test_a_logged_wait_needs_a_stated_bound(
+def test_logged_lock_wait_is_allowed_only_within_a_documented_bound(
     waiter: str, lock: str, holder: str, ms: float, *, is_allowed: bool
 ) -> None:
     assert (logged(waiter, lock, holder, ms) == []) == is_allowed

@@ -1,4 +1,4 @@
-"""The scenario of replays notices one that is out of order, or repeats an attempt."""
+"""The replay test's oracle detects out-of-order replays and duplicate attempts."""
 
 from tests.stress.replay.oracle import as_ordered_requests, duplicate_attempts
 from tests.support.oracle import Request, from_arrivals, inversions
@@ -9,7 +9,7 @@ LIVE = 100
 
 
 def requests(*numbers: int, attempt: int = 1) -> list[Request]:
-    """Requests of one entity, in this order; numbers from LIVE on are not replayed."""
+    """Return requests for one entity in the given order. Numbers below LIVE are replayed jobs; the rest are live."""
     usual = {"Relay-Entity-Key": "e", "Relay-Attempt": str(attempt)}
     replayed = {**usual, "Relay-Redrive": "true"}
     return from_arrivals(
@@ -18,13 +18,13 @@ def requests(*numbers: int, attempt: int = 1) -> list[Request]:
     )
 
 
-def test_a_live_job_does_not_come_between_replayed_ones() -> None:
+def test_live_job_between_replayed_jobs_counts_as_an_inversion() -> None:
     assert inversions(as_ordered_requests(requests(100, 1, 2, 2, 3, 101))) == []
     assert len(inversions(as_ordered_requests(requests(1, 100, 2)))) == 1
     assert len(inversions(as_ordered_requests(requests(2, 1)))) == 1
 
 
-def test_an_attempt_that_arrives_twice_is_doubled() -> None:
+def test_attempt_that_arrives_twice_is_reported_as_a_duplicate() -> None:
     assert duplicate_attempts(requests(1, 2) + requests(2, attempt=2)) == []
     assert len(duplicate_attempts(requests(1, 2, 1))) == 1
 

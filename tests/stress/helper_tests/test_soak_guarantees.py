@@ -1,4 +1,4 @@
-"""Each check of a promise in the soak test can fail."""
+"""Each of the soak test's guarantee checks detects a violation."""
 
 from dataclasses import replace
 
@@ -51,7 +51,7 @@ def broken(requests, spans=(SPAN,), waiting=()):
         ([replace(sent(ONE, 1), traceparent=None), sent(TWO, 2)], {"untraced"}),
     ],
 )
-def test_the_requests_show_which_promise_is_broken(requests, expected):
+def test_check_identifies_the_violated_guarantee_from_the_requests(requests, expected):
     assert broken(requests) == expected
 
 
@@ -65,21 +65,21 @@ def test_the_requests_show_which_promise_is_broken(requests, expected):
         ("search", 150, {"late"}),
     ],
 )
-def test_a_job_may_wait_only_during_a_phase_that_names_it(waiting, at_s, expected):
+def test_job_may_be_delayed_only_in_a_phase_that_lists_it_as_waiting(waiting, at_s, expected):
     assert broken([sent(ONE, 1), sent(TWO, at_s)], waiting=[waiting]) == expected
 
 
 @pytest.mark.parametrize("spans", [[], [replace(SPAN, links=[])], [replace(SPAN, span_id="other")]])
-def test_a_sampled_job_needs_a_span_between_its_producer_and_its_receiver(spans):
+def test_sampled_job_requires_a_span_linking_producer_and_receiver(spans):
     assert broken([sent(ONE, 1), sent(TWO, 2)], spans) == {"untraced"}
 
 
-def test_only_a_gauge_that_rises_has_a_trend():
+def test_only_a_rising_gauge_is_reported_as_a_trend():
     readings = [(at_s, replace(STEADY, rss_kib=90_000 + 5 * at_s, job_kib=2000 - at_s)) for at_s in range(0, 1200, 3)]
     assert [each.name for each in gauges.trends(readings) if not each.flat] == ["rss_kib"]
 
 
-def test_one_reading_above_its_bound_is_a_fault():
+def test_single_gauge_reading_above_its_limit_is_a_violation():
     assert gauges.check_limits([STEADY]) == []
     assert gauges.check_limits([STEADY, replace(STEADY, connections=7), STEADY]) == [
         "connections reached 7, and may be 6"

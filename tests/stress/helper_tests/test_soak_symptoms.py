@@ -1,4 +1,4 @@
-"""The table of the soak test, and how its findings and alerts are judged."""
+"""The soak test's phase table, and its checks of symptoms (findings and alerts)."""
 
 from dataclasses import replace
 
@@ -26,7 +26,7 @@ def faults(shown, periods=PERIODS, *, alerts=True):
     return check(periods, looks, alerts=alerts)
 
 
-def test_signs_at_their_times_are_no_fault():
+def test_symptoms_at_the_expected_times_are_not_violations():
     assert faults(RIGHT) == []
     assert faults({**RIGHT, "jobs_overdue billing": range(150, 170)}) == []
 
@@ -34,7 +34,7 @@ def test_signs_at_their_times_are_no_fault():
 @pytest.mark.parametrize(
     "times", [(), range(140, 200), range(110, 190), {*range(110, 200)} - {150}], ids=["never", "late", "gone", "gap"]
 )
-def test_a_sign_must_show_from_its_second_to_the_end_of_its_phase(times):
+def test_required_symptom_must_persist_from_its_deadline_to_the_end_of_the_phase(times):
     [fault] = faults({**RIGHT, FINDING: times})
     assert fault.startswith(f"outage: {FINDING} must show from second 30 on")
 
@@ -48,35 +48,35 @@ def test_a_sign_must_show_from_its_second_to_the_end_of_its_phase(times):
         ("destination_failing search", [150], "outage"),
     ],
 )
-def test_a_sign_at_another_time_or_about_another_subject_is_a_fault(sign, times, phase):
+def test_symptom_at_the_wrong_time_or_for_the_wrong_subject_is_a_violation(sign, times, phase):
     [fault] = faults({**RIGHT, sign: times})
     assert fault.startswith(f"{phase}: {sign} has no place here")
 
 
-def test_a_sign_may_linger_for_as_long_as_its_phase_says():
+def test_symptom_may_outlast_its_phase_by_the_configured_linger_time():
     night, outage, evening = PERIODS
     periods = [night, replace(outage, phase=replace(outage.phase, lingers={FINDING: 50})), evening]
     assert faults({**RIGHT, FINDING: range(110, 250)}, periods) == []
     assert len(faults({**RIGHT, FINDING: range(110, 255)}, periods)) == 1
 
 
-def test_a_phase_without_a_look_shows_no_sign():
+def test_required_symptoms_count_as_missing_without_observations():
     assert len(check(PERIODS, [], alerts=True)) == 2
 
 
-def test_alerts_are_demanded_only_with_prometheus():
+def test_alerts_are_required_only_when_prometheus_runs():
     assert faults({FINDING: RIGHT[FINDING]}, alerts=False) == []
     assert len(faults({FINDING: RIGHT[FINDING]})) == 1
 
 
 @pytest.mark.parametrize(("name", "alerts"), [("short", False), ("full", True)])
-def test_the_phases_are_long_enough_for_their_signs(name, alerts):
+def test_phases_are_long_enough_for_their_required_symptoms(name, alerts):
     for phase in plan_phases(Length(name)):
         wanted = {sign for sign in phase.must if alerts or not is_alert(sign)}
         assert set(required_symptoms(PhaseRun(phase, 0, phase.seconds), alerts=alerts)) == wanted
 
 
-def test_the_table_names_only_findings_and_alerts_that_exist():
+def test_phase_table_refers_only_to_existing_findings_and_alerts():
     [group] = yaml.safe_load((ROOT / "charts/relay/rules/relay.yaml").read_text())["groups"]
     signs = {sign for each in PHASES for sign in (*each.must, *each.may)}
     signs -= {phases.STATUS_UNAVAILABLE, phases.TARGET_DOWN, phases.COMMIT_FAILED}

@@ -1,4 +1,4 @@
-"""The chaos run's oracle notices each way in which a tenant's event can go astray."""
+"""The chaos oracle detects leaked, lost and misrouted tenant events."""
 
 import datetime as dt
 from dataclasses import replace
@@ -38,19 +38,19 @@ def found(record: Record, *arrivals: ReceivedRequest) -> dict[str, int]:
     return figures
 
 
-def test_an_event_at_its_tenants_endpoint_is_no_fault() -> None:
+def test_event_delivered_to_its_own_tenant_is_not_a_violation() -> None:
     assert found(RECORD) == {}
 
 
-def test_an_event_at_another_tenants_endpoint_has_leaked() -> None:
+def test_event_delivered_to_another_tenant_counts_as_leaked() -> None:
     assert found(RECORD, arrival(), arrival(THEIRS.path)) == {"leaked": 1}
 
 
-def test_a_request_with_another_endpoints_signature_has_leaked() -> None:
+def test_request_with_another_endpoints_signature_counts_as_leaked() -> None:
     assert found(RECORD, arrival(signer=THEIRS.path)) == {"leaked": 1}
 
 
-def test_a_request_with_the_signature_of_its_namesake_in_another_database_has_leaked() -> None:
+def test_signature_of_a_same_named_endpoint_in_another_database_counts_as_leaked() -> None:
     assert found(RECORD, replace(arrival(), database="db1")) == {"leaked": 1}
 
 
@@ -64,7 +64,7 @@ def test_a_request_with_the_signature_of_its_namesake_in_another_database_has_le
     ],
     ids=["another topic", "outside the catalogue", "disabled", "added later"],
 )
-def test_a_job_and_a_request_that_the_endpoint_did_not_want_have_leaked(event: Event) -> None:
+def test_job_and_request_for_an_unsubscribed_endpoint_count_as_leaked(event: Event) -> None:
     assert found(replace(RECORD, events={"a": event})) == {"leaked": 2}
 
 
@@ -94,7 +94,7 @@ def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
     assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])
 
 
-def test_an_endpoint_keeps_its_lanes_when_its_url_changes() -> None:
+def test_ordering_is_checked_across_an_endpoint_url_change() -> None:
     verdict = oracle.RunResult(0)
     overtaken = [arrival(sequence=2), replace(arrival(sequence=1, at_s=1.0), revision=2)]
     oracle._check_order(overtaken, verdict, freezes=[])

@@ -1,4 +1,4 @@
-"""The chaos run's oracle for timers finds each kind of fault."""
+"""The chaos run's timer oracle detects each kind of violation."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -31,7 +31,7 @@ FIRED, PAID = Job(1, "shop", "timer", AT), Job(2, "shop", "paid", AT)
         ([SET, TOO_LATE], [FIRED._replace(id=3), PAID], [], "has fired after the entity's next job"),
     ],
 )
-def test_a_history_has_this_fault_or_none(calls, jobs, waiting, fault):
+def test_timer_oracle_reports_the_expected_violation(calls, jobs, waiting, fault):
     verdict = RunResult(0)
 
     check(calls, jobs, waiting, verdict)

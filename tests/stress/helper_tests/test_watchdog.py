@@ -1,4 +1,4 @@
-"""A chaos run that hangs ends, and says where."""
+"""The watchdog aborts a hanging chaos run and prints stack traces."""
 
 import asyncio
 import re
@@ -15,7 +15,7 @@ from tests.support.installation import Installation
 
 @pytest.fixture
 async def installation(sandbox: Sandbox, tmp_path: Path) -> AsyncIterator[Installation]:
-    """It has no database, and its replicas may print their stacks."""
+    """An installation without a database, whose replicas can dump their stacks."""
     installation = Installation(sandbox, tmp_path, dsn="")
     yield installation
     await installation.kill_all()
@@ -30,13 +30,13 @@ async def hang(installation):
         await wait_for_ever()
 
 
-async def test_a_run_that_hangs_is_ended_with_the_chain_of_its_awaits(capsys, installation):
+async def test_hanging_run_is_aborted_and_prints_its_await_chain(capsys, installation):
     with pytest.raises(TimeoutError):
         await hang(installation)
     assert re.search(r"test_watchdog\.py:\d+ wait_for_ever > locks\.py:\d+ wait", capsys.readouterr().err)
 
 
-async def test_a_hang_leaves_the_threads_and_tasks_of_a_replica(capsys, installation):
+async def test_watchdog_dumps_replica_threads_and_tasks_on_a_hang(capsys, installation):
     async with silent_server() as silent:
         installation.environment |= {"RELAY_DATABASE_DSN": silent.dsn, "RELAY_DATABASE_CONNECT_TIMEOUT_S": "60"}
         del installation.environment["RELAY_CONFIG"]

@@ -1,4 +1,4 @@
-"""Every surface has the numbers of plain SQL with 3 million delivered and 300,000 waiting jobs."""
+"""Reported job counts match plain SQL queries, with 3 million delivered and 300,000 waiting jobs."""
 
 import asyncio
 import json
@@ -17,7 +17,7 @@ _END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
 
 
 async def show(it: Incident, report: Report) -> datetime:
-    """Reports what an operator sees, and the true values. Returns the expected end."""
+    """Report the `relay status` output next to the true values, and return the predicted end of the drain."""
     text, status = await it.relay("status"), json.loads(await it.relay("status --json"))
     at, outlook = datetime.fromisoformat(status["counted_at"]), billing_status(status)["outlook"]
     jobs, late_s = await it.then(at)
@@ -27,7 +27,7 @@ async def show(it: Incident, report: Report) -> datetime:
 
 
 async def drain(it: Incident, report: Report) -> None:
-    """Follows the drain to its end."""
+    """Resume the destination, and check the reported numbers until its backlog is drained."""
     await it.check_every_number()
     await it.check_searches()
     await it.relay("resume billing")
@@ -48,7 +48,9 @@ async def drain(it: Incident, report: Report) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(3_600)
-async def test_every_number_is_true_before_and_during_a_drain(installation: Installation, report: Report) -> None:
+async def test_reported_numbers_match_sql_before_and_during_a_backlog_drain(
+    installation: Installation, report: Report
+) -> None:
     await asyncio.to_thread(fill, installation.dsn, LARGE)
     async with incident(installation, max_in_flight=64, patience_s=1_800) as it:
         await drain(it, report)

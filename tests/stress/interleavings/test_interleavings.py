@@ -1,9 +1,9 @@
-"""Forced interleavings of the lane protocol, also inside its statements.
+"""Forced interleavings of the lane protocol, including pauses inside SQL statements.
 
-A history is a random sequence of claims, settles, reclaims, commits and operations, drawn from the seed. Any of them
-may be paused inside a statement while others continue. Replies to claims are lost, and leases expire at the last
-attempt. In a quarter of the histories a lower id is committed late while an operator ends the job that its lane waits
-for. Three in eight have expiry, latest only and a filter. After the last move there are only claims.
+A history is a seeded random sequence of claims, settles, reclaims, commits and operator actions. Any of them may be
+paused inside a statement while the others continue. Claim replies get lost, and leases expire on the last attempt. In a
+quarter of the histories, a lower id commits late while an operator ends the job that its lane is waiting for. Three in
+eight histories use expiry, `latest_only` and a filter. After the last move, only claims run.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ WORKERS = 4
 
 
 class Histories:
-    """So many histories of a seed, and their results by name. An error is an exception, and a fault a wrong result."""
+    """Runs `count` histories for a seed, and collects `errors` (exceptions) and `faults` (violations) by name."""
 
     def __init__(self, count: int, seed: int, *, until_fault: bool = False) -> None:
         self.tally: Counter[str] = Counter()
@@ -74,19 +74,19 @@ class Histories:
             self.faults.setdefault(name, []).extend(faults)
 
     def first_moves(self, failed: Iterable[str]) -> str:
-        """Every move of the first of these histories."""
+        """Format the moves of the first history in `failed`."""
         name = next(iter(failed))
         return "\n".join([f"the moves of {name}:", *self.moves[name]])
 
     def __str__(self) -> str:
-        """The figures."""
+        """Summarize the pause counts and tallies."""
         stops = (f"{self.stops[point.name]:8} paused at {point.name}" for point in STOP_POINTS)
         return "\n".join([*stops, ", ".join(f"{times} {name}" for name, times in self.tally.items())])
 
 
 @pytest.fixture
 def dsns(several: Callable[..., dict[str, str]], monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """A database for each worker. The statements of this process have gates meanwhile."""
+    """One database per worker. For the duration of the test, this process's SQL statements contain barriers."""
     for name, text in insert_barriers(pool.SQL).items():
         monkeypatch.setitem(pool.SQL, name, text)
     return [*several(*(f"histories_{number}" for number in range(WORKERS))).values()]
@@ -105,7 +105,7 @@ async def test_no_interleaving_loses_strands_or_reorders_a_job(
     assert histories.tally["early tries"]
 
 
-async def test_a_settle_whose_statements_share_a_snapshot_is_caught(
+async def test_oracle_detects_violations_when_settle_runs_under_repeatable_read(
     dsns: list[str], monkeypatch: pytest.MonkeyPatch, report: Callable[[object], None]
 ) -> None:
     monkeypatch.setattr(pool, "BEGIN", b"BEGIN ISOLATION LEVEL REPEATABLE READ")

@@ -1,4 +1,4 @@
-"""A crowd of broken receivers delays no healthy one."""
+"""A large number of failing receivers does not delay healthy ones."""
 
 import resource
 import statistics
@@ -16,7 +16,7 @@ from tests.support.queries import until
 
 pytestmark = [pytest.mark.timed, pytest.mark.linux, pytest.mark.usefixtures("_enough_files")]
 
-# Linux's own default. With 1,024 files, a replica has fewer slots than there are hanging destinations.
+# 4,096 is Linux's default hard limit. With 1,024 files, a replica has fewer slots than there are hanging destinations.
 ENOUGH_FILES, FEW_FILES = 4_096, 1_024
 DEADLINE_S = Destination("", "").deadline_s
 ALL_TRIED = "SELECT count(DISTINCT destination) = %s FROM outbox.job WHERE claims > 0"
@@ -24,7 +24,7 @@ ALL_TRIED = "SELECT count(DISTINCT destination) = %s FROM outbox.job WHERE claim
 
 @pytest.fixture(scope="module")
 def _enough_files():
-    """The receivers in this process have the other end of every connection of two replicas."""
+    """Raise the open file limit, because this process holds the receiver end of both replicas' connections."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * ENOUGH_FILES:
         external_tools.skip_or_fail(
@@ -37,13 +37,13 @@ def _enough_files():
 
 @pytest.fixture(scope="module")
 def durable():
-    """A PostgreSQL with default settings, whose commits wait for the disk."""
+    """A PostgreSQL server with default settings, so commits wait for the WAL flush."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
         yield postgres
 
 
-async def test_healthy_jobs_wait_at_most_half_a_deadline_with_forty_hanging_and_few_files(sandbox, durable, report):
-    # Each healthy one is new to the replica when it gets its jobs. A pause of the machine cannot delay most of them.
+async def test_40_hanging_receivers_and_a_low_file_limit_delay_jobs_at_most_half_a_deadline(sandbox, durable, report):
+    # Each healthy destination is measured on its first jobs. Using five keeps one machine stall from moving the median.
     names = Destinations([f"healthy-{n}" for n in range(5)], hanging=[f"hangs-{n}" for n in range(40)])
     async with start_traffic(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:
         await until(traffic.connection, ALL_TRIED, len(names.hanging))
@@ -60,13 +60,13 @@ async def test_healthy_jobs_wait_at_most_half_a_deadline_with_forty_hanging_and_
 
 
 @pytest.mark.parametrize("files", long_except([ENOUGH_FILES, FEW_FILES], ENOUGH_FILES))
-async def test_two_thousand_broken_destinations_delay_no_healthy_one(files, sandbox, durable, length, report):
+async def test_2000_failing_destinations_do_not_delay_healthy_ones(files, sandbox, durable, length, report):
     if length.is_short:
-        # Side by side, so that noise meets both.
+        # Run both concurrently, so that machine noise affects them equally.
         plan = Plan(files, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25)
         crowd, control = await measure(sandbox, durable, plan, WITH_FAILURES, CONTROL)
     else:
-        # One after the other, so that the crowd cannot slow its control.
+        # Run them sequentially, so that the mass failure cannot slow down the control.
         plan = Plan(files, deadline_s=15, backlog=100, per_s=100, turns=6, turn_s=5)
         [crowd] = await measure(sandbox, durable, plan, WITH_FAILURES)
         [control] = await measure(sandbox, durable, plan, CONTROL)
@@ -77,7 +77,7 @@ async def test_two_thousand_broken_destinations_delay_no_healthy_one(files, sand
     assert find_violations(plan, crowd, control, noisy=length.is_short) == []
 
 
-async def test_without_notify_most_healthy_jobs_do_not_wait_for_the_slow_poll_of_a_crowd(sandbox, durable, report):
+async def test_mass_failure_without_notify_keeps_median_latency_within_10x_of_the_control(sandbox, durable, report):
     plan = Plan(ENOUGH_FILES, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25, notify=False)
     crowd, control = await measure(sandbox, durable, plan, WITH_FAILURES, CONTROL)
     report(f"crowd:   {crowd}\ncontrol: {control}")

@@ -1,6 +1,6 @@
-"""Beside healthy backlogs that keep a replica busy, a single job arrives within two rounds of their deliveries.
+"""Fairness: while healthy backlogs keep a replica busy, a new job arrives within two rounds of deliveries.
 
-In a round, each backlog gets one claim that fills its capacity.
+In one round, each backlog gets one claim that fills its capacity.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from tests.support.queries import Connection, rows, value
 from tests.support.sink import RESPONSE, Sink, header, listening, raise_open_file_limit
 from tests.support.waiting import eventually
 
-# A claim brings a job for each slot, and at most four more ahead.
+# A claim takes one job per slot, and prefetches at most four more per slot.
 JOBS_A_SLOT = 5
 _ANSWER_S = 0.01
 _PATIENCE_S = 300
@@ -33,7 +33,7 @@ _ADD_ENDPOINTS = "SELECT outbox.add_endpoint(name, %s || name, secret => %s) FRO
 
 @dataclass
 class Crowd:
-    """Jobs and their receiver. `positions` has the number of jobs that arrived before each one."""
+    """Inserts jobs and receives them. `positions` maps each job id to its position in arrival order."""
 
     connection: Connection
     url: str = ""
@@ -52,7 +52,7 @@ class Crowd:
         await eventually(lambda: len(self.positions) >= jobs, within_s=_PATIENCE_S)
 
     async def overtaking(self, ids: Collection[int]) -> int:
-        """How many jobs arrive from now on, before the last of these."""
+        """Wait for all of `ids`, and return how many jobs arrived between now and the last of them."""
         before = len(self.positions)
         await eventually(lambda: all(id_ in self.positions for id_ in ids), within_s=_PATIENCE_S)
         return max(self.positions[id_] for id_ in ids) - before
@@ -77,8 +77,8 @@ async def with_endpoints(crowd, installation, tenants):
     await crowd.connection.execute(_ADD_ENDPOINTS, (crowd.url, SECRET, tenants))
 
 
-async def test_the_default_priority_gets_a_turn_between_two_backlogs(crowd, installation, report):
-    a_round = 8 * 64 * JOBS_A_SLOT  # seven claims of the urgent backlog, and one of the other
+async def test_default_priority_job_is_not_starved_by_higher_and_lower_priority_backlogs(crowd, installation, report):
+    a_round = 8 * 64 * JOBS_A_SLOT  # Seven claims for the urgent backlog, and one for the other.
     installation.configure({"shop": {"url": crowd.url}})
     urgent = await crowd.insert("destination", ["shop"], 8 * a_round, priority=0)
     await crowd.insert("destination", ["shop"], 2 * a_round, priority=3)
@@ -94,9 +94,9 @@ async def test_the_default_priority_gets_a_turn_between_two_backlogs(crowd, inst
     assert 0.75 <= share < 1
 
 
-async def test_other_tenants_get_a_turn_beside_500_endpoints_with_backlogs(crowd, installation, report):
+async def test_quiet_tenants_are_not_starved_by_500_endpoints_with_backlogs(crowd, installation, report):
     busy, quiet = [f"busy-{n}" for n in range(500)], [f"quiet-{n}" for n in range(60)]
-    a_round = len(busy) * 16  # with so many endpoints, few are fast enough to claim ahead
+    a_round = len(busy) * 16  # With this many endpoints, few are fast enough to prefetch.
     await with_endpoints(crowd, installation, busy + quiet)
     await crowd.insert("tenant", busy, 300)
     await installation.start()
@@ -110,7 +110,7 @@ async def test_other_tenants_get_a_turn_beside_500_endpoints_with_backlogs(crowd
     assert len(crowd.paths) == len(busy + quiet)
 
 
-async def test_a_quiet_destination_gets_a_turn_beside_200_busy_ones_without_notify(crowd, installation, report):
+async def test_quiet_destination_is_not_starved_by_200_busy_ones_without_notify(crowd, installation, report):
     busy = [f"busy-{n}" for n in range(200)]
     a_round = len(busy) * 4 * JOBS_A_SLOT
     destinations = {name: {"url": crowd.url + name, "max_in_flight": 4} for name in [*busy, "quiet"]}
@@ -119,16 +119,14 @@ async def test_a_quiet_destination_gets_a_turn_beside_200_busy_ones_without_noti
     await installation.start()
     await crowd.delivered(a_round)
 
-    # The first job finds the destination at rest, and the others in the pause after a claim.
+    # The first job arrives while the destination is idle, and the others during the backoff after a claim.
     waited = [await crowd.overtaking(await crowd.insert("destination", ["quiet"])) for _ in range(3)]
 
     report(f"behind {waited} jobs; a round has {a_round}")
     assert max(waited) <= 2 * a_round
 
 
-async def test_a_late_commit_of_an_endpoint_arrives_in_steady_traffic_while_vacuum_is_held_back(
-    crowd, installation, database, report
-):
+async def test_late_committed_endpoint_job_is_delivered_while_vacuum_is_blocked(crowd, installation, database, report):
     async def deliver_another() -> None:
         await crowd.overtaking(await crowd.insert("tenant", ["acme"]))
 
@@ -145,7 +143,7 @@ async def test_a_late_commit_of_an_endpoint_arrives_in_steady_traffic_while_vacu
         await eventually(lambda: rows(crowd.connection, _MARKED), within_s=_PATIENCE_S, every_s=0.5)
         async with producer.transaction():
             [late] = await Crowd(producer).insert("tenant", ["acme"])
-            # That is beyond any overlap of claims and polls.
+            # 5 s exceeds every lookback window of claims and polls.
             while await value(producer, "SELECT clock_timestamp() < now() + interval '5 s'"):
                 await deliver_another()
         committed_s = time.monotonic()

@@ -1,4 +1,4 @@
-"""Each fault of mutations.toml is caught by the check that its entry names, and each missing mechanism by its test."""
+"""Mutation tests: each entry of mutations.toml, and each disabled scheduler mechanism, must fail its check."""
 
 import pytest
 
@@ -10,10 +10,10 @@ from tests.stress.mutation.runner import CAUGHT, run_mutation
     "fault",
     [pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.long else []) for each in load_mutations()],
 )
-def test_the_fault_is_caught(fault: Mutation) -> None:
+def test_mutation_is_caught_by_its_check(fault: Mutation) -> None:
     assert run_mutation(fault) == CAUGHT, fault.mistake
 
 
 @pytest.mark.parametrize("fault", mechanism_mutations(), ids=lambda fault: fault.name)
-def test_the_test_of_a_mechanism_fails_without_it(fault: Mutation) -> None:
+def test_disabling_a_mechanism_fails_its_test(fault: Mutation) -> None:
     assert run_mutation(fault) == CAUGHT, fault.mistake

@@ -1,12 +1,11 @@
-"""Producers with slow commits run beside each activity of the relay, and must not wait for it.
+"""Producers with slow commits run during each relay activity, and must not be blocked by it.
 
-Each activity has a database of its own, and a replica with default settings. `bounds.py` has the limits.
-
-- `commits`, `p99_ms`: the producers' transactions, and how long they took
-- `waits`: for each stated bound, how often a producer waited a millisecond or more, and the longest wait in ms
-- `notify_share`: the share of the samples in which the relay held the NOTIFY lock through a slow commit
-- `connections`, `oldest_s`: the most connections of the relay, and the age of its oldest transaction
-- `wal_mb`: the write-ahead log of the whole server; `temporary_mb`: the relay's temporary files
+Each activity has its own database and a replica with default settings. `bounds.py` defines the limits. Reported values:
+- `commits`, `p99_ms`: the number and latency of producer transactions
+- `waits`: per documented bound, the number of producer waits of 1 ms or more, and the longest wait in ms
+- `notify_share`: the fraction of samples in which the relay held the NOTIFY lock during a slow commit
+- `connections`, `oldest_s`: the relay's peak connection count, and the age of its oldest transaction
+- `wal_mb`: WAL written by the whole server; `temporary_mb`: the relay's temporary files
 """
 
 import asyncio
@@ -35,7 +34,7 @@ pytestmark = pytest.mark.timed
 
 # commit_delay has no effect without fsync.
 _SLOW_COMMITS = {"fsync": "on", "commit_delay": "5000", "commit_siblings": "0"}
-# The log has the waits that last longer than deadlock_timeout.
+# PostgreSQL logs only lock waits that last longer than deadlock_timeout.
 _ROLE = "CREATE ROLE shop LOGIN; ALTER ROLE shop SET deadlock_timeout = '1ms'"
 _SHOP = (Path(__file__).parent / "shop.sql").read_bytes()
 _TEMPLATE = "migrated"
@@ -72,7 +71,7 @@ async def installation(sandbox, slow, tmp_path):
 
 @pytest.fixture
 def broken_by(slow, url, installation, length, report):
-    """Runs an activity and reports its figures; returns a sentence for each bound that it has broken."""
+    """Return a function that runs an activity, reports its measurements, and returns the violated bounds."""
 
     async def broken_by(activity: Activity) -> list[str]:
         rows = activity.rows // length(5, 1)
@@ -89,20 +88,20 @@ def broken_by(slow, url, installation, length, report):
         took_ms = [ms for each in producers.took_ms.values() for ms in each]
         figures = {"rows": rows, "seconds": round(took_s, 1), "commits": len(took_ms), "p99_ms": round(p99(took_ms))}
         report(" ".join(f"{key}={value}" for key, value in (figures | _figures(watch.observed)).items()))
-        # This producer may wait for no row of the relay, so its time is that of a commit.
+        # The `ordered` producer must never wait for the relay's rows, so its latency is the plain commit latency.
         return find_violations(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
 
     return broken_by
 
 
-async def test_a_planted_lock_and_a_planted_notify_are_both_found(broken_by):
+async def test_deliberately_injected_lock_and_notify_are_detected(broken_by):
     sentences = "\n".join(await broken_by(NEGATIVE_CONTROL))
     assert "of relay planted" in sentences
     assert "commit of a change" in sentences
 
 
 @pytest.mark.parametrize("name", ACTIVITIES)
-async def test_producers_wait_for_an_activity_only_within_the_stated_bounds(name, broken_by):
+async def test_relay_activity_blocks_producers_only_within_the_documented_bounds(name, broken_by):
     assert await broken_by(ACTIVITIES[name]) == []
 
 
@@ -120,7 +119,7 @@ async def _prepare(outbox: Outbox, activity: Activity, url: str, products: int) 
 
 
 async def _run(outbox: Outbox, activity: Activity, watch: Monitor, producers: Producers) -> float:
-    """Returns the seconds of the activity. The watch also sees the start of the replica."""
+    """Run the activity and return its duration in seconds. The monitor also covers replica startup."""
     async with asyncio.TaskGroup() as group:
         group.create_task(watch.run())
         producing = group.create_task(producers.run())

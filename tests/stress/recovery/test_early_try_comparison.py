@@ -1,4 +1,4 @@
-"""Twin receivers get the same traffic and troubles on the fast clock, and only one of them gets early tries."""
+"""Compares identical traffic and failures with and without early tries, on an accelerated clock."""
 
 import asyncio
 import random
@@ -11,14 +11,14 @@ from tests.support.failure_scenarios import COMPARISON_END_S, comparison_scenari
 pytestmark = pytest.mark.timed
 
 SIDE_BY_SIDE = 14
-# When the first outage ends, an endpoint's probes are up to 110 s apart. In a shorter gap between two outages, chance
-# would decide which twin gets one, and that more than halves its wait.
+# When the first outage ends, an endpoint's probes are up to 110 s apart. With a shorter gap between outages, chance
+# would decide which of the two runs gets a probe, and a probe more than halves the wait.
 GAP_S = {"destinations": 40, "endpoints": 140}
 
 
 @pytest.mark.parametrize("receivers", ["destinations", "endpoints"])
-async def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(receivers, seed, length, report):
-    """The short form draws some of the troubles, and the long one has all."""
+async def test_early_tries_do_not_significantly_delay_healthy_jobs(receivers, seed, length, report):
+    """A short run samples some of the failure scenarios, and a full run covers all of them."""
     troubles = comparison_scenarios(seed, every_s=20, gap_s=GAP_S[receivers])
     names, later = random.Random(seed).sample(sorted(troubles), length(SIDE_BY_SIDE, len(troubles))), []
     fleets = [Fleet(early=early, endpoints=receivers == "endpoints", speed=20) for early in (True, False)]

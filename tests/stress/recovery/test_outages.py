@@ -1,7 +1,7 @@
-"""Outages of ten minutes and of three hours, and bad jobs, with default settings on the fast clock.
+"""Recovery from 10-minute and 3-hour outages and from poison jobs, with default settings on an accelerated clock.
 
-tests/unit/engine/test_recoveries.py checks the exact bounds. The fast clock magnifies machine stalls, so `late` allows
-an additional minute, and times only the first delivery because the guarantee excludes draining a backlog.
+tests/unit/engine/test_recoveries.py checks the exact bounds. The accelerated clock magnifies machine stalls, so `late`
+allows an extra minute. It times only the first delivery, because the guarantee excludes draining a backlog.
 """
 
 import math
@@ -31,7 +31,7 @@ def outages(length_s, every_s):
 
 
 def late(receivers, bound_s, report):
-    """Reports each recovery, and returns those that have begun after `bound_s(trouble)`."""
+    """Report each recovery, and return the scenarios whose first delivery came later than `bound_s` plus slack."""
     found = []
     for name, each in receivers.items():
         after_s, requests = each.after_repair_s(), sum(map(len, each.requests_s))
@@ -46,20 +46,20 @@ def missing(receivers):
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3])
-async def test_delivery_resumes_within_90_s_plus_slack_after_ten_minutes(replicas, report):
+async def test_delivery_resumes_within_90_s_plus_slack_after_a_10_minute_outage(replicas, report):
     receivers = await Fleet(replicas, speed=20).lived(outages(600, 40), 900)
     assert late(receivers, lambda _trouble: 90, report) == []
     assert missing(receivers) == []
 
 
-async def test_delivery_resumes_within_six_minutes_plus_slack_after_three_hours(report):
+async def test_delivery_resumes_within_6_minutes_plus_slack_after_a_3_hour_outage(report):
     receivers = await Fleet().lived(outages(10_800, 900), 11_400)
     assert late(receivers, lambda _trouble: 360, report) == []
     assert missing(receivers) == []
 
 
 @pytest.mark.parametrize("bad", [422, 500])
-async def test_delivery_resumes_within_90_s_plus_slack_beside_500_bad_jobs(bad, report):
+async def test_delivery_resumes_within_90_s_plus_slack_despite_500_poison_jobs(bad, report):
     inserts = burst(0, 500, is_bad=True) + steady(5, 380) + burst(410, 10)
     troubles = {
         f"down-{down}": FailureScenario(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)
@@ -69,7 +69,7 @@ async def test_delivery_resumes_within_90_s_plus_slack_beside_500_bad_jobs(bad, 
     assert missing(receivers) == []
 
 
-async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
+async def test_jobs_that_failed_while_others_succeeded_arrive_within_90_s_of_the_fix(report):
     healthy = steady(5, 800)
     troubles = {
         f"{jobs}-jobs-{status}-{length_s}": FailureScenario(
@@ -85,7 +85,7 @@ async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
     assert {name: after_s for name, after_s in last_s.items() if after_s > 90} == {}
 
 
-async def test_bad_jobs_get_few_requests_and_delivery_resumes_after_the_fix(report):
+async def test_poison_jobs_get_few_requests_and_delivery_resumes_after_the_fix(report):
     one_bad = burst(3, is_bad=True) + steady(2, 1_200)
     troubles = {
         "holds": FailureScenario(one_bad, bad=Reply(429, 30)),
@@ -99,12 +99,12 @@ async def test_bad_jobs_get_few_requests_and_delivery_resumes_after_the_fix(repo
         report(f"{name}: a bad job had {each.max_bad_job_requests()} requests")
         report(f"{name}: {each.accepted_s.count(math.inf)} of {len(each.accepted_s)} jobs have not arrived")
     assert found["holds"].accepted_s.count(math.inf) == 1
-    assert found["holds"].max_bad_job_requests() <= 6  # five attempts are planned in that time
+    assert found["holds"].max_bad_job_requests() <= 6  # Five attempts are planned in that time.
     assert found["three-attempts"].max_bad_job_requests() <= 6
     assert late({"flaky": found["flaky"]}, lambda _trouble: 900 / 4 + 30, report) == []
 
 
-async def test_hardly_a_job_with_three_attempts_dies_of_the_refusals_of_a_full_receiver(report):
+async def test_throttling_rarely_dead_letters_jobs_limited_to_three_attempts(report):
     troubles = {
         f"full-{n}": FailureScenario(burst(0, 180), quota=1, period_s=1, tells_wait=n > 3, max_attempts=3)
         for n in range(6)

@@ -1,12 +1,12 @@
-"""How soon jobs arrive after a repair, and what a receiver's limit costs them.
+"""How soon jobs arrive after a receiver recovers, and how much a receiver's rate limit delays them.
 
-Each case is a destination of one replica, with default retries. All run at the same time, and no operator acts.
-
-- `resumed_s`: from the repair to the first delivery of a job that had failed
-- `last_s`: from the repair to the last delivery of a healthy job; without an outage, from the start
-- `waited_s`: the longest time from insert to delivery of a job that no failure was meant for
-- `waiting` and `dead`: the healthy jobs that have not arrived when the run ends, and the dead letters among them
-- `requests` and `failed`: all requests up to the end, and those that did not deliver their job
+Each case is a destination with default retries. All cases run concurrently on one replica, without operator action.
+Reported values:
+- `resumed_s`: from recovery to the first delivery of a job that had failed
+- `last_s`: from recovery (or from the start, without an outage) to the last delivery of a healthy job
+- `waited_s`: the longest time from insert to delivery of a job that was never meant to fail
+- `waiting`, `dead`: healthy jobs still undelivered at the end, and the dead letters among them
+- `requests`, `failed`: all requests, and the requests that failed
 """
 
 import asyncio
@@ -42,10 +42,10 @@ _LEFT = """SELECT count(*) FILTER (WHERE status <> 'done'), count(*) FILTER (WHE
 
 @dataclass
 class Case:
-    """Jobs of the kind "hit" get `status` until the repair, "bad" ones for good, and "good" ones never.
+    """One receiver's behavior and traffic.
 
-    The `backlog` is inserted at the start, and one entry of `steady` in each second. A receiver that takes only
-    `per_s` jobs a second answers 429 to the others.
+    "hit" jobs get `status` until the receiver recovers, "bad" jobs always do, and "good" jobs never do. `backlog` is
+    inserted at the start, and one entry of `steady` per second. Requests above `per_s` per second get 429.
     """
 
     status: int = 500
@@ -94,7 +94,7 @@ def figures_of(case: Case, arrivals: list[Arrival], since_s: float) -> dict[str,
 
 
 async def produce(dsn: str, cases: dict[str, Case], began_s: float) -> None:
-    """Inserts the jobs of all cases until the repair."""
+    """Insert the jobs of all cases until the outage ends."""
     for second in range(OUTAGE_S):
         for name, case in cases.items():
             if kinds := [*(case.backlog if second == 0 else ()), *(case.steady[second] if case.steady else ())]:
@@ -103,14 +103,14 @@ async def produce(dsn: str, cases: dict[str, Case], began_s: float) -> None:
 
 
 async def all_arrived(dsn: str, within_s: float) -> None:
-    """Waits for the healthy jobs. The figures show those that are still missing after `within_s`."""
+    """Wait up to `within_s` for the healthy jobs. A timeout is not an error: missing jobs show up in the results."""
     async with connected(dsn) as connection:
         with contextlib.suppress(TimeoutError):
             await eventually(lambda: value(connection, _ALL_ARRIVED), within_s=within_s, every_s=1)
 
 
 async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[str, dict[str, float]]:
-    """Returns the figures of each case. After the repair, the run lasts until `end(dsn)` returns."""
+    """Run the cases and return their measurements. After the outage, the run lasts until `end(dsn)` returns."""
     repaired_s = math.inf
 
     async def answer(arrival: Arrival) -> web.StreamResponse:

@@ -1,9 +1,8 @@
-"""Delivered jobs are sent again, and to a new destination, while producers go on.
+"""Replay and backfill of delivered jobs while producers keep inserting.
 
-Several times, a quiet period is followed by a replay. Live jobs are inserted all the time, for other entities and for
-the replayed ones; some of their transactions begin before a replay and are committed during it. In the last replay a
-replica is killed. Then a new destination is backfilled, again with transactions that begin before. All tests judge the
-same run.
+Quiet periods alternate with replays. Live jobs are inserted throughout, for both replayed and other entities; some of
+their transactions begin before a replay and commit during it. A replica is killed during the last replay. Then a new
+destination is backfilled, again with transactions already open. All tests check the same run.
 """
 
 import asyncio
@@ -43,7 +42,7 @@ RETURNING id
 """
 LIVE = "SELECT outbox.enqueue_ordered('live', %s, '{}')"
 ALL_DONE = "SELECT every(status = 'done') FROM outbox.job"
-# While the producer runs, there is always a new job that is not done.
+# Exclude the background producer's entities, which always have an unfinished job.
 ENTITIES_DONE = "SELECT every(status = 'done') FROM outbox.job WHERE entity_key LIKE 'entity-%%'"
 # The events of each entity, in the order in which the two destinations get them.
 ORDERS = """
@@ -61,7 +60,7 @@ Period = tuple[float, float]
 
 @dataclass
 class Seen:
-    """What the run did, and its requests. `committed` and `requests` are by destination."""
+    """The record of a run. `committed` and `requests` are keyed by destination."""
 
     history: list[int]
     quiet: list[Period]
@@ -76,9 +75,9 @@ class Seen:
         return [[each for each in self.requests["shop"] if began <= each.began_s < end] for began, end in self.replays]
 
     def live_p99_ratio(self) -> float:
-        """The p99 from a live job's commit to its arrival during a replay, divided by that in the quiet period before.
+        """Return the ratio of live jobs' p99 latency during a replay to that in the preceding quiet period.
 
-        It is the median of all replays but the last, in which the jobs of the killed replica wait for their lease.
+        This is the median over all replays except the last, where the killed replica's jobs wait for lease expiry.
         """
         ended_s = {each.source.headers["Relay-Entity-Key"]: each.ended_s for each in reversed(self.requests["shop"])}
 
@@ -90,7 +89,7 @@ class Seen:
 
 
 async def answer(arrival: Arrival) -> web.StreamResponse:
-    """Accepts each job after a while."""
+    """Accept each job after ANSWER_S."""
     await asyncio.sleep(ANSWER_S)
     return await accept(arrival)
 
@@ -105,7 +104,7 @@ class Producer:
         self.committed_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Inserts until `stop`."""
+        """Insert jobs until `stop` is called."""
         async with connected(self._dsn) as connection:
             while not self._stopped.is_set():
                 entity_key = f"live-{len(self.committed_s)}"
@@ -148,9 +147,9 @@ async def replay(dsn: str, during: Callable[[], Awaitable[object]] | None) -> Pe
 
 
 async def backfill(installation: Installation) -> int:
-    """Gives the destination `archive` the past of `shop`; returns the number of past jobs."""
+    """Backfill `archive` from `shop`, and return the number of copied jobs."""
     async with await AsyncConnection.connect(installation.dsn) as late:
-        # A serializable transaction does not see the registration, even if it inserts after it.
+        # A serializable transaction does not see the new destination, even for inserts made after it is registered.
         await late.set_isolation_level(IsolationLevel.SERIALIZABLE)
         await late.execute(LIVE, ["entity-0"])
         command = asyncio.create_task(
@@ -211,7 +210,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     return Seen(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
 
 
-def test_a_replay_sends_every_job_again_in_order_with_no_live_job_between(seen):
+def test_replay_resends_every_job_in_order_with_no_live_job_in_between(seen):
     for requests in seen.of_each_replay():
         assert oracle.find_violations(as_ordered_requests(requests), seen.history) == []
 
@@ -221,7 +220,7 @@ def test_no_attempt_arrives_twice_during_a_replay(seen):
         assert duplicate_attempts(requests) == []
 
 
-def test_live_jobs_arrive_in_order_beside_the_replays(seen, report):
+def test_live_jobs_arrive_in_order_during_replays(seen, report):
     assert oracle.find_violations(seen.requests["shop"], seen.committed["shop"]) == []
     report(
         f"{len(seen.replays)} replays of {JOBS} jobs; live jobs had {seen.live_p99_ratio():.3f} times their usual p99"
@@ -234,7 +233,7 @@ def test_a_backfill_gives_each_entity_the_same_events_in_the_same_order(seen, re
     assert {each.source.key for each in seen.requests["archive"]} == {key for _, shop, _ in seen.orders for key in shop}
 
 
-def test_the_new_destination_gets_each_job_once_and_in_order(seen):
+def test_backfilled_destination_gets_each_job_once_and_in_order(seen):
     requests = seen.requests["archive"]
     assert not any(each.is_redrive for each in requests)
     assert oracle.find_violations(requests, seen.committed["archive"]) == []

@@ -1,4 +1,4 @@
-"""A deploy under load: nothing is lost, doubled or overtaken, and nothing is left to a lease that lapses."""
+"""Rolling deployment under load: no job is lost, duplicated or reordered, and no lease is left to expire."""
 
 import asyncio
 import time
@@ -23,10 +23,10 @@ MANY = 8
 
 @pytest.fixture
 async def shop(sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver) -> AsyncIterator[Installation]:
-    """A migrated database of this test's own, and a registered destination."""
+    """An installation with its own migrated database and one registered destination."""
     await migrate(new_database)
     installation = Installation(sandbox, tmp_path, new_database, fresh=True)
-    # Else the working directory's package would be the one that runs.
+    # Otherwise Python would import `relay` from the working directory instead of PYTHONPATH.
     installation.environment["PYTHONSAFEPATH"] = "1"
     installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"], "max_in_flight": 8}})
     assert (await installation.command("sync")).code == 0
@@ -35,14 +35,14 @@ async def shop(sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Re
 
 
 async def stop(replicas: Sequence[Replica]) -> float:
-    """SIGTERM to all of them at once; how long the last one took, in seconds."""
+    """Send SIGTERM to all replicas concurrently, and return the seconds until the last one exits."""
     began_s = time.monotonic()
     assert set(await asyncio.gather(*(replica.stop() for replica in replicas))) == {0}
     return time.monotonic() - began_s
 
 
 async def all_done_in_order(shop: Installation, receiver: Receiver, jobs: int) -> None:
-    """Each job once, in order, and without a word of complaint."""
+    """Assert that every job was delivered once and in order, and that no replica logged a problem."""
     async with await psycopg.AsyncConnection.connect(shop.dsn, autocommit=True) as connection:
         assert await counts(connection) == {"done": jobs}
     assert len(receiver.arrivals) == jobs
@@ -74,7 +74,7 @@ async def test_the_next_version_takes_over_under_load(
     report(f"{len(producing.committed)} jobs, the old replicas drained in {took_s:.2f} s")
 
 
-async def test_old_code_refuses_a_schema_that_is_not_for_it(
+async def test_old_version_refuses_to_run_on_an_incompatible_newer_schema(
     shop: Installation, receiver: Receiver, tmp_path: Path
 ) -> None:
     old = dict(shop.environment)
@@ -93,13 +93,13 @@ async def test_old_code_refuses_a_schema_that_is_not_for_it(
     await all_done_in_order(shop, receiver, len(producing.committed))
 
 
-async def test_one_replica_becomes_eight_and_one_again_under_load(
+async def test_scaling_from_1_to_8_replicas_and_back_delivers_each_job_once_in_order(
     shop: Installation, receiver: Receiver, report
 ) -> None:
     first = await shop.start("first")
     async with start_load(shop.dsn, receiver) as producing:
         more = await asyncio.gather(*(shop.start(f"more-{number}") for number in range(MANY - 1)))
-        # So that none of them is without work when it is told to stop.
+        # Ensure that every replica has work in progress when it is stopped.
         await producing.goes_on(200)
         took_s = await stop(more)
         await producing.goes_on()

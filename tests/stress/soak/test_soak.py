@@ -1,7 +1,7 @@
-"""A day in production, made of real programs, with the relay's default settings but a short retention.
+"""Simulates a day in production with real programs, using default settings except for a short retention.
 
-phases.py has the phases, and docs/design/faults.md the checks. The short day has no Prometheus. The timeline is also
-written to a folder in .cache/soak, which keeps the logs of a run that has failed.
+phases.py defines the phases, and docs/design/faults.md describes the checks. A short run omits Prometheus. The timeline
+is also written to a folder in .cache/soak, where the logs of a failed run are kept.
 """
 
 import shutil
@@ -21,7 +21,7 @@ from tests.support.scenario import Length
 @pytest.mark.timed
 @pytest.mark.needs("gunicorn", "nginx", "pgbouncer")
 @pytest.mark.usefixtures("_signals_interrupt")
-async def test_a_day_keeps_the_promises_shows_the_right_signs_and_lets_nothing_grow(
+async def test_simulated_day_keeps_guarantees_shows_expected_symptoms_and_has_no_leaks(
     length: Length, seed: int, report: Callable[[object], None]
 ) -> None:
     folder = ROOT / ".cache/soak" / f"{time.strftime('%Y%m%d-%H%M%S')}-{seed}"

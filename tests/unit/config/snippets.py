@@ -1,4 +1,4 @@
-"""The smallest configurations around the setting that a test is about."""
+"""Minimal configuration snippets into which a test inserts the setting under test."""
 
 import json
 
@@ -17,7 +17,7 @@ MINIMAL_ENDPOINTS = {"keys": [{"env": "KEY"}], "topics": {"order.paid": {}}}
 
 
 def load_policy(loaded: Load, section: dict[str, object], key: str = KEY, **groups: object) -> EndpointPolicy:
-    """Returns the policy of the smallest section with these keys."""
+    """Load a minimal `endpoints` section with the keys of `section` added, and return its policy."""
     policy = loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS | section, **groups}), KEY=key).resolved_endpoints()
     assert policy is not None
     return policy

@@ -1,4 +1,4 @@
-"""The keys `body`, `content_type` and `send_body` of an entry of `requests`."""
+"""The request body settings `body`, `content_type` and `send_body` in a `requests` entry."""
 
 import json
 from dataclasses import replace
@@ -37,7 +37,7 @@ from tests.unit.config.snippets import entry
     ],
     ids=lambda each: each[:20],
 )
-def test_a_bad_value_is_refused_with_its_line(refused, value, sentence):
+def test_invalid_body_value_is_rejected_with_its_line_number(refused, value, sentence):
     [line] = refused(entry("body:", "  first: 1", "  list:", "    - 1", f"    - {value}"))
     assert line.startswith("relay.yaml:11: destinations.chat.requests.a.*.body.list[1]")
     assert sentence in line
@@ -61,36 +61,36 @@ def test_a_bad_value_is_refused_with_its_line(refused, value, sentence):
         (['content_type: "a/b; c\\r\\nX: 1"'], "expected a media type"),
     ],
 )
-def test_a_bad_entry_is_refused(refused, lines, sentence):
+def test_invalid_body_settings_are_rejected_with_advice(refused, lines, sentence):
     [line] = refused(entry(*lines))
     assert (line.startswith("relay.yaml:7: "), sentence in line) == (True, True)
 
 
-def test_the_body_of_a_test_delivery_cannot_need_an_entity(refused):
+def test_ping_body_template_cannot_use_the_entity_key(refused):
     [line] = refused(entry("body: '{entity_key_sha256}'").replace("a.*", "relay.ping"))
     assert "a test delivery has no entity key or tenant" in line
 
 
-def test_a_replica_that_goes_on_without_a_body_disagrees_on_the_url(loaded):
+def test_body_template_changes_the_url_in_the_config_fingerprint(loaded):
     [chat] = loaded(entry("body: {a: 1}")).resolved_destinations()
     [before] = loaded(entry("method: POST")).resolved_destinations()
     assert (fingerprint_input(chat).url != chat.url, fingerprint_input(before).url) == (True, chat.url)
 
 
-def test_a_body_drops_the_headers_that_describe_the_payload(loaded):
+def test_body_template_drops_the_jobs_content_encoding_header(loaded):
     [chat] = loaded(entry("body: {a: 1}")).resolved_destinations()
     job = replace(JOB, headers={"Content-Encoding": "gzip", "X-Shop": "7"})
     assert run_blocking(render_body(job, chat.requests[0], "")).headers == {"X-Shop": "7"}
 
 
-def test_a_secret_is_read_at_any_place_and_withheld_from_responses(loaded):
+def test_nested_secret_in_a_body_is_resolved_and_redacted(loaded):
     [chat] = loaded(entry("body: [{headers: {env: KEY}}]"), KEY="hunter2-key").resolved_destinations()
     assert run_blocking(render_body(JOB, chat.requests[0], "")).body == b'[{"headers":"hunter2-key"}]'
     assert "hunter2-key" in chat.redactions
     assert "hunter2" not in repr(chat)
 
 
-def test_a_reload_notices_a_changed_value_and_a_changed_secret(loaded):
+def test_reload_detects_a_changed_body_value_or_body_secret(loaded):
     def configuration(value, key):
         settings = loaded(entry(f"body: [{value}, {{env: KEY}}]"), KEY=key)
         return Configuration(settings, settings.resolved_destinations())
@@ -100,7 +100,7 @@ def test_a_reload_notices_a_changed_value_and_a_changed_secret(loaded):
     assert found == [[], ["destinations.chat.requests"], ["destinations.chat.requests"]]
 
 
-def test_the_first_example_of_the_page_gives_what_it_says(loaded):
+def test_first_body_example_in_the_docs_renders_as_documented(loaded):
     page = "docs/produce/bodies.md"
     chat = {"url": "https://chat.example/", "signed": False, **yaml.safe_load(snippet(page, "first"))}
     [destination] = loaded(json.dumps({"destinations": {"chat": chat}})).resolved_destinations()

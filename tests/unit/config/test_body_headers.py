@@ -1,4 +1,4 @@
-"""A body is always plain JSON in UTF-8, so a header that says otherwise gets a warning."""
+"""A templated body is always uncompressed UTF-8 JSON, so headers that declare another format cause a warning."""
 
 import pytest
 
@@ -21,14 +21,12 @@ from tests.unit.config.snippets import entry
         ("application/octet-stream", False),
     ],
 )
-def test_a_content_type_that_does_not_fit_a_body_gets_a_warning(
-    loaded: Load, content_type: str, *, warns: bool
-) -> None:
+def test_non_json_content_type_with_a_body_template_warns(loaded: Load, content_type: str, *, warns: bool) -> None:
     found = warnings(loaded(entry("body: {a: 1}", f"content_type: '{content_type}'")))
     assert ["body is always JSON in UTF-8" in each for each in found] == [True] * warns
     assert warnings(loaded(entry(f"content_type: '{content_type}'"))) == []
 
 
-def test_a_content_encoding_beside_a_body_gets_a_warning(loaded: Load) -> None:
+def test_content_encoding_header_with_a_body_template_warns(loaded: Load) -> None:
     [found] = warnings(loaded(entry("body: {a: 1}") + "    headers: {content-encoding: gzip}\n"))
     assert found.startswith("destinations.chat.headers has Content-Encoding")

@@ -46,9 +46,7 @@ def configuration(load: Load, text: str, **environ: str) -> Configuration:
         ("{lease_s: 60}", "{lease_s: 60.0}  # a remark", []),
     ],
 )
-def test_a_change_is_reported_by_the_path_where_it_is_written(
-    loaded: Load, old: str, new: str, paths: list[str]
-) -> None:
+def test_changed_setting_is_reported_by_its_key_path(loaded: Load, old: str, new: str, paths: list[str]) -> None:
     before = configuration(loaded, PLAIN)
     assert changed_keys(before, configuration(loaded, PLAIN.replace(old, new))) == paths
 
@@ -73,7 +71,7 @@ def test_new_content_of_a_certificate_file_is_a_change(loaded: Load, tmp_path: P
     assert digest_files(before.settings.files()) != seen
 
 
-def test_files_lists_the_configuration_secrets_and_certificates(loaded: Load, tmp_path: Path) -> None:
+def test_files_lists_the_config_file_secret_files_and_certificate_files(loaded: Load, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     (tmp_path / "key").write_text("key")
     settings = loaded(
@@ -84,14 +82,14 @@ def test_files_lists_the_configuration_secrets_and_certificates(loaded: Load, tm
     assert settings.files() == {f"{tmp_path}/{name}" for name in ("relay.yaml", "secret", "key")}
 
 
-def test_a_new_file_changes_the_digest(tmp_path: Path) -> None:
+def test_creating_a_missing_file_changes_the_digest(tmp_path: Path) -> None:
     late = tmp_path / "late"
     before = digest_files([str(late)])
     late.write_text("")
     assert digest_files([str(late)]) != before
 
 
-def test_database_replica_and_web_need_a_restart(loaded: Load) -> None:
+def test_replica_and_web_changes_need_a_restart_but_retention_changes_do_not(loaded: Load) -> None:
     running = loaded(PLAIN)
     wanted = loaded(PLAIN.replace("lease_s: 60", "lease_s: 90") + "web: {port: 8080}\nretention: {done_s: 9}\n")
     assert keys_needing_restart(running, wanted) == ["replica.lease_s", "web.port"]
@@ -113,7 +111,7 @@ def test_a_rotated_database_password_needs_no_restart(loaded: Load, tmp_path: Pa
     assert keys_needing_restart(running, moved) == ["database.password"]
 
 
-def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) -> None:
+def test_change_that_is_valid_only_after_a_restart_is_rejected(loaded: Load) -> None:
     running = loaded(PLAIN)
     wanted = loaded(
         PLAIN.replace("lease_s: 60", "lease_s: 90, drain_s: 80, termination_grace_s: 99").replace(
@@ -126,7 +124,7 @@ def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) ->
         merge_reloadable(wanted, running)
 
 
-def test_a_change_between_one_database_and_several_is_refused_in_both_directions(loaded: Load) -> None:
+def test_reload_cannot_switch_between_single_and_multiple_databases(loaded: Load) -> None:
     one = loaded(PLAIN)
     several = loaded(PLAIN + "databases: {named: {north: {dsn: host=north}}}", RELAY_DATABASE_DSN="")
     with pytest.raises(ConfigError, match=r"relay\.yaml: the change from databases to database\.dsn needs a restart"):

@@ -1,4 +1,4 @@
-"""The key `database.identity`. Loading it calls no cloud."""
+"""The `database.identity` setting (cloud IAM authentication). Loading it makes no cloud API calls."""
 
 import pytest
 
@@ -9,14 +9,14 @@ from relay.model.database_identity import DatabaseIdentity, IdentityDsn
 ROLE = "arn:aws:iam::123456789012:role/owner"
 
 
-def test_both_connection_strings_get_the_identity(loaded):
+def test_identity_applies_to_both_dsn_and_listen_dsn(loaded):
     text = f"database: {{listen_dsn: host=b, aws_role_arn: '{ROLE}'}}"
     database = loaded(text, RELAY_DATABASE_DSN="host=a", RELAY_DATABASE_IDENTITY="aws").database
     found = {dsn: dsn.identity for dsn in (database.current_dsn(), database.current_listen_dsn())}
     assert found == dict.fromkeys(["host=a", "host=b"], DatabaseIdentity("aws", 10, role_arn=ROLE))
 
 
-def test_a_database_with_a_password_of_its_own_keeps_it(loaded):
+def test_database_with_its_own_password_does_not_use_the_identity(loaded):
     text = """
         database: {identity: azure}
         databases:
@@ -41,12 +41,12 @@ def test_a_database_with_a_password_of_its_own_keeps_it(loaded):
         ("identity: azure, azure_client_id: relay", "a client id"),
     ],
 )
-def test_keys_that_do_not_fit_are_refused(loaded, keys, words):
+def test_invalid_or_conflicting_identity_settings_are_rejected(loaded, keys, words):
     with pytest.raises(ConfigError, match=words):
         loaded(f"database: {{{keys}}}", RELAY_DATABASE_DSN="host=a")
 
 
-def test_an_identity_refuses_hosts_that_other_customers_share(loaded):
+def test_identity_rejects_host_wildcards_that_match_other_cloud_customers(loaded):
     text = "databases: {listed: {dsn: host=a, query: SELECT, hosts: ['*.postgres.database.azure.com']}}"
     loaded(text, RELAY_DATABASE_DSN="")
     with pytest.raises(

@@ -104,7 +104,7 @@ def test_destinations_inherit_keys_and_merge_mappings(loaded: Load) -> None:
     assert settings.destinations["a"].deadline_s == 10
 
 
-def test_a_secret_reference_replaces_an_inherited_one(loaded: Load) -> None:
+def test_destination_secret_reference_overrides_the_one_in_defaults(loaded: Load) -> None:
     text = """
         defaults: {headers: {Authorization: {file: /nope}}, signed: false}
         destinations: {a: {url: 'https://a.example', headers: {Authorization: {env: T}}}}
@@ -112,7 +112,7 @@ def test_a_secret_reference_replaces_an_inherited_one(loaded: Load) -> None:
     assert loaded(text, T="Bearer t").resolved_destinations()[0].headers == (("Authorization", "Bearer t"),)
 
 
-def test_a_problem_in_the_defaults_is_reported_once(refused: LoadErrors) -> None:
+def test_error_in_defaults_is_reported_once_and_not_per_destination(refused: LoadErrors) -> None:
     both = "destinations: {a: {url: 'https://a.example'}, b: {url: 'https://b.example'}}"
     assert refused(f"defaults: {{signed: false, deadline_s: -1}}\n{both}") == [
         "relay.yaml:1: defaults.deadline_s: -1: must be greater than 0"
@@ -122,7 +122,7 @@ def test_a_problem_in_the_defaults_is_reported_once(refused: LoadErrors) -> None
     ]
 
 
-def test_own_keys_lists_every_key_that_is_not_inherited() -> None:
+def test_non_inherited_keys_lists_every_destination_key_missing_from_defaults() -> None:
     assert {
         (key,) for key in DestinationSettings.model_fields.keys() - Defaults.model_fields.keys()
     } == NON_INHERITED_KEYS
@@ -170,7 +170,7 @@ def test_destinations_without_an_overlap_cause_no_warning(loaded: Load, first: s
     assert warnings(loaded(_pair(first, second))) == []
 
 
-def test_several_overlapping_destinations_cause_one_warning(loaded: Load) -> None:
+def test_group_of_overlapping_destinations_causes_a_single_warning(loaded: Load) -> None:
     each = "".join(f"d-{n}: {{url: 'https://x.example/{n}', topics: [order.*]}}, " for n in range(9))
     other = "".join(f"e-{n}: {{url: 'https://x.example/{n}', topics: [shop.paid]}}, " for n in range(2))
     orders, shops = warnings(loaded(f"defaults: {{signed: false}}\ndestinations: {{{each}{other}}}"))
@@ -184,7 +184,7 @@ TOPICS = ["*", "a", "a.*", "a.b", "a.b.*", "a.b.c", "b", "b.*", "ab.*"]
 
 
 @given(st.lists(st.lists(st.sampled_from(TOPICS), max_size=2), min_size=2, max_size=5))
-def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) -> None:
+def test_overlap_warnings_name_every_overlapping_destination(subscriptions: list[list[str]]) -> None:
     def covers(pattern: str, topic: str) -> bool:
         return pattern in ("*", topic) or (pattern.endswith(".*") and topic.startswith(pattern[:-1]))
 
@@ -207,7 +207,7 @@ def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) 
 @pytest.mark.parametrize(
     "cost", [count_calls, pytest.param(partial(cpu_us, rounds=2), marks=pytest.mark.timed, id="time")]
 )
-def test_the_cost_of_warnings_grows_linearly(cost: Callable[..., float]) -> None:
+def test_cost_of_overlap_warnings_grows_linearly_with_destinations(cost: Callable[..., float]) -> None:
     def cost_of(number: int) -> float:
         destinations = {
             f"d-{n}": DestinationSettings.model_validate(

@@ -1,4 +1,4 @@
-"""Connection strings that libpq would misread are refused, and no part of them is shown."""
+"""Connection strings that libpq would misparse are rejected, and the error does not reveal their content."""
 
 from pathlib import Path
 
@@ -53,7 +53,7 @@ UNREADABLE = [
 
 
 def configured(text: str, tmp_path: Path, how: str) -> tuple[str, dict[str, str]]:
-    """Return a configuration with the DSN `text`, given in one of four ways, and its environment."""
+    """Return the config text and environment that supply the DSN `text` in the way that `how` names."""
     match how:
         case "variable":
             return "", {"RELAY_DATABASE_DSN": text}
@@ -67,7 +67,7 @@ def configured(text: str, tmp_path: Path, how: str) -> tuple[str, dict[str, str]
 
 @pytest.mark.parametrize("how", ["variable", "env", "file", "text"])
 @pytest.mark.parametrize("dsn", UNREADABLE)
-def test_a_dsn_that_libpq_would_misread_is_refused_and_not_shown(
+def test_dsn_that_libpq_would_misread_is_rejected_and_not_shown(
     loaded: Load, tmp_path: Path, dsn: str, how: str
 ) -> None:
     text, environ = configured(dsn, tmp_path, how)
@@ -86,7 +86,7 @@ def test_a_dsn_that_libpq_reads_correctly_is_accepted(loaded: Load, dsn: str) ->
 
 
 @pytest.mark.parametrize("key", ["sslpassword", "oauth_client_secret", "pass%77ord"])
-def test_a_secret_parameter_of_libpq_is_refused_in_the_file(refused: LoadErrors, key: str) -> None:
+def test_secret_libpq_parameter_in_the_config_file_is_rejected(refused: LoadErrors, key: str) -> None:
     [line] = refused(f"database: {{listen_dsn: 'postgresql://relay@h/app?{key}=hunter2'}}")
     assert line.startswith("relay.yaml:1: database.listen_dsn: contains a password; use a secret reference")
 
@@ -111,7 +111,7 @@ def test_no_part_of_a_password_is_read_as_a_host(form: str, password: str) -> No
 
 
 @pytest.mark.parametrize("scheme", ["postgresql+psycopg", "postgresql+asyncpg", "postgres+pg8000"])
-def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
+def test_sqlalchemy_driver_suffix_in_the_scheme_is_ignored(loaded: Load, scheme: str) -> None:
     settings = loaded("", RELAY_DATABASE_DSN=f"{scheme}://relay:hunter2@h/app")
     parts = conninfo_to_dict(settings.database.current_dsn())
     assert parts == {"user": "relay", "password": "hunter2", "host": "h", "dbname": "app"}
@@ -140,7 +140,7 @@ def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
         ("postgresql://relay:hunter2@/app?host=127.0.0.1:5432&host=127.0.0.2:5432", "@HOST1:PORT1,HOST2:PORT2/"),
         ("postgresql://relay:hunter2@h/app?options=-c%20search_path=app", "as %3D"),
         ("postgresql://relay:hunter2@${DB_HOST}/app", "are not expanded"),
-        # Here the unknown name may be a part of the password.
+        # In these cases the unknown parameter name may be part of the password, so the error must not show it.
         ("postgresql://h/app?password=a&hunter2=b", "percent-encode"),
         ("postgresql://relay:a@b?hunter2=c@h/app", "percent-encode"),
         ("host=h password=a hunter2=b", "percent-encode"),
@@ -148,7 +148,7 @@ def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
         ("postgresql+psycopg://relay:hunter2@ss@h/app", "percent-encode"),
     ],
 )
-def test_the_advice_names_the_real_cause(refused: LoadErrors, dsn: str, sentence: str) -> None:
+def test_invalid_dsn_error_names_the_cause_without_the_password(refused: LoadErrors, dsn: str, sentence: str) -> None:
     [line] = refused("", RELAY_DATABASE_DSN=dsn)
     assert sentence in line
     assert "hunter2" not in line
@@ -164,7 +164,7 @@ def test_the_advice_names_the_real_cause(refused: LoadErrors, dsn: str, sentence
         ("host=::1&sslmode=verify-full", None),
     ],
 )
-def test_what_sqlalchemy_reads_differently_gets_a_warning(loaded: Load, query: str, warning: str | None) -> None:
+def test_dsn_that_sqlalchemy_and_libpq_parse_differently_warns(loaded: Load, query: str, warning: str | None) -> None:
     settings = loaded("", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@/app?{query}")
     found = [each for each in warnings(settings) if each.startswith("database.dsn")]
     assert [warning in each for each in found] == ([True] if warning else [])

@@ -1,4 +1,4 @@
-"""Every setting in seconds takes a duration with units."""
+"""Every setting measured in seconds accepts a duration with units, such as `5m`."""
 
 import pytest
 
@@ -11,7 +11,7 @@ DURATIONS |= {"1.5h": 5_400, "1h30m": 5_400, "1 h 20 min": 4_800, "5 minutes": 3
 
 
 @pytest.mark.parametrize(("text", "seconds"), DURATIONS.items())
-def test_the_file_variables_and_commands_read_a_duration_alike(loaded: Load, text, seconds):
+def test_duration_parses_the_same_in_file_environment_and_cli(loaded: Load, text, seconds):
     settings = loaded(
         f"retention: {{done_s: {text}}}",
         RELAY_RETENTION_DEAD_S=text,
@@ -21,7 +21,7 @@ def test_the_file_variables_and_commands_read_a_duration_alike(loaded: Load, tex
     assert {*read, parse_duration(text)} == {seconds}
 
 
-def test_every_key_in_seconds_takes_a_duration():
+def test_every_setting_in_seconds_accepts_a_duration():
     sections = Settings.model_json_schema()["$defs"].values()
     keys = [(key, each) for section in sections for key, each in section["properties"].items() if key.endswith("_s")]
     numbers_only = {key for key, each in keys if each.get("anyOf", [each])[0].get("format") != "seconds"}
@@ -31,18 +31,18 @@ def test_every_key_in_seconds_takes_a_duration():
 @pytest.mark.parametrize(
     "text", ["5M", "1h30", "1,5h", "-5s", "s", "1y", "1:30", "5 moons", "1s" * 20_000 + "x"], ids=lambda text: text[:9]
 )
-def test_an_unclear_duration_is_refused_with_examples(refused: LoadErrors, text):
+def test_malformed_duration_is_rejected_with_examples(refused: LoadErrors, text):
     [line] = refused(f"retention:\n  dead_s: {text}")
     assert line.startswith("relay.yaml:2: retention.dead_s: ")
     assert line.endswith("expected seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 7d")
 
 
 @pytest.mark.parametrize(("text", "limit"), [("0s", "greater than 0"), ("366d", "less than or equal to 31536000")])
-def test_the_limits_apply_to_a_duration(refused: LoadErrors, text, limit):
+def test_range_limits_apply_to_durations_with_units(refused: LoadErrors, text, limit):
     [line] = refused(f"retention: {{dead_s: {text}}}")
     assert line.endswith(f"must be {limit}")
 
 
-def test_a_rate_is_not_a_duration(refused: LoadErrors):
+def test_rate_setting_rejects_a_duration(refused: LoadErrors):
     [line] = refused("defaults: {rate_per_s: 5m}")
     assert "must be a valid number" in line

@@ -1,4 +1,4 @@
-"""What a tenant may enter for an endpoint. The checks connect to nothing and resolve no name."""
+"""Validation of the endpoint fields that tenants enter. Validation opens no connections and makes no DNS lookups."""
 
 from collections.abc import Callable
 
@@ -17,7 +17,7 @@ def policy(loaded: Load) -> EndpointPolicy:
 
 
 def assert_refused(field: str, check: Callable[[], object]) -> None:
-    """Whatever the error must not repeat has the word `hunter2`."""
+    """Assert that `check` rejects `field` without echoing the input. Tests mark sensitive input with `hunter2`."""
     with pytest.raises(InvalidFieldError, match=f"^{field}: ") as refused:
         check()
     assert refused.value.field == field
@@ -59,7 +59,7 @@ def test_a_url_is_stored_in_ascii_and_with_a_path(policy: EndpointPolicy, entere
     ],
     ids=lambda start: start[:40],
 )
-def test_an_invalid_or_private_url_is_refused(policy: EndpointPolicy, start: str) -> None:
+def test_invalid_or_private_url_is_rejected(policy: EndpointPolicy, start: str) -> None:
     assert_refused("url", lambda: validate_url(f"{start}/hunter2?hunter2", policy))
 
 
@@ -83,22 +83,22 @@ def test_headers_keep_their_order(policy: EndpointPolicy) -> None:
         {f"A{number}": "hunter2" for number in range(21)},
     ],
 )
-def test_invalid_headers_are_refused(policy: EndpointPolicy, headers: dict[str, str]) -> None:
+def test_invalid_headers_are_rejected(policy: EndpointPolicy, headers: dict[str, str]) -> None:
     assert_refused("headers", lambda: validate_headers(headers, policy))
 
 
 @pytest.mark.parametrize("secret", ["whsec_" + "QUJD" * 8, "whsec_" + "0f" * 32, "any-text!"])
-def test_another_senders_secret_is_imported_unchanged(secret: str) -> None:
+def test_secret_from_another_webhook_sender_is_accepted_unchanged(secret: str) -> None:
     assert validate_secret(secret) == secret
 
 
 @pytest.mark.parametrize(
     "secret", ["hunter2", "hunter2 x", "hunter2é", "hunter2" * 40, "whsec_hunter2!", "whsk_hunter2"]
 )
-def test_an_unusable_secret_is_refused(secret: str) -> None:
+def test_unusable_secret_is_rejected(secret: str) -> None:
     assert_refused("secret", lambda: validate_secret(secret))
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"path": "$.a", "above": 1}', "[" * 100_000], ids=lambda t: t[:30])
-def test_an_invalid_filter_is_refused(text: str) -> None:
+def test_invalid_filter_is_rejected(text: str) -> None:
     assert_refused("filter", lambda: validate_filter(text))

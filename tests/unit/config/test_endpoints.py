@@ -1,4 +1,4 @@
-"""The section `endpoints`."""
+"""The `endpoints` configuration section."""
 
 import json
 
@@ -12,11 +12,11 @@ from tests.support.endpoints.installation import KEY
 from tests.unit.config.snippets import MINIMAL_ENDPOINTS, load_policy
 
 
-def test_without_the_section_there_is_no_policy(loaded: Load) -> None:
+def test_no_endpoint_policy_without_an_endpoints_section(loaded: Load) -> None:
     assert loaded("destinations: {}").resolved_endpoints() is None
 
 
-def test_endpoints_alone_cause_no_warning(loaded: Load) -> None:
+def test_config_with_endpoints_but_no_destinations_does_not_warn(loaded: Load) -> None:
     assert warnings(loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS}), KEY=KEY)) == []
 
 
@@ -27,7 +27,7 @@ def test_endpoints_inherit_nothing_from_the_defaults(loaded: Load) -> None:
     assert (policy.template.egress, policy.insecure_http, policy.reveal) == ("public", False, frozenset())
 
 
-def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
+def test_topic_catalog_stores_examples_as_json_text(loaded: Load) -> None:
     topics = {"order.paid": {"description": "Paid.", "example": {"id": 1}}, "order.sent": {}}
     assert load_policy(loaded, {"topics": topics}).topics == (
         CatalogTopic("order.paid", "Paid.", '{"id": 1}'),
@@ -65,20 +65,22 @@ def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
         ({"signatures": [{"header": "X-A", "separator": "\n"}]}, "separator"),
     ],
 )
-def test_an_invalid_key_is_named(loaded: Load, section: dict[str, object], expected: str) -> None:
+def test_invalid_endpoints_setting_is_rejected_with_a_specific_error(
+    loaded: Load, section: dict[str, object], expected: str
+) -> None:
     with pytest.raises(ConfigError) as refused:
         load_policy(loaded, section)
     assert expected in str(refused.value)
 
 
 @pytest.mark.parametrize(("section", "key"), [({"keys": [KEY]}, KEY), ({}, KEY[:20])], ids=["in the file", "too short"])
-def test_a_refused_key_is_not_shown(loaded: Load, section: dict[str, object], key: str) -> None:
+def test_rejected_encryption_key_is_not_shown_in_the_error(loaded: Load, section: dict[str, object], key: str) -> None:
     with pytest.raises(ConfigError, match=r"endpoints\.keys") as refused:
         load_policy(loaded, section, key)
     assert KEY[:20] not in str(refused.value)
 
 
-def test_no_repr_shows_a_key(loaded: Load) -> None:
+def test_encryption_key_is_not_shown_in_repr(loaded: Load) -> None:
     settings = loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS}), KEY=KEY)
     shown = f"{settings!r} {settings.resolved_endpoints()!r}"
     assert KEY not in shown

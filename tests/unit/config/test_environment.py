@@ -1,4 +1,4 @@
-"""Environment variables: what they override, and which names are refused."""
+"""Environment variables: which settings they override, and which names are rejected."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from relay.errors import ConfigError
 from tests.support.config_loading import Load, LoadErrors
 
 
-def test_variables_override_the_file_and_the_file_the_defaults(loaded: Load) -> None:
+def test_environment_overrides_the_file_and_the_file_overrides_defaults(loaded: Load) -> None:
     settings = loaded("replica: {poll_s: 2, lease_s: 70}", RELAY_REPLICA_LEASE_S="80")
     assert (settings.replica.lease_s, settings.replica.poll_s, settings.replica.drain_s) == (80, 2, 25)
 
@@ -42,13 +42,13 @@ def test_lists_and_mappings_in_variables_are_json(loaded: Load) -> None:
     assert (settings.defaults.retry.max_attempts, settings.defaults.retry.base_s) == (3, 5)
 
 
-def test_a_variable_with_invalid_json_is_refused(refused: LoadErrors) -> None:
+def test_variable_with_invalid_json_is_rejected(refused: LoadErrors) -> None:
     assert refused("", RELAY_DEFAULTS_RETRY="{3") == [
         "RELAY_DEFAULTS_RETRY: defaults.retry: is text; must be a mapping"
     ]
 
 
-def test_an_empty_variable_is_not_set(loaded: Load) -> None:
+def test_empty_variable_is_treated_as_unset(loaded: Load) -> None:
     assert loaded("log: {level: debug}", RELAY_LOG_LEVEL="").log.level == "debug"
 
 
@@ -62,18 +62,18 @@ def test_an_error_names_the_variable_with_the_wrong_value(refused: LoadErrors) -
     ]
 
 
-def test_a_misspelt_variable_is_refused_with_a_suggestion(refused: LoadErrors) -> None:
+def test_misspelled_variable_is_rejected_with_a_suggestion(refused: LoadErrors) -> None:
     assert refused("", RELAY_DATABSE_DSN="x") == [
         "RELAY_DATABSE_DSN: unknown variable; did you mean RELAY_DATABASE_DSN? PostgreSQL (libpq) connection string."
     ]
 
 
 @pytest.mark.parametrize("name", ["RELAY_FOO", "RELAY_DESTINATIONS"])
-def test_an_unknown_variable_is_refused(refused: LoadErrors, name: str) -> None:
+def test_unknown_variable_is_rejected(refused: LoadErrors, name: str) -> None:
     assert refused("", **{name: "{}"}) == [f"{name}: unknown variable; no setting has this name; unset it"]
 
 
-def test_a_variable_that_the_file_refers_to_is_not_unknown(loaded: Load) -> None:
+def test_variable_referenced_by_the_file_is_not_rejected_as_unknown(loaded: Load) -> None:
     text = "destinations: {a: {url: 'https://a.example', secrets: [{env: RELAY_BILLING}]}}"
     assert loaded(text, RELAY_BILLING="whsec_" + "QUJD" * 8).resolved_destinations()[0].secrets == (b"ABC" * 8,)
 
@@ -91,7 +91,7 @@ def test_kubernetes_service_variables_are_ignored(loaded: Load) -> None:
     )
 
 
-def test_a_service_variable_does_not_override_a_setting(loaded: Load) -> None:
+def test_kubernetes_service_variable_does_not_override_a_setting(loaded: Load) -> None:
     assert loaded("web: {port: 9000}", RELAY_WEB_PORT="tcp://10.0.0.1:80").web.port == 9000
 
 
@@ -102,9 +102,9 @@ def test_the_error_for_a_missing_dsn_says_how_to_set_it(tmp_path: Path) -> None:
         load(file, {})
 
 
-def test_the_process_environment_is_the_default(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_load_reads_the_process_environment_by_default(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("RELAY_TEST_SYSTEM", raising=False)  # the relay refuses a variable that names no setting
+    monkeypatch.delenv("RELAY_TEST_SYSTEM", raising=False)  # The relay rejects unknown RELAY_* variables.
     monkeypatch.setenv("RELAY_DATABASE_DSN", "postgresql:///from-process")
     assert load().database.dsn.get_secret_value() == "postgresql:///from-process"
 
@@ -131,17 +131,17 @@ def test_shell_completion_finds_the_same_file_as_the_configuration(
     assert [each.value for each in completed] == list(loaded.destinations) == [chosen]
 
 
-def test_only_the_configuration_reads_the_environment() -> None:
+def test_only_the_config_package_reads_the_environment() -> None:
     folder = Path(relay.__file__).parent
     readers = {
         file.relative_to(folder).parts[0]
         for file in folder.rglob("*.py")
-        # Shell completion looks for the file itself, since it may not import the configuration.
+        # Shell completion locates the config file itself, because it must not import the config package.
         if file != folder / "cli/name_completion.py"
-        # This file reads the variables of libpq, to which it hands the connection string.
+        # This module reads libpq's own environment variables.
         if file != folder / "database/connection/system_roots.py"
         if "os.environ" in (text := file.read_text()) or "getenv" in text
     }
-    # The local tools set the environment of the processes that they start; telemetry reads OpenTelemetry's variables.
-    # The identity reads a variable of AWS that botocore ignores.
+    # The demo and local tools set the environment of their child processes, telemetry reads OpenTelemetry's variables,
+    # and identity reads an AWS variable that botocore ignores.
     assert readers - {"demo", "identity", "local", "telemetry"} == {"config"}

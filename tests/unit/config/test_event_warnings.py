@@ -77,7 +77,7 @@ def test_a_required_field_that_an_event_lacks_is_reported(warned, topic, entry, 
         (["*"], {"relay.*": COUNT, "relay.switched": COUNT}),
     ],
 )
-def test_a_template_that_renders_all_its_events_is_not_reported(warned, topics, requests):
+def test_template_that_renders_for_every_subscribed_event_does_not_warn(warned, topics, requests):
     assert [each for each in warned(topics, requests) if " requires " in each] == []
 
 
@@ -94,9 +94,7 @@ def test_a_template_that_renders_all_its_events_is_not_reported(warned, topics, 
         ("relay.operation", IS_BILLING, "{entity_key}"),
     ],
 )
-def test_a_condition_that_excludes_the_events_without_the_field_prevents_the_warning(
-    warned, guard, topic, condition, field
-):
+def test_no_warning_if_a_condition_excludes_events_that_lack_the_field(warned, guard, topic, condition, field):
     entry = {"body": [field]}
     if guard == "filter":
         assert warned([topic], {topic: entry}, filter=condition) == []
@@ -104,7 +102,7 @@ def test_a_condition_that_excludes_the_events_without_the_field_prevents_the_war
         assert warned([topic], {topic: {**entry, "when": condition, "otherwise": {}}}) == []
 
 
-def test_a_filter_that_lets_an_event_without_the_field_pass_does_not_prevent_the_warning(warned):
+def test_warning_remains_if_the_filter_admits_events_that_lack_the_field(warned):
     [warning] = warned(["relay.job.*"], {"relay.job.*": COUNT}, filter=IS_BILLING)
     assert summary(warning)[2] == INCIDENTS
 

@@ -1,4 +1,4 @@
-"""What aliases can make of a small file is bounded."""
+"""Limits on how far YAML aliases can expand a small file (the "billion laughs" problem)."""
 
 import tracemalloc
 from pathlib import Path
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 def repeated(value: str, levels: int) -> str:
-    """A body in which aliases repeat the value ten times at each level."""
+    """Return a config whose body repeats `value` through nested aliases, 10 times per level."""
     aliases = (f"  a{n + 1}: &a{n + 1} [{', '.join([f'*a{n}'] * 10)}]" for n in range(levels))
     return entry("body:", f"  a0: &a0 {value}", *aliases)
 
@@ -28,7 +28,7 @@ def repeated(value: str, levels: int) -> str:
     ],
     ids=["text", "keys", "constant", "secrets", "fields"],
 )
-def test_a_body_that_no_job_could_send_is_refused_in_little_memory(
+def test_body_with_excessive_alias_expansion_is_rejected_using_little_memory(
     refused: LoadErrors, value: str, levels: int, sentence: str
 ) -> None:
     tracemalloc.start()
@@ -41,14 +41,14 @@ def test_a_body_that_no_job_could_send_is_refused_in_little_memory(
     assert peak < 30e6
 
 
-def test_a_file_that_aliases_name_many_times_is_held_once(loaded: Load, tmp_path: Path) -> None:
+def test_secret_file_referenced_through_many_aliases_is_stored_once(loaded: Load, tmp_path: Path) -> None:
     (tmp_path / "key").write_text("secret")
     body = loaded(repeated(f"{{file: {tmp_path}/key}}", 2)).destinations["chat"].requests["a.*"].body
     assert body is not None
     assert (len(body.secrets), len({id(secret) for _, secret in body.secrets})) == (111, 1)
 
 
-def test_a_mistake_that_aliases_repeat_does_not_flood_the_terminal(refused: LoadErrors) -> None:
+def test_errors_repeated_by_aliases_are_truncated_after_100(refused: LoadErrors) -> None:
     first = "destinations:\n  d: &d {url: 'https://a.example/', signed: false, tipics: []}\n"
     lines = refused(first + "".join(f"  d{n}: *d\n" for n in range(299)))
     assert (len(lines), lines[-1]) == (101, "and 200 more problems")

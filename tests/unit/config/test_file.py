@@ -1,4 +1,4 @@
-"""Where the file is found, and errors in its YAML."""
+"""Locating the configuration file, and reporting YAML errors in it."""
 
 from pathlib import Path
 
@@ -39,7 +39,7 @@ def test_an_explicit_file_must_exist(tmp_path: Path) -> None:
         load(None, DATABASE | {"RELAY_CONFIG": str(tmp_path / "nope.yaml")})
 
 
-def test_a_directory_is_refused(tmp_path: Path) -> None:
+def test_directory_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot be read: Is a directory"):
         load(tmp_path, DATABASE)
 
@@ -95,12 +95,12 @@ def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_an_invalid_document_is_refused_with_its_line(refused: LoadErrors, text: str | bytes, line: str) -> None:
+def test_invalid_document_is_rejected_with_its_line(refused: LoadErrors, text: str | bytes, line: str) -> None:
     assert refused(text) == [line]
 
 
 @pytest.mark.slow
-def test_aliases_that_expand_without_bound_are_refused(refused: LoadErrors) -> None:
+def test_aliases_that_expand_without_bound_are_rejected(refused: LoadErrors) -> None:
     bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
     for level in range(1, 12):
         bomb += f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 9)}]\n"
@@ -120,7 +120,7 @@ def test_anchors_and_merge_keys_work(loaded: Load) -> None:
     ]
 
 
-def test_yaml_1_1_booleans_are_accepted_for_switches(loaded: Load) -> None:
+def test_yaml_1_1_booleans_are_accepted_for_boolean_settings(loaded: Load) -> None:
     settings = loaded("replica: {notify: off}\ndatabase: {prepared_statements: no}")
     assert settings.replica.notify is False
     assert settings.database.prepared_statements is False

@@ -1,4 +1,4 @@
-"""An unknown key or variable gets a correct hint, or none."""
+"""An unknown key or variable gets either a correct "did you mean" hint or no hint."""
 
 import re
 
@@ -47,7 +47,7 @@ def suggestion(line):
         ("endpoints: {rate_limit: 4}", None),
     ],
 )
-def test_the_hint_for_a_key(refused, text, expected):
+def test_unknown_key_gets_the_expected_suggestion(refused, text, expected):
     assert [suggestion(line) for line in refused(text)] == [expected]
 
 
@@ -66,7 +66,7 @@ def test_the_hint_for_a_key(refused, text, expected):
         ("RELAY_", None),
     ],
 )
-def test_the_hint_for_a_variable(refused, name, expected):
+def test_unknown_variable_gets_the_expected_suggestion(refused, name, expected):
     assert [suggestion(line) for line in refused("", **{name: "3"})] == [expected]
 
 
@@ -79,7 +79,7 @@ def test_the_hint_for_a_variable(refused, name, expected):
         ("retry.cap_s", "nested"),
     ],
 )
-def test_a_hint_explains_the_setting(refused, key, words):
+def test_hint_explains_the_suggested_setting(refused, key, words):
     assert words in refused(destination(f"{key}: 3"))[0]
 
 
@@ -88,7 +88,7 @@ def test_every_setting_has_a_summary():
 
 
 @pytest.mark.parametrize("root", [(), ("destinations", ANY), ("database",), ("replica",), ("retention",), ("web",)])
-def test_every_synonym_leads_to_its_setting(root):
+def test_every_synonym_suggests_its_setting(root):
     for setting, synonyms in (SYNONYMS[root[0]] if root else TOP_LEVEL).items():
         for *section, key in (each.split(".") for each in synonyms.split()):
             assert suggest_setting(key, (*root, *section), SETTINGS) == (*root, *setting.split(".")), key

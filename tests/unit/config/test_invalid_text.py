@@ -20,7 +20,7 @@ def test_an_error_about_a_key_with_a_line_break_is_one_line(refused: LoadErrors,
         'destinations: {a: {url: "https://a.example", topics: ["*", "\\U00110000"]}}',
     ],
 )
-def test_an_invalid_unicode_escape_is_refused(refused: LoadErrors, text: str) -> None:
+def test_invalid_unicode_escape_is_rejected(refused: LoadErrors, text: str) -> None:
     [line] = refused(text)
     assert line == (
         "relay.yaml:1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"

@@ -19,12 +19,12 @@ log:
 SPACE, NOTHING = "type an ordinary space instead", "delete it"
 
 
-def test_a_no_break_space_in_the_place_of_any_space_is_found(refused: LoadErrors):
+def test_no_break_space_is_reported_with_its_line_and_column(refused: LoadErrors):
     places = [index for index, each in enumerate(FILE) if each == " " and FILE[index - 1] != "#"]
     for index in places:
         line, column = FILE.count("\n", 0, index) + 1, index - FILE.rfind("\n", 0, index)
         text = f"{FILE[:index]}\xa0{FILE[index + 1 :]}"
-        # Python reads a number despite such a space, so `missing` makes sure that the file is refused.
+        # Python parses a number despite a no-break space, so the unknown key `missing` forces an error.
         [said] = refused(f"{text}missing: 1\n".encode())
         assert said.startswith(f"relay.yaml:{line}: no-break space (U+00A0) in column {column}; {SPACE}")
 
@@ -41,24 +41,24 @@ def test_a_no_break_space_in_the_place_of_any_space_is_found(refused: LoadErrors
         ("\x85", "invisible character (U+0085)", NOTHING),
     ],
 )
-def test_its_kin_are_named_with_the_remedy(refused: LoadErrors, character, name, remedy):
+def test_other_invisible_characters_are_reported_by_name_with_a_fix(refused: LoadErrors, character, name, remedy):
     assert refused(FILE.replace("signed:", f"sig{character}ned:").encode()) == [
         f"relay.yaml:4: {name} in column 8; {remedy}, or put text that needs it in quotes"
     ]
 
 
-def test_a_file_that_is_valid_with_one_gets_a_warning(loaded: Load):
+def test_valid_file_containing_a_no_break_space_warns(loaded: Load):
     settings = loaded(FILE.replace("base_s: 1", "base_s: 1\xa0s"))
     assert settings.destinations["a"].retry.base_s == 1
     [warning] = warnings(settings)
     assert "relay.yaml:7: no-break space (U+00A0) in column 22" in warning
 
 
-def test_in_quotes_and_comments_they_hide_no_other_error(refused: LoadErrors):
+def test_no_break_spaces_in_quotes_and_comments_do_not_mask_other_errors(refused: LoadErrors):
     [line] = refused('#\xa0a\nweb: {host: \'a\xa0b\'} # c\xa0d\nlog: {level: "\\"\xa0"}')
     assert line.startswith("relay.yaml:3: log.level: ")
 
 
-def test_a_control_character_after_other_scripts_has_its_own_line(refused: LoadErrors):
+def test_control_character_after_non_ascii_text_reports_the_correct_line(refused: LoadErrors):
     [line] = refused(f"# {'ж' * 40}\nlog: \x01\n" + "#\n" * 40)
     assert line.startswith("relay.yaml:2: control character")

@@ -1,4 +1,4 @@
-"""The rules for single keys and between keys."""
+"""Validation of individual settings and of constraints between settings."""
 
 import pytest
 
@@ -132,13 +132,13 @@ def test_an_error_in_a_destination_names_its_line(refused: LoadErrors, text: str
         ),
     ],
 )
-def test_an_unusable_url_is_refused(refused: LoadErrors, url: str, sentence: str) -> None:
+def test_unusable_url_is_rejected(refused: LoadErrors, url: str, sentence: str) -> None:
     assert refused(f"destinations: {{a: {{url: '{url}', signed: false}}}}") == [
         f"relay.yaml:1: destinations.a.url: {sentence}"
     ]
 
 
-def test_a_url_that_the_egress_policy_refuses_names_both_keys(refused: LoadErrors, loaded: Load) -> None:
+def test_url_outside_the_egress_policy_is_rejected_unless_a_proxy_is_set(refused: LoadErrors, loaded: Load) -> None:
     text = "destinations: {a: {url: 'https://10.0.0.1', signed: false, egress: %s}}"
     outside = "10.0.0.1 is outside the destination's egress policy (public); destinations.a.egress does not allow it"
     assert refused(text % "public") == [f"relay.yaml:1: destinations.a.url: {outside}"]
@@ -166,5 +166,5 @@ def test_all_errors_are_reported_together(refused: LoadErrors) -> None:
     assert len(refused("log: {level: loud, format: xml}\ndatabase: {pool_size: 1}\nnope: 1")) == 4
 
 
-def test_a_drain_may_use_all_but_10_s_of_the_grace_period(loaded: Load) -> None:
+def test_drain_time_may_equal_the_grace_period_minus_10_s(loaded: Load) -> None:
     assert loaded("replica: {drain_s: 30}").replica.drain_s == 30

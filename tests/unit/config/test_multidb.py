@@ -24,7 +24,7 @@ def listed(settings, **address):
     return conninfo_to_dict(found.current_dsn())
 
 
-def test_a_database_has_its_own_password_or_that_of_its_connection_string_or_the_common_one(loaded):
+def test_per_database_password_overrides_the_shared_password(loaded):
     text = """
         database: {password: {env: COMMON}}
         databases:
@@ -41,12 +41,12 @@ def test_a_database_has_its_own_password_or_that_of_its_connection_string_or_the
     }
 
 
-def test_every_database_has_the_common_settings(loaded):
+def test_named_database_inherits_the_shared_database_settings(loaded):
     settings = loaded("database: {pool_size: 7}\n" + NORTH, **SEVERAL)
     assert databases.named_sections(settings.database, settings.databases)["north"].pool_size == 7
 
 
-def test_a_row_replaces_only_the_address_of_the_base(loaded):
+def test_listed_row_overrides_only_the_address_in_base_dsn(loaded):
     text = """
         databases:
           listed:
@@ -85,12 +85,12 @@ def test_a_listed_port_applies_to_base_listen_dsn_only_if_no_base_has_a_port(loa
     assert (working["port"], listening.get("port"), listening["dbname"]) == ("6433", port, "acme")
 
 
-def test_another_base_does_not_get_the_password_of_the_list(loaded):
+def test_base_dsn_does_not_inherit_the_list_connections_password(loaded):
     text = "databases: {listed: {dsn: host=control, password: {env: OWN}, query: SELECT 1, base_dsn: host=base}}"
     assert "password" not in listed(loaded(text, **SEVERAL), dbname="acme")
 
 
-def test_without_a_choice_no_database_is_opened(loaded):
+def test_current_dsn_requires_selecting_a_database_in_multi_database_mode(loaded):
     with pytest.raises(ConfigError, match="choose one with --database"):
         loaded(NORTH, **SEVERAL).database.current_dsn()
 
@@ -115,7 +115,7 @@ def test_without_a_choice_no_database_is_opened(loaded):
         ),
     ],
 )
-def test_a_mistake_is_named(refused, text, error):
+def test_invalid_databases_section_is_rejected_with_a_specific_error(refused, text, error):
     [line] = refused(text, **SEVERAL)
     assert error in line
 
@@ -131,11 +131,11 @@ def test_a_mistake_is_named(refused, text, error):
         "databases: {listed: {dsn: host=a, query: SELECT 1, hosts: '%s'}}",
     ],
 )
-def test_a_password_in_the_file_is_refused_and_not_shown(refused, text, dsn):
+def test_password_in_the_file_is_rejected_and_not_shown(refused, text, dsn):
     assert "hunter2" not in "".join(refused(text % dsn, **SEVERAL))
 
 
-def test_the_example_of_the_page_on_sleep_has_all_that_waking_needs(loaded):
+def test_sleeping_databases_docs_example_has_all_wake_settings(loaded):
     example = snippet("docs/deploy/sleeping-databases.md", "configuration")
     settings = loaded(example, RELAY_DATABASE_DSN="", DATABASE_URL="dbname=shop", WAKE_TOKEN="a" * 48)
     assert settings.database.sleeps

@@ -29,14 +29,16 @@ def planned(settings: Settings, memory_mib: int) -> PayloadPlan:
 
 
 @pytest.mark.parametrize(("memory_mib", "budget_mib"), [(128, 24), (256, 152), (359, 255), (360, 256), (1 << 20, 256)])
-def test_the_default_is_lowered_only_where_it_does_not_fit(tmp_path: Path, memory_mib: int, budget_mib: int) -> None:
+def test_default_budget_is_lowered_only_if_it_exceeds_available_memory(
+    tmp_path: Path, memory_mib: int, budget_mib: int
+) -> None:
     plan = planned(loaded(tmp_path, HTTPS), memory_mib)
     assert (plan.size, plan.warning) == (budget_mib * MIB, None)
     assert ("lowered" in plan.description) == (budget_mib < 256)
 
 
 @pytest.mark.parametrize("max_connections", [None, 100_000])
-def test_the_default_limit_of_the_chart_keeps_the_default_budget(tmp_path: Path, max_connections: int | None) -> None:
+def test_helm_chart_default_memory_limit_fits_the_default_budget(tmp_path: Path, max_connections: int | None) -> None:
     destinations = loaded(tmp_path, HTTPS, 600).resolved_destinations()
     plan = plan_payload_budget(
         None, memory_bytes=512 * MIB, destinations=destinations, endpoints=True, max_connections=max_connections
@@ -55,7 +57,7 @@ def test_an_explicit_budget_is_kept_and_warns_if_it_does_not_fit(
 
 
 @pytest.mark.parametrize(("endpoints", "budget_mib"), [(False, 8), (True, 16)])
-def test_if_nothing_fits_the_minimum_applies_with_a_warning(*, endpoints: bool, budget_mib: int) -> None:
+def test_too_little_memory_gives_the_minimum_budget_and_a_warning(*, endpoints: bool, budget_mib: int) -> None:
     plan = plan_payload_budget(None, memory_bytes=64 * MIB, endpoints=endpoints)
     assert plan.size == budget_mib * MIB
     assert (plan.warning or "").startswith("64 MiB of memory is too little")
@@ -86,6 +88,6 @@ def test_more_destinations_than_a_lowered_budget_can_serve_cause_a_warning(tmp_p
     assert "each of the 29 destinations can hold one job" in (planned(loaded(tmp_path, HTTP, 29), 128).warning or "")
 
 
-def test_setting_the_default_explicitly_needs_a_restart(tmp_path: Path) -> None:
+def test_setting_the_budget_explicitly_to_its_default_needs_a_restart(tmp_path: Path) -> None:
     running, wanted = loaded(tmp_path, HTTP), loaded(tmp_path, HTTP, **{SETTING: str(256 * MIB)})
     assert keys_needing_restart(running, wanted) == ["replica.payload_budget_bytes"]

@@ -1,4 +1,4 @@
-"""The section `portal`."""
+"""The `portal` configuration section."""
 
 import json
 
@@ -25,7 +25,7 @@ def resolved(folder, portal, **groups):
         ("http://[::1]:8081/", "http://[::1]:8081", ""),
     ],
 )
-def test_the_url_is_read_as_a_browser_writes_it(tmp_path, url, origin, base):
+def test_portal_url_is_normalized_to_a_browser_origin_and_base_path(tmp_path, url, origin, base):
     policy = resolved(tmp_path, {"url": url})
     assert (policy.origin, policy.base) == (origin, base)
 
@@ -46,12 +46,12 @@ def test_the_url_is_read_as_a_browser_writes_it(tmp_path, url, origin, base):
         ("link_s", "2d", "86400"),
     ],
 )
-def test_an_invalid_value_is_refused_with_its_key(tmp_path, key, value, sentence):
+def test_invalid_portal_setting_is_rejected_with_its_name(tmp_path, key, value, sentence):
     with pytest.raises(ConfigError, match=rf"portal\.{key}.*{sentence}"):
         resolved(tmp_path, {"url": URL, key: value})
 
 
-def test_it_needs_endpoints_and_a_port_of_its_own(tmp_path):
+def test_portal_requires_endpoints_and_a_port_different_from_the_web_port(tmp_path):
     with pytest.raises(ConfigError, match="requires the endpoints section"):
         resolved(tmp_path, {"url": URL}, endpoints={})
     with pytest.raises(ConfigError, match=r"portal\.port.*web\.port"):

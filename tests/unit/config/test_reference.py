@@ -32,7 +32,7 @@ def test_the_example_configuration_is_valid(tmp_path: Path) -> None:
     assert warnings(settings) == []
 
 
-def test_the_reference_begins_with_destinations_and_marks_each_everyday_setting() -> None:
+def test_reference_starts_with_destinations_and_labels_common_settings() -> None:
     page = reference()
     assert page.split("\n## ")[1].startswith("`destinations.NAME`")
     assert page.count("**Common.**") == len(common_settings())

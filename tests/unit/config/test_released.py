@@ -1,4 +1,7 @@
-"""Configuration that a release accepted keeps its meaning. The expected values are those of c051702's loader."""
+"""Backward compatibility: configuration that a released version accepted keeps its meaning.
+
+The expected values come from the loader at commit c051702.
+"""
 
 import pytest
 from psycopg.conninfo import conninfo_to_dict
@@ -13,7 +16,7 @@ SHOP = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n    
 @pytest.mark.parametrize(
     "head", [OLD, "%YAML 1.1 # ours\r\n---\r\n", "%TAG !x! tag:example.com,2026:\n---\n", "%EDITOR fold\n---\n"]
 )
-def test_a_directive_is_accepted(loaded: Load, head):
+def test_yaml_directives_are_accepted(loaded: Load, head):
     assert loaded(f"{head}log: {{level: debug}}").log.level == "debug"
 
 
@@ -37,7 +40,7 @@ def test_a_directive_is_accepted(loaded: Load, head):
         ("", "0o1_0", 8),
     ],
 )
-def test_a_number_has_the_value_of_the_files_version(loaded: Load, head, written, number):
+def test_numbers_are_parsed_according_to_the_files_yaml_version(loaded: Load, head, written, number):
     assert loaded(f"{head}retention:\n  dead_s: {written}").retention.dead_s == number
 
 
@@ -45,17 +48,17 @@ def test_a_number_has_the_value_of_the_files_version(loaded: Load, head, written
     ("head", "written", "text"),
     [("", "1_0", "1_0"), ("", "1:30", "1:30"), (OLD, "08", "08"), ("", "!!binary YWJj", "abc")],
 )
-def test_text_stays_text(loaded: Load, head, written, text):
+def test_string_setting_keeps_number_like_values_as_text(loaded: Load, head, written, text):
     assert loaded(f"{head}replica:\n  name: {written}").replica.name == text
 
 
 @pytest.mark.parametrize("text", [f"{OLD}replica: {{notify: no}}", "replica: {notify: !!bool Off}"])
-def test_a_switch_takes_the_words_of_yaml_1_1(loaded: Load, text):
+def test_boolean_setting_accepts_yaml_1_1_words(loaded: Load, text):
     assert loaded(text).replica.notify is False
 
 
 @pytest.mark.parametrize("name", ["n", "billing.retry", "a/b", "größe", "a:b", "a@b"])
-def test_an_alias_stands_for_the_latest_anchor_of_its_name(loaded: Load, name):
+def test_alias_resolves_to_the_most_recent_anchor_with_that_name(loaded: Load, name):
     settings = loaded(f"""
         web:
           port: &{name} 1
@@ -91,12 +94,12 @@ def test_ipv6_networks_need_no_quotes(loaded: Load):
         ("log: {format: xml}", "2: log.format: 'xml': must be 'auto', 'json' or 'text'"),
     ],
 )
-def test_an_error_after_syntax_of_yaml_1_2_has_its_own_line(refused: LoadErrors, rest, line):
+def test_error_after_yaml_1_2_only_syntax_reports_the_correct_line(refused: LoadErrors, rest, line):
     assert refused(f"defaults: {{egress: [::1/128]}}\n{rest}") == [f"relay.yaml:{line}"]
 
 
 @pytest.mark.parametrize("text", ["retention: {batch: 3, dead_s}", "? log\nretention: {batch: 3}"])
-def test_a_setting_without_a_colon_is_empty(loaded: Load, text):
+def test_key_without_a_colon_is_treated_as_empty(loaded: Load, text):
     assert loaded(text).retention.batch == 3
 
 
@@ -124,7 +127,7 @@ def test_sets_ordered_mappings_and_tagged_merges_are_read(loaded: Load):
         ("hostaddr=127.1", "hostaddr", "127.1"),
     ],
 )
-def test_a_connection_string_that_libpq_reads_as_it_is_meant_is_accepted(loaded: Load, dsn, key, value):
+def test_unusual_but_unambiguous_dsn_is_accepted(loaded: Load, dsn, key, value):
     assert conninfo_to_dict(loaded("", RELAY_DATABASE_DSN=dsn).database.current_dsn())[key] == value
 
 
@@ -134,13 +137,13 @@ def test_a_proxy_whose_host_is_unambiguous_is_accepted(loaded: Load, proxy):
 
 
 @pytest.mark.parametrize("name", ["Billing:Token", "billing/token", "a b"])
-def test_a_variable_that_is_set_may_have_any_name(loaded: Load, name):
+def test_env_reference_accepts_any_variable_name_if_the_variable_is_set(loaded: Load, name):
     settings = loaded(f"{SHOP}headers: {{X: {{env: '{name}'}}}}", **{name: "v"})
     assert settings.resolved_destinations()[0].headers == (("X", "v"),)
 
 
 @pytest.mark.parametrize("topic", ["заказ.paid", "order,paid", ".x", "order\u200b.paid"])
-def test_a_topic_that_no_job_can_have_is_a_warning(loaded: Load, topic):
+def test_topic_that_can_never_match_a_job_warns(loaded: Load, topic):
     settings = loaded(f"{SHOP}topics: ['{topic}', order.paid]")
     assert "order.paid" in settings.resolved_destinations()[0].topics
     [warning] = warnings(settings)

@@ -1,4 +1,4 @@
-"""Warnings where the relay would send something other than its writer probably meant."""
+"""Warnings for YAML values that would be sent differently from how they were written."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def in_body(*lines: str) -> str:
         ("unfurl_links: no", "is read as a string, not a boolean"),
     ],
 )
-def test_a_value_that_yaml_reads_otherwise_is_valid_and_gets_a_warning(loaded: Load, line: str, sentence: str) -> None:
+def test_body_value_altered_by_yaml_parsing_loads_with_a_warning(loaded: Load, line: str, sentence: str) -> None:
     [found] = warnings(loaded(in_body(line)))
     assert "relay.yaml:8: destinations.chat.requests.a.*.body" in found
     assert sentence in found
@@ -65,12 +65,12 @@ def test_ordinary_yaml_gets_no_warning(loaded: Load, lines: list[str]) -> None:
         (entry("content_type: #json"), "a.*.content_type"),
     ],
 )
-def test_other_settings_get_the_warning_too(loaded: Load, text: str, key: str) -> None:
+def test_value_cut_off_by_a_comment_warns_in_headers_filter_and_content_type(loaded: Load, text: str, key: str) -> None:
     [found] = warnings(loaded(text))
     assert f"{key}: " in found
 
 
-def test_a_comment_after_a_setting_that_is_no_free_text_gets_no_warning(loaded: Load) -> None:
+def test_comment_after_an_enum_setting_does_not_warn(loaded: Load) -> None:
     assert warnings(loaded(entry("method: PUT #replaces"))) == []
 
 
@@ -78,7 +78,7 @@ def test_a_value_that_aliases_repeat_gets_one_warning(loaded: Load) -> None:
     assert len(warnings(loaded(in_body("a: &a", "  channel: #orders", "b: [*a, *a]")))) == 1
 
 
-def test_a_filter_on_the_command_line_gets_the_warning() -> None:
+def test_command_line_filter_warns_about_an_unquoted_phone_number() -> None:
     told: list[str] = []
     read_filter("--filter", "{path: $.to, eq: +4915112345678}", told.append)
     assert [each.partition(";")[0] for each in told] == [

@@ -1,4 +1,4 @@
-"""The setting `requests`."""
+"""The `requests` setting of a destination (per-topic request templates)."""
 
 import pytest
 
@@ -42,13 +42,13 @@ WHEN = "when: {path: $.a, eq: true}"
         ("relay.ping", "method: PATCH, path: /all", "path", "would overwrite"),
     ],
 )
-def test_a_bad_entry_is_refused_with_its_line(refused, topic, entry, key, sentence):
+def test_invalid_requests_entry_is_rejected_with_its_line_number(refused, topic, entry, key, sentence):
     [line] = refused(f"{SEARCH}    requests:\n      {topic}: {{{entry}}}\n      a.all: {{method: PUT, path: /all}}\n")
     assert line.startswith(f"relay.yaml:7: destinations.search.requests.{topic}.{key}: ")
     assert sentence in line
 
 
-def test_a_reload_names_changed_requests_and_ignores_their_order(loaded):
+def test_reload_detects_changed_requests_and_ignores_their_order(loaded):
     entries = ("a.*: {}, a.b: {method: PUT}", "a.b: {method: PUT}, a.*: {}", "a.*: {}, a.b: {method: PATCH}")
     settings = [loaded(f"{SEARCH}    requests: {{{each}}}\n") for each in entries]
     old, same, new = (Configuration(each, each.resolved_destinations()) for each in settings)
@@ -60,7 +60,7 @@ def test_an_entry_that_matches_no_subscribed_topic_is_a_warning(loaded):
     assert warning.startswith("destinations.search.requests.aa.b matches none of the destination's topics")
 
 
-def test_with_several_databases_a_path_without_the_database_is_a_warning(tmp_path):
+def test_path_without_database_placeholder_warns_with_multiple_databases(tmp_path):
     entries = "a.x: {path: '/{entity_id}'}, a.y: {path: '/{database}/{entity_id}'}, a.z: {also_delivered: [409]}"
     file = tmp_path / "relay.yaml"
     file.write_text(f"{SEARCH}    requests: {{{entries}}}\ndatabases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
@@ -73,21 +73,21 @@ def with_entry(entry):
 
 
 @pytest.mark.parametrize(("otherwise", "body"), [("", ""), ("body: [2]", "[2]"), ("send_body: true", None)])
-def test_otherwise_inherits_nothing_and_sends_no_body_by_default(loaded, otherwise, body):
+def test_otherwise_request_inherits_nothing_and_sends_no_body_by_default(loaded, otherwise, body):
     entry = f"method: PUT, path: /a, query: {{b: c}}, body: [1], {WHEN}, otherwise: {{{otherwise}}}"
     [destination] = loaded(with_entry(entry)).resolved_destinations()
     form = destination.requests[0].otherwise
     assert (form.method, form.path, form.body and form.body.text) == ("POST", "", body)
 
 
-def test_a_secret_in_the_body_of_otherwise_is_withheld(loaded, tmp_path):
+def test_secret_in_an_otherwise_body_is_redacted(loaded, tmp_path):
     (tmp_path / "key").write_text("hunter2-routing-key")
     entry = f"{WHEN}, otherwise: {{body: {{headers: {{file: '{tmp_path / 'key'}'}}}}}}"
     [destination] = loaded(with_entry(entry)).resolved_destinations()
     assert destination.redactions == ("hunter2-routing-key",)
 
 
-def test_an_unquoted_yes_in_when_is_a_warning(loaded):
+def test_unquoted_yes_in_a_when_condition_warns(loaded):
     [warning] = warnings(loaded(with_entry("when: {path: $.a, eq: yes}, otherwise: {}")))
     assert "is read as a string, not a boolean" in warning
 

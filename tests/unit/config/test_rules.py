@@ -1,4 +1,4 @@
-"""The settings that discard jobs."""
+"""The settings that discard jobs: `filter`, `max_age_s` and `latest_only`."""
 
 import pytest
 
@@ -13,12 +13,12 @@ from tests.support.markdown import snippet
 SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
 
 
-def test_all_three_rules_are_off_unless_asked_for(loaded: Load) -> None:
+def test_discard_rules_are_disabled_by_default(loaded: Load) -> None:
     [shop] = loaded(SHOP).resolved_destinations()
     assert enabled_rules(shop) == []
 
 
-def test_the_example_of_the_page_is_valid(loaded: Load) -> None:
+def test_rules_example_in_the_docs_works_as_documented(loaded: Load) -> None:
     [shop] = loaded(
         snippet("docs/operate/rules.md", "rules"), SHOP_SECRET="whsec_" + "QUJD" * 8
     ).resolved_destinations()
@@ -27,7 +27,7 @@ def test_the_example_of_the_page_is_valid(loaded: Load) -> None:
     assert [evaluate(shop.filter, each) for each in payloads] == [True, False, True]
 
 
-def test_a_bad_filter_is_refused_with_its_line(refused: LoadErrors) -> None:
+def test_invalid_filter_is_rejected_with_its_line_number(refused: LoadErrors) -> None:
     [line] = refused(
         f"{SHOP}    filter:\n      all:\n        - {{path: $.a, eq: 1}}\n        - path: $.b\n          gt: []\n"
     )
@@ -42,7 +42,7 @@ def test_a_bad_filter_is_refused_with_its_line(refused: LoadErrors) -> None:
         ("1e-400", "would be rounded"),
     ],
 )
-def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a_payload(
+def test_filter_rejects_numbers_with_leading_zeros_or_precision_loss(
     refused: LoadErrors, number: str, sentence: str
 ) -> None:
     written = f"{{path: $.a, in: [1, {number}]}}"
@@ -54,17 +54,17 @@ def test_a_filter_refuses_a_number_that_would_not_equal_the_same_characters_in_a
 
 
 @pytest.mark.parametrize("number", ["0", "-0.5", "19.90", "1e3", "0.30000000000000004", "9" * 30, '"01234"'])
-def test_a_value_of_a_filter_equals_the_same_characters_in_a_payload(loaded: Load, number: str) -> None:
+def test_filter_value_matches_the_same_literal_in_a_payload(loaded: Load, number: str) -> None:
     [shop] = loaded(f"{SHOP}    deadline_s: 010\n    filter: {{path: $, eq: {number}}}\n").resolved_destinations()
     assert evaluate(shop.filter, number.encode()) is True
 
 
-def test_a_secret_is_no_value_of_a_filter(refused: LoadErrors) -> None:
+def test_filter_value_cannot_be_a_secret_reference(refused: LoadErrors) -> None:
     [line] = refused(f"{SHOP}    filter: {{path: $.a, eq: {{env: S}}}}\n")
     assert line.startswith("relay.yaml:5: destinations.shop.filter.eq: expected text")
 
 
-def test_a_reload_names_a_changed_filter_as_one_key(loaded: Load) -> None:
+def test_reload_reports_a_changed_filter_as_a_single_key(loaded: Load) -> None:
     settings = [loaded(f"{SHOP}    filter: {{path: $.a, eq: {value}}}\n") for value in ("1", "true")]
     old, new = (Configuration(each, each.resolved_destinations()) for each in settings)
     assert changed_keys(old, new) == ["destinations.shop.filter"]

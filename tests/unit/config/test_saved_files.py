@@ -1,4 +1,4 @@
-"""Files as editors and shells save them are read like clean ones, or the cause is named."""
+"""Files with byte order marks, CRLF or UTF-16 either load normally or fail with an error that names the cause."""
 
 import ssl
 from pathlib import Path
@@ -60,7 +60,10 @@ def in_own_folder(tmp_path, monkeypatch):
 
 
 def values(loaded: Load, save, save_free=None):
-    """Return all that the relay uses of a configuration whose files are written by `save`."""
+    """Write the config and secret files with the encoder `save`, load them, and return the resolved values.
+
+    `save_free`, if given, encodes the config file and the free-form secrets instead.
+    """
     for name, text in FORMATTED.items():
         Path(name).write_bytes(save(text))
     for name, text in FREE.items():
@@ -72,12 +75,12 @@ def values(loaded: Load, save, save_free=None):
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_the_configuration_and_every_secret_are_read_like_clean_files(loaded: Load, way):
+def test_config_and_secret_files_load_the_same_in_common_encodings(loaded: Load, way):
     assert values(loaded, WAYS[way]) == values(loaded, str.encode)
 
 
 @pytest.mark.parametrize("form", ["{} \r\n", "\t{}", "\ufeff\ufeff{}", "{}\xa0\n", "{}\r\n\x1a"])
-def test_keys_tokens_and_urls_lose_spaces_and_invisible_characters_at_their_ends(loaded: Load, form):
+def test_surrounding_whitespace_is_stripped_from_keys_tokens_and_urls(loaded: Load, form):
     assert values(loaded, lambda text: form.format(text).encode(), str.encode) == values(loaded, str.encode)
 
 
@@ -92,7 +95,7 @@ def test_keys_tokens_and_urls_lose_spaces_and_invisible_characters_at_their_ends
         ("\ufeff\ufeffhunter2", "\ufeffhunter2", ["begins with a byte order mark", "an invisible character"]),
     ],
 )
-def test_a_key_that_the_receiver_may_read_differently_gets_a_warning(loaded: Load, source, saved, key, said):
+def test_hmac_key_with_stray_whitespace_or_invisible_characters_warns(loaded: Load, source, saved, key, said):
     Path("mac").write_bytes(saved.encode())
     settings = loaded(HMAC % source, MAC=saved)
     assert settings.resolved_destinations()[0].signatures[0].secret == key.encode()
@@ -134,19 +137,19 @@ UNUSABLE = {
 
 
 @pytest.mark.parametrize("cause", UNUSABLE)
-def test_a_tls_file_that_openssl_cannot_read_is_refused_with_the_cause(loaded: Load, cause):
+def test_tls_file_that_openssl_cannot_read_is_rejected_with_the_cause(loaded: Load, cause):
     with pytest.raises(ConfigError) as caught:
         read_tls(loaded, **UNUSABLE[cause])
     assert str(caught.value).startswith(f"destinations.a.tls: cannot use the TLS files ca, certificate, key: {cause}")
 
 
-def test_a_bundle_that_openssl_reads_only_in_part_gets_a_warning(loaded: Load):
+def test_ca_bundle_that_is_partly_utf_16_warns(loaded: Load):
     [warning] = warnings(read_tls(loaded, ca=CA + CERTIFICATE.decode().encode("utf-16-le")))
     assert warning.startswith("ca has a part in UTF-16")
 
 
 @pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"])
-def test_a_faulty_file_that_a_variable_names_gets_a_warning(loaded: Load, monkeypatch, variable):
+def test_utf_16_certificate_file_named_by_an_environment_variable_warns(loaded: Load, monkeypatch, variable):
     Path("ca").write_bytes(WAYS["powershell"](CA.decode()))
     monkeypatch.setenv(variable, "ca")
     assert warnings(loaded(SHOP + "signed: false")) == [f"{variable}: ca is saved as UTF-16LE; save it as UTF-8"]
@@ -160,7 +163,7 @@ def test_a_faulty_file_that_a_variable_names_gets_a_warning(loaded: Load, monkey
         ("host=db", {"HOME": "."}, "./.pgpass"),
     ],
 )
-def test_the_databases_files_are_found_where_libpq_looks(loaded: Load, dsn, environ, file):
+def test_passfile_is_checked_in_every_location_that_libpq_searches(loaded: Load, dsn, environ, file):
     Path(file).write_bytes(WAYS["bom"]("*:*:*:*:hunter2"))
     [fault] = database_file_errors(loaded("", RELAY_DATABASE_DSN=dsn), environ)
     assert fault.startswith(f"the database's passfile {file} begins with a byte order mark")

@@ -86,14 +86,14 @@ def test_an_overridden_reference_is_not_read(loaded: Load) -> None:
 
 
 @pytest.mark.parametrize("dsn", ["postgresql://u:hunter2@h/app", "host=h password=hunter2"])
-def test_a_password_in_the_file_is_refused_and_not_shown(refused: LoadErrors, dsn: str) -> None:
+def test_password_in_the_file_is_rejected_and_not_shown(refused: LoadErrors, dsn: str) -> None:
     [line] = refused(f"database: {{listen_dsn: '{dsn}'}}")
     assert line.startswith("relay.yaml:1: database.listen_dsn: contains a password; use a secret reference")
     assert "hunter2" not in line
 
 
 @pytest.mark.parametrize("value", ["Bearer hunter2", "aHVudGVyMg==hunter2", "hunter2/+", "relay:hunter2"])
-def test_a_value_instead_of_a_variables_name_is_not_shown(refused: LoadErrors, value: str) -> None:
+def test_secret_value_given_as_a_variable_name_is_not_shown_in_the_error(refused: LoadErrors, value: str) -> None:
     text = "destinations: {a: {url: 'https://a.example', signed: false, headers: {Authorization: {env: '%s'}}}}"
     [line] = refused(text % value)
     assert line.endswith("contains a value instead of a name: write {env: NAME} or {file: PATH}")
@@ -140,7 +140,7 @@ PLACES = [
     max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 @given(middle=st.text("ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789", min_size=32, max_size=60))
-def test_a_misplaced_secret_is_refused_and_not_shown(tmp_path: Path, place: str, middle: str) -> None:
+def test_misplaced_secret_is_rejected_and_not_shown(tmp_path: Path, place: str, middle: str) -> None:
     secret = f"whsec_{middle}"
     (tmp_path / "relay.yaml").write_text(place % secret)
     with pytest.raises(ConfigError) as caught:
@@ -179,7 +179,7 @@ def test_no_repr_shows_a_secret(tmp_path: Path, secret: str) -> None:
     assert str(destination.secrets[0]) not in shown
 
 
-def test_a_database_password_in_a_file_is_read_again(loaded: Load, tmp_path: Path) -> None:
+def test_database_password_file_is_reread_on_each_use(loaded: Load, tmp_path: Path) -> None:
     file = tmp_path / "password"
     for password in ("o'ne @:/\\", "two"):
         file.write_text(f"{password}\n")
@@ -192,7 +192,7 @@ def test_a_database_password_in_a_file_is_read_again(loaded: Load, tmp_path: Pat
         database.current_dsn()
 
 
-def test_a_connection_string_in_a_file_is_read_again(loaded: Load, tmp_path: Path) -> None:
+def test_dsn_file_is_reread_on_each_use(loaded: Load, tmp_path: Path) -> None:
     file = tmp_path / "dsn"
     file.write_text("postgresql://u:one@h/app")
     database = loaded(f"database: {{listen_dsn: {{file: {file}}}}}").database

@@ -1,4 +1,4 @@
-"""A variable that the configuration refers to, and that also has the name of a setting's variable."""
+"""Conflicts where an `{env: NAME}` reference names a variable that would also override a setting."""
 
 import re
 
@@ -26,7 +26,7 @@ def header(settings: Settings) -> str:
     return dict(destination.headers)["X"]
 
 
-def test_a_destination_keeps_the_variable_of_its_url(loaded: Load):
+def test_variable_referenced_by_a_destination_url_does_not_set_portal_url(loaded: Load):
     settings = loaded("destinations: {portal: {url: {env: RELAY_PORTAL_URL}, signed: false}}", RELAY_PORTAL_URL=URL)
     assert [each.url for each in settings.resolved_destinations()] == [URL]
     assert settings.resolved_portal() is None
@@ -41,26 +41,26 @@ def test_a_destination_keeps_the_variable_of_its_url(loaded: Load):
     ("name", "path"),
     [(name, path) for name, path in setting_variables(Settings).items() if ".".join(path) not in KEYS_BY_RELEASE[0]],
 )
-def test_no_setting_after_the_first_release_takes_over_a_variable(loaded: Load, name, path):
+def test_referenced_variable_does_not_set_settings_added_after_the_first_release(loaded: Load, name, path):
     settings = loaded(with_header(name), **{name: "mine"})
     assert header(settings) == "mine"
     assert path not in settings.origin.variables
 
 
-def test_a_future_setting_takes_over_no_variable_whatever_else_is_set():
+def test_referenced_variable_never_sets_a_future_setting():
     content = {"endpoints": {}, "portal": {"name": {"env": "RELAY_PORTAL_FUTURE"}, "future": 1}}
     assert reference_only_variables(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {
         "RELAY_PORTAL_FUTURE"
     }
 
 
-def test_a_reference_in_another_variable_keeps_its_variable(loaded: Load):
+def test_variable_referenced_from_another_variable_does_not_set_a_setting(loaded: Load):
     text = f"destinations: {{a: {{url: '{URL}', signed: false}}}}"
     settings = loaded(text, RELAY_DEFAULTS_HEADERS='{"X": {"env": "RELAY_PORTAL_NAME"}}', RELAY_PORTAL_NAME="mine")
     assert (header(settings), settings.resolved_portal()) == ("mine", None)
 
 
-def test_a_variable_of_the_first_release_serves_both(loaded: Load):
+def test_referenced_variable_also_sets_a_first_release_setting(loaded: Load):
     settings = loaded(with_header("RELAY_REPLICA_NAME"), RELAY_REPLICA_NAME="one")
     assert (header(settings), settings.replica.name, warnings(settings)) == ("one", "one", [])
 
@@ -74,38 +74,38 @@ def test_a_variable_of_the_first_release_serves_both(loaded: Load):
         ("", "", {"RELAY_REPLICA_CONNECTION_BUDGET": "100"}),
     ],
 )
-def test_a_variable_serves_both_where_no_release_before_its_setting_accepts_the_rest(loaded: Load, more, rest, environ):
+def test_referenced_variable_sets_its_setting_if_the_config_uses_equally_new_keys(loaded: Load, more, rest, environ):
     settings = loaded(with_header("RELAY_DEFAULTS_MAX_AGE_S", more) + rest, RELAY_DEFAULTS_MAX_AGE_S="600", **environ)
     assert (header(settings), settings.defaults.max_age_s) == ("600", 600)
     assert warnings(settings)[0].startswith("RELAY_DEFAULTS_MAX_AGE_S sets defaults.max_age_s, and destinations.a.")
 
 
-def test_a_key_that_is_older_than_the_setting_changes_nothing(loaded: Load):
+def test_referenced_variable_does_not_set_its_setting_if_other_keys_are_older(loaded: Load):
     text = with_header("RELAY_DEFAULTS_MAX_AGE_S") + "replica: {idle_poll_s: 9}"
     assert loaded(text, RELAY_DEFAULTS_MAX_AGE_S="600").defaults.max_age_s is None
 
 
-def test_a_key_may_refer_to_its_own_variable(loaded: Load):
+def test_setting_may_reference_its_own_override_variable(loaded: Load):
     text = with_header("S") + "replica: {connection_budget: {env: RELAY_REPLICA_CONNECTION_BUDGET}}"
     settings = loaded(text, RELAY_REPLICA_CONNECTION_BUDGET="100")
     assert (settings.replica.connection_budget, warnings(settings)) == (100, [])
 
 
-def test_an_item_of_a_list_may_refer_to_the_variable_of_the_list(loaded: Load):
+def test_list_item_may_reference_the_lists_override_variable(loaded: Load):
     settings = loaded(with_header("S") + ENDPOINTS.replace("KEY", "RELAY_ENDPOINTS_KEYS"), RELAY_ENDPOINTS_KEYS=KEY)
     assert settings.resolved_endpoints() is not None
     assert warnings(settings) == []
 
 
-def test_the_variable_of_an_overridden_reference_is_not_unknown(loaded: Load):
+def test_variable_of_an_overridden_reference_is_not_rejected_as_unknown(loaded: Load):
     assert loaded("database: {dsn: {env: RELAY_MY_DSN}}", RELAY_MY_DSN="host=other").database.dsn
 
 
 @pytest.mark.needs("git")
-def test_the_keys_of_each_release_are_those_of_its_recorded_list():
+def test_keys_by_release_matches_the_recorded_settings_of_each_release():
     known: set[str] = set()
     for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), KEYS_BY_RELEASE, strict=True):
-        # Today's list does not say which release added a key. This commit has a list for each release.
+        # The current API baseline does not record which release added a key. Commit 0185b72f has per-release lists.
         recorded = git(ROOT, "show", f"0185b72f:tests/release/upgrade/{commit}.txt").decode()
         entries = recorded.replace("destinations.*", "destinations")
         known |= added

@@ -1,4 +1,4 @@
-"""Invalid destinations prevent the start, or are skipped if `skip_broken_destinations` is set."""
+"""Invalid destinations prevent startup, unless `skip_broken_destinations` is set."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ destinations:
   bad: {%s}
 """
 SKIP = "replica: {skip_broken_destinations: true}"
-# Errors are found when the file is read, when keys are compared, or when secrets and files are read.
+# These cover each stage of validation: parsing, cross-checking settings, and reading secrets and files.
 BROKEN = {
     "url": ("url: 'https://0177.0.0.1', secrets: [{env: S}]", "url: 0177.0.0.1 is an unusual notation of 127.0.0.1"),
     "plain http": ("url: 'http://b.example', secrets: [{env: S}]", "url: plain http to b.example: use https, or set"),
@@ -71,7 +71,7 @@ def test_all_errors_of_a_skipped_destination_are_kept(loaded: Load) -> None:
     ],
     ids=["none is left", "a fault of all", "a conflict between keys of all", "a fault elsewhere", "no mapping at all"],
 )
-def test_errors_outside_of_single_destinations_are_not_skipped(loaded: Load, text: str) -> None:
+def test_errors_that_are_not_specific_to_one_destination_are_not_skipped(loaded: Load, text: str) -> None:
     with pytest.raises(ConfigError):
         loaded(text).resolved_destinations()
 

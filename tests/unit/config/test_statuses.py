@@ -24,20 +24,20 @@ SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: fals
         ),
     ],
 )
-def test_a_status_that_cannot_have_this_meaning_is_refused(refused, key, value, sentence):
+def test_out_of_range_or_conflicting_status_is_rejected(refused, key, value, sentence):
     [line] = refused(f"{SHOP}    {key}: {value}\n")
     assert line.startswith(f"relay.yaml:5: destinations.shop.{key}")
     assert sentence in line
 
 
-def test_a_destination_inherits_them_and_can_accept_any_2xx_again(loaded):
+def test_destination_inherits_status_lists_and_can_override_them_with_an_empty_list(loaded):
     defaults = "defaults: {success_statuses: [204], rate_limit_statuses: [403]}\n"
     [shop] = loaded(f"{defaults}{SHOP}    success_statuses: []\n").resolved_destinations()
     assert (shop.statuses.success, shop.statuses.rate_limit) == (set(), {403})
 
 
 @pytest.mark.parametrize("line", ["success_statuses: [204]", "rate_limit_statuses: [403]"])
-def test_a_reload_names_the_changed_setting(loaded, line):
+def test_reload_detects_a_changed_status_list(loaded, line):
     old, new = (
         Configuration(each, each.resolved_destinations()) for each in map(loaded, (SHOP, f"{SHOP}    {line}\n"))
     )

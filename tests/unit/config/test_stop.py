@@ -1,4 +1,4 @@
-"""`replica.termination_grace_s` alone decides how a replica stops."""
+"""How the shutdown deadlines are derived from `replica.termination_grace_s`."""
 
 import pytest
 
@@ -8,7 +8,7 @@ SLOW = "destinations: {a: {url: 'https://a.example', signed: false, deadline_s: 
 
 
 @pytest.mark.parametrize(("grace_s", "drain_s", "settle_s"), [(10, 5, 7.5), (15, 7.5, 11.25), (30, 20, 25)])
-def test_a_short_grace_period_shortens_the_drain_and_nothing_else(
+def test_short_grace_period_shortens_only_the_shutdown_deadlines(
     loaded: Load, grace_s: float, drain_s: float, settle_s: float
 ) -> None:
     settings = loaded(f"replica: {{termination_grace_s: {grace_s}}}")
@@ -25,14 +25,14 @@ def test_a_short_grace_period_shortens_the_drain_and_nothing_else(
         ("{replica: {drain_s: 6.5, termination_grace_s: 16.5}, defaults: {deadline_s: 1}}", (6.5, 11.5)),
     ],
 )
-def test_a_grace_period_with_room_keeps_the_drain_and_five_seconds_for_closing(
+def test_long_grace_period_keeps_the_drain_time_and_reserves_5_s_for_closing(
     loaded: Load, text: str, times: tuple[float, float]
 ) -> None:
     assert loaded(text).shutdown_deadlines() == times
 
 
 @pytest.mark.parametrize(("grace_s", "drain_s"), [(40, 30), (90, 55)])
-def test_an_unset_drain_grows_with_the_longest_deadline_as_far_as_it_fits(
+def test_default_drain_time_covers_the_longest_deadline_within_the_grace_period(
     loaded: Load, grace_s: float, drain_s: float
 ) -> None:
     assert loaded(SLOW, RELAY_REPLICA_TERMINATION_GRACE_S=str(grace_s)).shutdown_deadlines().drain_s == drain_s

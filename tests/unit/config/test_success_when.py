@@ -28,19 +28,19 @@ PLACES = ["    success_when: %s\n", "    requests: {a: {success_when: %s}}\n"]
         ("{path: $.a, eq: 0.10000000000000000001}", "success_when.eq"),
     ],
 )
-def test_an_invalid_check_is_rejected(refused, place, check, sentence):
+def test_invalid_success_when_condition_is_rejected(refused, place, check, sentence):
     [line] = refused(SHOP + place % check)
     assert line.startswith("relay.yaml:5: destinations.shop.")
     assert sentence in line
 
 
-def test_a_payload_filter_has_no_substring_test(refused):
+def test_payload_filter_rejects_the_contains_operator(refused):
     [line] = refused(SHOP + "    filter: {contains: ok}\n")
     assert "unknown key" in line
 
 
 @pytest.mark.parametrize("line", ["success_when: {contains: ok}", "store_responses: true"])
-def test_a_reload_names_the_changed_setting(loaded, line):
+def test_reload_detects_changed_success_when_and_store_responses(loaded, line):
     old, new = (
         Configuration(each, each.resolved_destinations()) for each in map(loaded, (SHOP, f"{SHOP}    {line}\n"))
     )
@@ -48,11 +48,11 @@ def test_a_reload_names_the_changed_setting(loaded, line):
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_a_replica_without_the_check_has_a_different_fingerprint(loaded, place):
+def test_success_when_changes_the_config_fingerprint(loaded, place):
     [plain], [checked] = (loaded(each).resolved_destinations() for each in (SHOP, SHOP + place % "{contains: ok}"))
     assert fingerprint_input(plain) != fingerprint_input(checked)
 
 
-def test_storing_responses_without_keeping_jobs_is_a_warning(loaded):
+def test_store_responses_with_zero_retention_warns(loaded):
     settings = loaded("retention: {done_s: 0}\ndefaults: {store_responses: true}\n" + SHOP)
     assert any("store_responses has no effect" in each for each in warnings(settings))

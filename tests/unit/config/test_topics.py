@@ -19,13 +19,13 @@ CHARACTERS = "azAZ09_.:/-* ,@é\n"
 
 
 @pytest.mark.parametrize("topic", ["*", "order.paid", "order.*", "order.paid.*", "Order/1:a-b_", "a" * 255, "a.", "_"])
-def test_a_topic_is_exact_a_prefix_or_a_star(loaded: Load, topic: str) -> None:
+def test_exact_prefix_and_wildcard_topics_are_accepted(loaded: Load, topic: str) -> None:
     settings = loaded(f"destinations: {{a: {{url: 'https://a.example', signed: false, topics: ['{topic}']}}}}")
     assert settings.resolved_destinations()[0].topics == (topic,)
 
 
 @pytest.mark.parametrize("topic", ["order paid", "order*", "*.paid", "a.*.b", ".*", "", "a" * 256])
-def test_a_malformed_topic_is_refused(refused: LoadErrors, topic: str) -> None:
+def test_malformed_topic_is_rejected(refused: LoadErrors, topic: str) -> None:
     [line] = refused(f"destinations: {{a: {{url: 'https://a.example', signed: false, topics: ['{topic}']}}}}")
     assert line.startswith("relay.yaml:1: destinations.a.topics[0]: ")
     assert line.endswith(EXPECTED)
@@ -38,7 +38,7 @@ _topics = st.one_of(
 )
 
 
-async def test_the_rule_for_topics_matches_the_tables(connection: Connection) -> None:
+async def test_topic_validation_matches_the_database_trigger(connection: Connection) -> None:
     drawn: set[str] = {"*", ".*", "a.*", "a*", ""}
 
     @given(_topics)

@@ -1,4 +1,4 @@
-"""The relay expands no `${NAME}`, and says so."""
+"""The relay does not expand `${NAME}` in its configuration, and warns about values that contain it."""
 
 import pytest
 
@@ -9,23 +9,23 @@ SHOP = "destinations:\n  shop:\n    url: https://a.example/\n    secrets: [{env:
 
 
 def keys(loaded: Load, text: str, **environ: str) -> list[str]:
-    """The keys that get the warning."""
+    """Return the key paths that get an unexpanded-variable warning."""
     found = [each for each in warnings(loaded(text, **environ)) if "does not expand" in each]
     assert all("{env: NAME}" in each and "API_KEY" not in each for each in found)
     return [each.split()[0] for each in found]
 
 
 @pytest.mark.parametrize("value", ["${API_KEY}", "Key ${API_KEY:-none}", "$(API_KEY)", "$API_KEY", "Key $API_KEY"])
-def test_a_variable_in_a_header_gets_a_warning(loaded: Load, value: str) -> None:
+def test_shell_style_variable_in_a_header_warns(loaded: Load, value: str) -> None:
     assert keys(loaded, f"{SHOP}    headers: {{X-Api-Key: '{value}'}}") == ["destinations.shop.headers.X-Api-Key"]
 
 
 @pytest.mark.parametrize("value", ["$5", "US$ 5", "a$B1", "$filter"])
-def test_another_dollar_gets_none(loaded: Load, value: str) -> None:
+def test_dollar_sign_that_is_not_a_variable_does_not_warn(loaded: Load, value: str) -> None:
     assert keys(loaded, f"{SHOP}    headers: {{X-Note: '{value}'}}") == []
 
 
-def test_any_other_value_gets_it_too(loaded: Load) -> None:
+def test_shell_style_variable_in_url_or_auth_warns(loaded: Load) -> None:
     text = (
         SHOP.replace("example/", "example/?key=$(API_KEY)") + "    auth: {basic: {username: $USER, password: {env: P}}}"
     )
@@ -33,5 +33,5 @@ def test_any_other_value_gets_it_too(loaded: Load) -> None:
     assert found == [f"destinations.shop.{key}" for key in ("url", "auth.basic.username", "auth.basic.password")]
 
 
-def test_a_default_gets_one_warning(loaded: Load) -> None:
+def test_shell_style_variable_in_defaults_warns_once(loaded: Load) -> None:
     assert keys(loaded, f"{SHOP}defaults: {{headers: {{X-Api-Key: $API_KEY}}}}") == ["defaults.headers.X-Api-Key"]

@@ -1,4 +1,4 @@
-"""Unquoted values that lose characters where any type is allowed. They load, with a warning."""
+"""Unquoted numbers that YAML changes, such as `01234`, load with a warning in settings that accept any type."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def test_the_query_of_an_otherwise_request_is_checked(loaded):
     assert "a.*.otherwise.query.account: " in warning
 
 
-def test_an_unquoted_field_in_a_query_is_reported_as_a_field(loaded):
+def test_unquoted_template_field_in_a_query_is_rejected_with_advice(loaded):
     with pytest.raises(ConfigError, match="put text that contains a field or a comma in quotes"):
         loaded(entry("query:", "  id: {entity_id}"))
 
@@ -67,12 +67,12 @@ def test_a_value_shared_by_body_and_query_gets_one_warning(loaded):
 
 @pytest.mark.parametrize("text", [ARGUMENT, EXAMPLE], ids=["httpx.arguments", "example"])
 @pytest.mark.parametrize("written", ["01234", "+4915112345678", "0.12345678901234567891"])
-def test_other_settings_that_accept_any_value_load_with_a_warning(loaded, text, written):
+def test_altered_number_in_httpx_arguments_or_topic_example_warns(loaded, text, written):
     [warning] = warnings(loaded(text.replace("VALUE", written), KEY=KEY))
     assert ".account: " in warning
     assert written not in warning
 
 
 @pytest.mark.parametrize("text", [ARGUMENT, EXAMPLE], ids=["httpx.arguments", "example"])
-def test_an_ordinary_number_in_other_settings_gets_no_warning(loaded, text):
+def test_ordinary_number_in_httpx_arguments_or_topic_example_does_not_warn(loaded, text):
     assert warnings(loaded(text.replace("VALUE", "19.90"), KEY=KEY)) == []

@@ -38,7 +38,7 @@ def with_url(url: str) -> str:
     ],
     ids=lambda value: value[:24],
 )
-def test_a_url_that_cannot_be_sent_to_is_refused_with_advice(refused: LoadErrors, url: str, sentence: str) -> None:
+def test_unusable_url_is_rejected_with_advice(refused: LoadErrors, url: str, sentence: str) -> None:
     assert refused(with_url(url)) == [f"relay.yaml:1: destinations.a.url: {sentence}"]
 
 
@@ -102,7 +102,7 @@ def test_a_proxy_password_must_be_percent_encoded(refused: LoadErrors, proxy: st
         ("https://me:word@a.example/{trace_id}", "contains a user or password"),
     ],
 )
-def test_an_unusable_address_of_a_trace_viewer_is_refused(loaded: Load, url: str, cause: str) -> None:
+def test_invalid_tracing_url_is_rejected(loaded: Load, url: str, cause: str) -> None:
     with pytest.raises(ConfigError) as refusal:
         loaded(f"tracing: {{url: '{url}'}}")
     assert cause in str(refusal.value)
@@ -110,5 +110,5 @@ def test_an_unusable_address_of_a_trace_viewer_is_refused(loaded: Load, url: str
 
 
 @pytest.mark.parametrize("url", ["http://a.example/#/trace/{trace_id}", 'https://a.example/?q={"id":"{trace_id}"}'])
-def test_the_address_of_a_trace_viewer_may_have_a_fragment_or_json(loaded: Load, url: str) -> None:
+def test_tracing_url_may_contain_a_fragment_or_json(loaded: Load, url: str) -> None:
     assert loaded(f"tracing: {{url: '{url}'}}").tracing.url == url

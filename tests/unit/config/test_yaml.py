@@ -1,4 +1,4 @@
-"""Tags, directives, anchors and numbers in YAML are read, or refused with their line but without the value."""
+"""YAML tags, directives, anchors and numbers. Errors give the line number but never the value."""
 
 import pytest
 
@@ -74,7 +74,7 @@ def test_a_yaml_error_is_one_sentence_without_the_value(
 
 
 @pytest.mark.parametrize("value", ["*", "[*]", "*.paid", "*order", "[a, *]"])
-def test_an_unquoted_star_is_refused_with_advice(refused: LoadErrors, value: str) -> None:
+def test_unquoted_star_is_rejected_with_advice(refused: LoadErrors, value: str) -> None:
     [line] = refused(f"destinations:\n  a:\n    topics: {value}")
     assert line.startswith("relay.yaml:3: ")
     assert line.endswith('put text that begins with * in quotes, as in "*"')
@@ -91,12 +91,12 @@ def test_an_unquoted_star_is_refused_with_advice(refused: LoadErrors, value: str
         ("order.*", "topics: is text; must be a list; write [order.*]"),
     ],
 )
-def test_topics_must_be_a_list_of_text(refused: LoadErrors, topics: str, line: str) -> None:
+def test_topics_must_be_a_list_of_strings(refused: LoadErrors, topics: str, line: str) -> None:
     text = f"destinations:\n  a:\n    url: https://a.example\n    signed: false\n    topics: {topics}"
     assert refused(text) == [f"relay.yaml:5: destinations.a.{line}"]
 
 
-def test_a_date_is_text(loaded: Load) -> None:
+def test_unquoted_date_is_read_as_a_string(loaded: Load) -> None:
     text = (
         "destinations: {a: {url: 'https://a.example', signed: false, topics: [2024-01-01], headers: {X: 2024-01-01}}}"
     )
@@ -104,7 +104,7 @@ def test_a_date_is_text(loaded: Load) -> None:
     assert (destination.topics, destination.headers) == (("2024-01-01",), (("X", "2024-01-01"),))
 
 
-def test_a_matching_tag_is_accepted(loaded: Load) -> None:
+def test_yaml_tag_that_matches_its_value_is_accepted(loaded: Load) -> None:
     settings = loaded("database: !!map {pool_size: !!int 0o11}\nreplica: {poll_s: !!float 2, name: !!str 12}")
     assert (settings.database.pool_size, settings.replica.poll_s, settings.replica.name) == (9, 2, "12")
 
@@ -113,7 +113,7 @@ def test_a_yaml_1_2_directive_is_accepted(loaded: Load) -> None:
     assert loaded("# ours\n%YAML 1.2 # indeed\n---\nlog: {level: debug}").log.level == "debug"
 
 
-def test_deeply_nested_merges_are_refused(refused: LoadErrors) -> None:
+def test_deeply_nested_merges_are_rejected(refused: LoadErrors) -> None:
     text = "a0: &a0 {x: 1}\n" + "".join(f"a{n}: &a{n} {{<<: *a{n - 1}}}\n" for n in range(1, 900))
     [line] = refused(text)
     assert line.startswith("relay.yaml:")
@@ -132,14 +132,14 @@ def test_a_mappings_own_keys_override_merged_ones(refused: LoadErrors) -> None:
     assert refused(text) == ["relay.yaml:5: destinations.b.deadline_s: -1: must be greater than 0"]
 
 
-def test_deeply_nested_json_in_a_variable_is_refused(refused: LoadErrors) -> None:
+def test_deeply_nested_json_in_a_variable_is_rejected(refused: LoadErrors) -> None:
     [line] = refused("", RELAY_DEFAULTS_RETRY="[" * 100_000 + "]" * 100_000)
     assert line == "RELAY_DEFAULTS_RETRY: defaults.retry: is text; must be a mapping"
     [line] = refused("", RELAY_DEFAULTS_HEADERS='{"a":' * 900 + "1" + "}" * 900)
     assert line == "RELAY_DEFAULTS_HEADERS: defaults.headers: is text; must be a mapping"
 
 
-def test_a_huge_number_in_a_variable_is_refused(refused: LoadErrors) -> None:
+def test_huge_number_in_a_variable_is_rejected(refused: LoadErrors) -> None:
     [line] = refused("", RELAY_DATABASE_POOL_SIZE="9" * 5_000)
     assert line.startswith("RELAY_DATABASE_POOL_SIZE: database.pool_size: ")
     assert len(line) < 200

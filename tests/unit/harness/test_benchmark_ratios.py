@@ -1,4 +1,4 @@
-"""The benchmarks compare two sides so that a machine whose speed varies does not change the ratio."""
+"""Benchmark ratios between two systems are not skewed by variations in machine speed."""
 
 import pytest
 
@@ -14,18 +14,18 @@ def test_a_steady_slowdown_does_not_change_the_ratio() -> None:
     assert paired_ratios(bare_ms, relay_ms) == pytest.approx([1.0, 1.0, 1.0])
 
 
-def test_each_measurement_is_compared_with_its_own_neighbours() -> None:
+def test_each_measurement_is_compared_with_the_adjacent_baseline_measurements() -> None:
     assert paired_ratios([1.0, 1.0, 2.0, 2.0], [1.0, 1.0, 1.0]) == pytest.approx([1.0, 1.5, 2.0])
 
 
-def test_a_disturbed_turn_does_not_change_the_ratio_of_an_insert() -> None:
-    # The first turn fills the caches. The machine is slower in the third, and disturbs only one side in the fourth.
+def test_outlier_round_does_not_change_the_insert_cost_ratio() -> None:
+    # Round 1 warms the caches. Both sides are slow in round 3, and only one side is slow in round 4.
     ours_us, other_us = iter([900.0, 20.0, 40.0, 500.0]), iter([10.0, 10.0, 20.0, 10.0])
     found = compare_alternating({"topic": (ours_us.__next__, other_us.__next__)}, turns=3)
     assert found == {"topic": Cost(us=40.0, other_us=10.0, ratio=2.0)}
 
 
-def test_the_two_sides_of_an_insert_go_first_in_turn() -> None:
+def test_compared_sides_alternate_which_runs_first() -> None:
     calls = []
     compare_alternating({"topic": (lambda: calls.append("ours") or 1.0, lambda: calls.append("other") or 1.0)}, turns=2)
     assert calls[2:] == ["ours", "other", "other", "ours"]

@@ -1,4 +1,4 @@
-"""`python -m benchmarks` finds a benchmark by its name, gives it its options, and says whether its result was right."""
+"""`python -m benchmarks` looks up a benchmark by name, passes it options, and fails if it reports errors."""
 
 import importlib.util
 import json
@@ -30,7 +30,7 @@ async def _echo(
 
 @pytest.fixture
 def echo(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> Callable[..., tuple[int, list[str]]]:
-    """Runs a benchmark that returns its options. The result is the exit code and the lines of the output."""
+    """Return a function that runs a fake benchmark, which echoes its options, and returns (exit code, output lines)."""
     module = ModuleType("benchmarks.echo")
     module.measure = _echo
     monkeypatch.setitem(sys.modules, module.__name__, module)
@@ -54,7 +54,7 @@ def test_without_a_name_each_benchmark_is_listed(capsys: Captured) -> None:
     ],
 )
 @pytest.mark.usefixtures("echo")
-def test_a_mistake_is_named(words: list[str], error: str, capsys: Captured) -> None:
+def test_invalid_command_line_exits_with_a_specific_error(words: list[str], error: str, capsys: Captured) -> None:
     with pytest.raises(SystemExit, match="2"):
         main(words)
     assert error in capsys.readouterr().err
@@ -68,26 +68,28 @@ def test_a_mistake_is_named(words: list[str], error: str, capsys: Captured) -> N
         (["--length", "short", "--only", "cold", "--seconds", "1.5"], ["short", ["cold"], 1.5]),
     ],
 )
-def test_the_parameters_of_a_benchmark_are_its_options(echo: Callable, options: list[str], given: list[object]) -> None:
+def test_benchmark_parameters_become_command_line_options(
+    echo: Callable, options: list[str], given: list[object]
+) -> None:
     code, [line] = echo(*options, "--json")
     assert (code, json.loads(line)) == (0, {"ok": True, "options": given, "faults": []})
 
 
-def test_a_wrong_result_fails_the_run(echo: Callable) -> None:
+def test_benchmark_that_reports_errors_exits_with_code_1(echo: Callable) -> None:
     code, [sentence, line] = echo("--lost-jobs", "1", "--json")
     assert (code, sentence, json.loads(line)["ok"]) == (1, "FAILED: job 0 is lost", False)
 
 
-def test_each_benchmark_has_its_module() -> None:
+def test_every_listed_benchmark_has_a_module() -> None:
     modules = [f"benchmarks.{each.module}" for each in BENCHMARKS.values()]
     assert [module for module in modules if importlib.util.find_spec(module) is None] == []
 
 
-def test_each_successor_of_a_benchmark_exists() -> None:
+def test_every_test_that_replaced_a_benchmark_exists() -> None:
     assert [arguments for arguments in TESTS.values() if not (ROOT / arguments.split()[0]).exists()] == []
 
 
-def test_each_benchmark_that_a_page_names_exists() -> None:
+def test_every_benchmark_mentioned_in_the_docs_exists() -> None:
     pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     named = {name for page in pages for name in re.findall(r"make measure\s+NAME=([\w-]+)", page.read_text())}
     assert named

@@ -17,17 +17,17 @@ def _files(folder):
     return [each.name for each in folder.glob("[!.]*")]
 
 
-def test_a_folder_is_filled_once(tmp_path):
+def test_cache_folder_is_populated_only_once(tmp_path):
     ensure_cached(tmp_path / "tool", _writing("first"))
     assert _files(ensure_cached(tmp_path / "tool", _writing("second"))) == ["first"]
 
 
-def test_another_version_replaces_the_folder(tmp_path):
+def test_new_version_replaces_the_cache_folder(tmp_path):
     ensure_cached(tmp_path / "tool", _writing("first"), version="1")
     assert _files(ensure_cached(tmp_path / "tool", _writing("second"), version="2")) == ["second"]
 
 
-def test_what_a_failure_has_left_is_replaced(tmp_path):
+def test_partial_cache_folder_left_by_a_failure_is_replaced(tmp_path):
     def fail(folder):
         _writing("half")(folder)
         raise OSError("no space")
@@ -37,7 +37,7 @@ def test_what_a_failure_has_left_is_replaced(tmp_path):
     assert _files(ensure_cached(tmp_path / "tool", _writing("whole"))) == ["whole"]
 
 
-def test_another_process_must_wait_while_the_folder_is_filled(tmp_path):
+def test_lock_is_held_while_the_cache_folder_is_populated(tmp_path):
     def fill(folder):
         folder.mkdir()
         with (tmp_path / "tool.lock").open() as lock, pytest.raises(BlockingIOError):

@@ -1,4 +1,4 @@
-"""A forked `relay` is a process like any other, and does not outlive the tests."""
+"""A forked `relay` command behaves like a normal subprocess and does not outlive the test process."""
 
 import signal
 import subprocess
@@ -28,16 +28,16 @@ async def test_a_killed_command_has_the_signal_as_its_exit_code(tmp_path: Path) 
     assert (await started.ended())[0] == -signal.SIGKILL
 
 
-def test_a_command_ends_when_its_owner_is_killed() -> None:
+def test_forked_command_exits_when_the_test_process_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", OWNER], cwd=ROOT, stdout=subprocess.PIPE) as owner:
         first_line = owner.stdout.readline()
         owner.kill()
-        # The command holds the pipe open while it lives.
+        # The forked command keeps the pipe open, so this returns only after it has exited.
         owner.communicate(timeout=60)
     assert b"http://127.0.0.1:" in first_line
 
 
 @pytest.mark.parametrize("name", ["PYTHONPATH", "LD_PRELOAD", "LC_ALL", "TZ"])
-def test_a_variable_that_is_read_at_start_needs_a_fresh_process(name: str) -> None:
+def test_cannot_fork_with_variables_that_are_read_at_process_startup(name: str) -> None:
     assert can_fork({"PYTHONPATH": str(ROOT), "RELAY_CONFIG": "other"})
     assert not can_fork({name: "other"})

@@ -1,4 +1,4 @@
-"""The import contract against imports of test files, on a graph made for the test."""
+"""The import contract that forbids importing test files, checked against a synthetic import graph."""
 
 import re
 
@@ -18,7 +18,7 @@ def broken_by(imported: str) -> list[str]:
 
 
 @pytest.mark.parametrize("imported", ["tests.unit.test_b", "tests.unit.conftest", "tests.conftest"])
-def test_an_import_of_a_file_that_pytest_loads_breaks_the_contract(imported: str) -> None:
+def test_importing_a_test_file_or_conftest_breaks_the_contract(imported: str) -> None:
     assert broken_by(imported) == [f"tests.unit.test_a -> {imported}"]
 
 
@@ -27,7 +27,7 @@ def test_an_import_of_a_plain_module_keeps_the_contract(imported: str) -> None:
     assert broken_by(imported) == []
 
 
-def test_the_shared_fixtures_import_only_the_kit() -> None:
-    """No contract sees this file, since it lies in none of the root packages."""
+def test_root_conftest_imports_only_from_tests_support() -> None:
+    """The import contracts do not cover tests/conftest.py, because it is outside their root packages."""
     text = (ROOT / "tests/conftest.py").read_text()
     assert set(re.findall(r"^\s*(?:from|import) (tests\b(?:\.\w+)?)", text, re.MULTILINE)) == {"tests.support"}

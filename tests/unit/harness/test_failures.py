@@ -1,4 +1,4 @@
-"""Under CI, a failure does not wait for pytest's summary."""
+"""In CI, each test failure is printed immediately instead of only in pytest's summary."""
 
 import subprocess
 import sys

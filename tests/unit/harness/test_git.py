@@ -1,4 +1,4 @@
-"""A checkout that git refuses cannot turn the gate's tests into skips."""
+"""In CI, tests fail instead of being skipped when git rejects the checkout ("dubious ownership")."""
 
 import os
 
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.needs("git")
 
 
 @pytest.mark.parametrize(("ci", "outcome"), [("true", pytest.fail.Exception), ("", pytest.skip.Exception)])
-def test_a_refused_checkout_fails_under_ci_and_is_skipped_elsewhere(tmp_path, monkeypatch, ci, outcome):
+def test_checkout_rejected_by_git_fails_in_ci_and_skips_elsewhere(tmp_path, monkeypatch, ci, outcome):
     git(tmp_path, "init")
     # The last variable makes git treat the folder as another user's.
     environ = {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1", "GIT_TEST_ASSUME_DIFFERENT_OWNER": "1"}

@@ -1,4 +1,4 @@
-"""A benchmark with a ledger fails for a request that goes astray."""
+"""Benchmark ledgers, which compare committed and received jobs, detect lost, misrouted and reordered jobs."""
 
 import datetime as dt
 import json
@@ -24,14 +24,14 @@ def send(ledger: TenantLedger, path: str, owner: str, n: int, signer: str | None
     return counts["delivered"], counts["leaked"], counts["inversions"]
 
 
-def test_a_job_of_another_database_does_not_make_up_for_a_lost_one() -> None:
+def test_same_job_id_from_another_database_does_not_hide_a_lost_job() -> None:
     ledger = Ledger()
     ledger.expect([("db0", 1)])
     ledger.record(("db1", 1), None, 0.0)
     assert faults(ledger) == ["lost: 1", "uncommitted: 1"]
 
 
-def test_an_unfinished_job_may_arrive_or_not() -> None:
+def test_excused_job_is_not_an_error_whether_or_not_it_arrives() -> None:
     ledger, jobs = Ledger(), [("db0", 1), ("db0", 2)]
     ledger.expect(jobs)
     ledger.excuse(jobs)
@@ -45,20 +45,20 @@ def test_a_job_that_arrives_twice_counts_once() -> None:
     assert send(ledger, "/t-1/1", "t-1", 0) == (1, 0, 0)
 
 
-def test_another_tenants_payload_has_leaked() -> None:
+def test_another_tenants_payload_counts_as_a_leak() -> None:
     assert send(TenantLedger(), "/t-1/1", "t-2", 0) == (0, 1, 0)
 
 
-def test_another_endpoints_signature_has_leaked() -> None:
+def test_another_endpoints_signature_counts_as_a_leak() -> None:
     assert send(TenantLedger(), "/t-1/1", "t-1", 0, signer="/t-1/2") == (0, 1, 0)
 
 
-def test_order_is_judged_for_each_endpoint() -> None:
+def test_ordering_is_checked_per_endpoint() -> None:
     ledger = TenantLedger()
     send(ledger, "/t-1/1", "t-1", 1)
     assert send(ledger, "/t-1/2", "t-1", 0) == (2, 0, 0)
     assert send(ledger, "/t-1/1", "t-1", 0) == (3, 0, 1)
 
 
-def test_one_spoilt_turn_does_not_change_a_ratio() -> None:
+def test_single_outlier_round_does_not_change_the_ratio() -> None:
     assert compare_pairs("start", "s", [(2, 1), (40, 1), (6, 3)]).ratio == 2

@@ -1,6 +1,6 @@
-"""The network guard refuses what it should.
+"""The network guard blocks connections that tests must not make.
 
-Its refusals are tried on a port of the test's own that is not listed, so a broken guard would reach no other host.
+Blocking is tested against an unlisted local port that the test owns, so a broken guard reaches no other host.
 """
 
 import errno
@@ -28,8 +28,8 @@ WAYS = {
     "psycopg": "import psycopg; psycopg.connect(host='127.0.0.1', port={port}, connect_timeout=2)",
     "async": "import asyncio, psycopg; asyncio.run(psycopg.AsyncConnection.connect('host=127.0.0.1 port={port}'))",
 }
-# Connects only in a new network namespace without devices, which no packet can leave. The second time, the guard takes
-# that namespace for the machine's.
+# This script connects only inside a new network namespace without devices, which no packet can leave. For the second
+# connection, the guard is told that this namespace is the host's.
 IN_EMPTY_NAMESPACE = """
 import ctypes, socket, sys
 if ctypes.CDLL(None).unshare(0x5000_0000):  # CLONE_NEWUSER and CLONE_NEWNET
@@ -55,19 +55,23 @@ def unlisted(tmp_path: Path) -> Iterator[socket.socket]:
 
 
 def python(code: str, **environment: object) -> subprocess.CompletedProcess[str]:
-    """Runs code with only these variables, as many tests start the relay."""
+    """Run `code` in a subprocess with only the given environment variables, the way many tests start the relay."""
     variables = {name: str(value) for name, value in environment.items()}
     return subprocess.run([sys.executable, "-c", code], env=variables, capture_output=True, text=True, check=False)
 
 
-def test_this_process_is_guarded(unlisted: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_guard_blocks_connections_from_the_test_process(
+    unlisted: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv(SETTINGS_VARIABLE, str(tmp_path))
     with socket.socket() as client, pytest.raises(OSError, match=BLOCKED_MESSAGE):
         client.connect(unlisted.getsockname())
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_a_child_is_guarded_however_it_connects(way: str, unlisted: socket.socket, tmp_path: Path) -> None:
+def test_guard_blocks_every_connection_method_in_a_child_process(
+    way: str, unlisted: socket.socket, tmp_path: Path
+) -> None:
     done = python(WAYS[way].format(port=unlisted.getsockname()[1]), **{SETTINGS_VARIABLE: tmp_path})
     assert BLOCKED_MESSAGE in done.stderr
     assert (tmp_path / "refused").read_text() == "127.0.0.1\n"
@@ -77,7 +81,7 @@ def test_a_child_is_guarded_however_it_connects(way: str, unlisted: socket.socke
 
 @pytest.mark.linux
 @pytest.mark.slow
-def test_another_host_is_refused_except_in_a_namespace_of_the_tests() -> None:
+def test_guard_blocks_remote_hosts_except_in_a_test_network_namespace() -> None:
     done = python(IN_EMPTY_NAMESPACE)
     if done.returncode == 77:
         pytest.skip("this machine cannot create namespaces")
@@ -90,16 +94,16 @@ def test_only_loopback_addresses_count_as_loopback() -> None:
     assert list(filter(is_loopback, own + foreign)) == own
 
 
-def test_the_results_of_a_listed_name_take_turns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fake_dns_name_cycles_through_its_configured_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(SETTINGS_VARIABLE, str(tmp_path))
-    # Without the guard, the system would find `localhost` without a name server.
+    # If the guard were broken, resolving `localhost` would still not contact a name server.
     (tmp_path / "names.json").write_text(json.dumps({"localhost": [["127.0.0.2"], ["127.0.0.3"]]}))
     found = [socket.getaddrinfo("localhost", 80, type=socket.SOCK_STREAM)[0][4][0] for _ in range(3)]
     assert found == ["127.0.0.2", "127.0.0.3", "127.0.0.2"]
 
 
 @pytest.mark.slow
-def test_a_name_that_the_system_knows_does_not_resolve() -> None:
+def test_guard_blocks_resolving_names_from_etc_hosts() -> None:
     listed = [name for line in Path("/etc/hosts").read_text().splitlines() for name in line.split("#")[0].split()[1:]]
     names = [name for name in listed if name != "localhost"]
     if not names:
@@ -110,7 +114,7 @@ def test_a_name_that_the_system_knows_does_not_resolve() -> None:
         socket.gethostbyname(names[0])
 
 
-def test_a_child_still_gets_the_sitecustomize_of_its_test(tmp_path: Path) -> None:
+def test_guarded_child_process_still_loads_the_tests_sitecustomize(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("print('customized')")
     assert python("import sys; print('network_guard' in sys.modules)", PYTHONPATH=tmp_path).stdout.split() == [
         "customized",
@@ -118,7 +122,7 @@ def test_a_child_still_gets_the_sitecustomize_of_its_test(tmp_path: Path) -> Non
     ]
 
 
-def test_only_pip_is_exempt() -> None:
+def test_only_pip_is_exempt_from_the_guard() -> None:
     exempt = [["python", "-m", "pip", "install"], ["python", ".venv/bin/pip", "download"]]
     guarded = [["python", "-m", "relay", "pip"], ["python", "-c", "pip"], ["python", "-m", "pytest"], ["python"]]
     assert list(filter(is_pip, exempt + guarded)) == exempt

@@ -14,7 +14,7 @@ def test_two_processes_get_different_ports():
     assert len({port for child in children for port in child.communicate()[0].split()}) == 100
 
 
-def test_a_port_in_use_is_passed_over(monkeypatch, tmp_path):
+def test_free_port_skips_a_port_that_is_in_use(monkeypatch, tmp_path):
     taken, free = ports.free_port(), ports.free_port()
     monkeypatch.setattr(ports, "PORTS", [taken, free])
     monkeypatch.setattr(ports, "_TURN", tmp_path / "turn")

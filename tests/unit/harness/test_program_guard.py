@@ -1,4 +1,4 @@
-"""A test cannot start a program that it has not asked for, although the machine has it."""
+"""A test can start an external program only if it declares the program with the `needs` marker."""
 
 import os
 import shlex
@@ -10,7 +10,7 @@ import pytest
 from tests.support import external_tools
 from tests.support.guard.program_guard import BLOCKED_MESSAGE, INSTALLER_MESSAGE, VARIABLE
 
-# Every machine has it, and it is not in outside.BARE.
+# A program that is installed everywhere but is not in external_tools.BASE_PROGRAMS.
 UNLISTED = "expr"
 WAYS = {
     "name": "expr 42",
@@ -40,22 +40,22 @@ def output(way, environment):
 
 @each_way
 @pytest.mark.needs(UNLISTED)
-def test_the_marker_allows_a_program(way):
+def test_program_declared_with_the_needs_marker_can_run(way):
     assert output(way, None) == "42\n"
 
 
 @each_way
 @pytest.mark.parametrize("environment", [None, {}, {"PATH": "/usr/bin:/bin"}], ids=["inherited", "empty", "own"])
-def test_without_the_marker_it_is_refused(way, environment):
+def test_program_without_the_needs_marker_is_blocked(way, environment):
     assert ("not found" if way == "name in a shell" else BLOCKED_MESSAGE) in output(way, environment)
 
 
 @pytest.mark.parametrize("installer", ["pip", "uv"])
-def test_an_installer_is_refused(installer):
+def test_package_installers_are_blocked(installer):
     with pytest.raises(FileNotFoundError, match=INSTALLER_MESSAGE):
         subprocess.run([sys.executable, "-m", installer, "--version"], check=False)
 
 
 @pytest.mark.linux
-def test_this_machine_has_every_program_of_a_bare_one():
+def test_all_base_programs_are_installed():
     assert [name for name in external_tools.BASE_PROGRAMS if not external_tools.find(name)] == []

@@ -1,4 +1,4 @@
-"""The options that all scenarios share, tried in a small project with the real configuration."""
+"""The `--seed` and `--length` options of the stress tests, tested in a small project with the real pytest config."""
 
 import re
 import shutil
@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.repository import ROOT
 
-# Each test starts a pytest.
+# Each test starts a pytest subprocess.
 pytestmark = pytest.mark.slow
 
 SCENARIOS = """
@@ -29,7 +29,7 @@ def test_long(): pass
 
 @pytest.fixture
 def output(tmp_path):
-    """Runs the scenarios with these options, and returns what pytest prints."""
+    """Return a function that runs the sample scenarios with the given options and returns pytest's output."""
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     (tmp_path / "tests/stress").mkdir(parents=True)
     (tmp_path / "tests/stress/test_a.py").write_text(SCENARIOS)
@@ -42,15 +42,15 @@ def output(tmp_path):
     return run
 
 
-def test_by_default_a_run_is_short_and_shows_its_seed_and_the_figures_of_a_failure(output):
+def test_default_run_is_short_and_prints_its_seed_and_reports(output):
     printed = output()
     assert re.search(r"^repeat with --seed (\d+) --length short\ndrew \1 for 5 jobs$", printed, re.MULTILINE), printed
     assert "\nlost 3 jobs\n" in printed
     assert "test_long" not in printed
 
 
-def test_a_full_run_with_a_seed_has_that_seed_the_large_sizes_and_the_long_scenarios(output):
-    printed = output("--seed", "0", "--length", "long")  # the former name
+def test_full_run_uses_the_given_seed_large_sizes_and_long_scenarios(output):
+    printed = output("--seed", "0", "--length", "long")  # `long` is an alias of `full`.
     assert "--seed 0 --length full\n" in printed
     assert "\ndrew 0 for 500 jobs\n" in printed
     assert "test_long PASSED" in printed

@@ -1,4 +1,4 @@
-"""Which tests pytest runs, tried in a small project with the real configuration."""
+"""Test selection by path and marker, tested in a small project with the real pytest configuration."""
 
 import re
 import shutil
@@ -10,7 +10,7 @@ import pytest
 from tests.support.guard.program_guard import BLOCKED_MESSAGE
 from tests.support.markdown import ROOT
 
-# Each test starts a pytest.
+# Each test starts a pytest subprocess.
 pytestmark = pytest.mark.slow
 
 MARKED = """
@@ -28,7 +28,7 @@ def test_timed(): pass
 
 @pytest.fixture
 def outcomes(tmp_path):
-    """Runs pytest with these tests in a folder of the core, and one test outside it."""
+    """Return a function that runs pytest on the given core tests plus one non-core test, and returns the outcomes."""
 
     def run(tests, *arguments, **variables):
         shutil.copy(ROOT / "pyproject.toml", tmp_path)
@@ -38,9 +38,9 @@ def outcomes(tmp_path):
         argv = [sys.executable, "-m", "pytest", "-v", *arguments]
         environment = {"PYTHONPATH": str(ROOT), **variables}
         done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-        if done.returncode == pytest.ExitCode.INTERRUPTED:  # by an error in the collection
+        if done.returncode == pytest.ExitCode.INTERRUPTED:  # A collection error.
             return done.stdout
-        return dict(re.findall(r"::test_(\w+) ([A-Z]+)\b", done.stdout))  # workers print another form
+        return dict(re.findall(r"::test_(\w+) ([A-Z]+)\b", done.stdout))  # xdist workers use another format.
 
     return run
 
@@ -65,21 +65,21 @@ def test_a_missing_program_fails_under_ci_and_is_skipped_elsewhere(outcomes, ci,
 
 
 @pytest.mark.linux
-def test_a_skip_in_the_core_fails_under_ci(outcomes):
+def test_skipped_core_test_fails_in_ci(outcomes):
     assert outcomes("def test_it(): pytest.skip('no reason')", "-n0", CI="true") == {"it": "FAILED"}
 
 
-def test_a_test_for_linux_is_skipped_on_another_system(outcomes):
+def test_linux_only_test_is_skipped_on_other_platforms(outcomes):
     tests = "import sys\nsys.platform = 'darwin'\n@pytest.mark.linux\ndef test_it(): pass"
     assert outcomes(tests, "-n0", CI="true") == {"it": "SKIPPED"}
 
 
 @pytest.mark.linux
-def test_a_skipped_file_of_the_core_fails_under_ci(outcomes):
+def test_skipped_core_test_module_fails_in_ci(outcomes):
     assert "may skip nothing" in outcomes("pytest.importorskip('absent')", "-n0", CI="true")
 
 
 # The marker lets the inner pytest find the program.
 @pytest.mark.needs("expr")
-def test_a_program_is_refused_during_an_import(outcomes):
+def test_undeclared_program_is_blocked_at_import_time(outcomes):
     assert BLOCKED_MESSAGE in outcomes("import subprocess\nsubprocess.run(['expr', '1'])", "-n0")

@@ -1,4 +1,4 @@
-"""The benchmark of HTTPS reports the median of its storms, and the keys that a client offers."""
+"""The HTTPS benchmark reports the median of its handshake storms, and the TLS key shares that a client offers."""
 
 import ssl
 from dataclasses import replace
@@ -11,12 +11,12 @@ from tests.support.tls import key_shares
 FINE = StormResult(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)
 
 
-def test_one_good_storm_does_not_hide_bad_ones_and_no_loss_is_outvoted() -> None:
+def test_storm_summary_uses_the_median_latency_but_keeps_any_lost_job() -> None:
     storm = summarize([replace(FINE, lost=1), replace(FINE, p99_ms=900), replace(FINE, p99_ms=800)])
     assert (storm.p99_ms, storm.lost) == (800, 1)
 
 
-def test_the_key_share_of_a_client_is_named() -> None:
+def test_key_shares_are_parsed_from_the_client_hello() -> None:
     context, hello = ssl.create_default_context(), ssl.MemoryBIO()
     context.set_ecdh_curve("secp384r1")
     with pytest.raises(ssl.SSLWantReadError):

@@ -1,4 +1,4 @@
-"""`make coverage` sees what a forked command has done, although a test ends by killing it."""
+"""`make coverage` includes the lines run by a forked command, even if the test kills the command."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ from coverage import Coverage
 from tests.support.guard.coverage_hook import ROOT, VARIABLE
 from tests.support.program import environment_with
 
-# The command is killed while it waits for a server that accepts and never answers.
+# The command is killed while it waits for a server that accepts the connection and never responds.
 PROGRAM = """
 import socket
 from pathlib import Path
@@ -28,7 +28,7 @@ with socket.create_server(("127.0.0.1", 0)) as server:
 
 @pytest.mark.long
 @pytest.mark.skipif(VARIABLE in os.environ, reason="the measurement that is running would take the data")
-def test_a_killed_command_has_saved_its_lines(tmp_path: Path) -> None:
+def test_killed_command_still_saves_coverage_data(tmp_path: Path) -> None:
     environment = environment_with(**{VARIABLE: str(tmp_path)})
     said = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, cwd=tmp_path)
     pid, code = map(int, said.split())
