@@ -1,4 +1,4 @@
-"""The shop, as the tests of `relay capture` prepare it."""
+"""Fixtures and helpers that prepare the example shop database for the `relay capture` tests."""
 
 import pytest
 from psycopg.conninfo import make_conninfo
@@ -21,7 +21,7 @@ END $$
 
 @pytest.fixture
 def run(run_relay: Relay, configured, shop: Shop) -> Relay:
-    """Runs `relay` on the shop, where `search` subscribes to every topic."""
+    """Runs `relay` on the shop database, where the destination `search` subscribes to every topic."""
     shop.admin.execute(RESET)
 
     async def run(*arguments, user=None):

@@ -1,4 +1,4 @@
-"""All commands of `relay`, by their full names."""
+"""Lists all `relay` commands by their full names."""
 
 import click
 

@@ -1,4 +1,4 @@
-"""Runs `relay` as an operator does: in its own process, with a configuration file and a real database."""
+"""Fixtures that run `relay` like an operator: in its own process, with a configuration file and a real database."""
 
 import os
 from collections.abc import AsyncIterator
@@ -28,7 +28,7 @@ def configured(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def run_relay(tmp_path: Path) -> Relay:
-    """Runs `relay` with these arguments and environment variables, in an empty folder."""
+    """Runs `relay` in the test's temporary directory, and fails if the output contains a traceback or a secret."""
 
     async def run(*arguments: str, **variables: str) -> Result:
         kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
@@ -80,7 +80,7 @@ def insert(connection: Connection) -> Insert:
 
 @pytest.fixture
 async def replica(database: str, _beats: None) -> AsyncIterator[str]:
-    """The name of a live replica of billing and search, which started 90 min ago."""
+    """Registers a live replica that serves billing and search and started 90 minutes ago. Yields its name."""
     async with Database(database, name="relay r1-0badcafe") as connections:
         destinations = [Destination(name, "") for name in ("billing", "search")]
         await FleetStore(connections, ServedDestinations(destinations), name="r1-0badcafe").heartbeat({}, idle=False)

@@ -1,4 +1,4 @@
-"""Jobs in each status, for the fixture `insert`, and their attempts."""
+"""Column values for the `insert` fixture that put a job in each status, and helpers for attempts and statuses."""
 
 import re
 from collections.abc import Awaitable, Callable

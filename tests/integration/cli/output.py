@@ -1,4 +1,4 @@
-"""Reads the tables and the reports that commands print."""
+"""Helpers that parse the tables and reports that commands print."""
 
 import re
 from collections.abc import Sequence
@@ -20,7 +20,10 @@ def words(lines: Sequence[str], first: str) -> list[str]:
 
 
 def cells(text: str, first: str, head: str = "DESTINATION") -> dict[str, str]:
-    """Returns by column the row that begins with the cell `first`, in the table whose first column is `head`."""
+    """Returns the row whose first cell is `first`, as a dict by column name.
+
+    The row is taken from the table whose first column heading is `head`.
+    """
     [table] = [each for each in text.split("\n\n") if each.startswith(f"{head}  ")]
     names, *others = (re.split("  +", line) for line in table.splitlines())
     [row] = [each for each in others if each[0] == first]

@@ -1,4 +1,4 @@
-"""Pauses an operator's change in the middle, so that a replica's settle runs at the same time."""
+"""Helpers that pause an operator's change partway through, so that a replica can settle a job concurrently."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from relay.database.statements import SQL
 from tests.support.queries import Connection, rows
 
-# In place of lock_lanes.sql: one locks no lane, the other finds another holder each time.
+# Replacements for lock_lanes.sql. NO_LOCK locks no lane, and CHANGING_HOLDER returns a different holder on every call.
 NO_LOCK = b"SELECT '', '', 0, false WHERE %(destinations)s::text[] IS NULL OR %(entity_keys)s::text[] IS NULL"
 CHANGING_HOLDER = (
     b"SELECT 'billing', 'order-1', nextval('outbox.operation_id_seq'), true"
@@ -16,7 +16,7 @@ CHANGING_HOLDER = (
 
 @asynccontextmanager
 async def pause_discards(connection: Connection) -> AsyncIterator[None]:
-    """Inside the context, a discard waits for the advisory lock 77 after its update."""
+    """Makes each discard wait for advisory lock 77 after updating its job, until the context exits."""
     await connection.execute(
         "CREATE OR REPLACE FUNCTION public.gate() RETURNS trigger LANGUAGE plpgsql AS "
         "$$BEGIN PERFORM pg_catalog.pg_advisory_xact_lock(77); RETURN NULL; END$$"
@@ -32,13 +32,13 @@ async def pause_discards(connection: Connection) -> AsyncIterator[None]:
 
 
 async def settle_without_commit(session: Connection, job_id: int) -> None:
-    """Runs both statements of a settle that delivered this job."""
+    """Runs both statements that settle this job as delivered, without committing."""
     await session.execute(*settle(job_id))
     await session.execute(*settle_lanes())
 
 
 def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
-    """Returns the first statement of a settle that delivered this job, with the fencing token of conftest.RUNNING."""
+    """Returns the first statement that settles this job as delivered, using the fencing token of `jobs.RUNNING`."""
     return SQL["settle"], {
         "ids": [job_id], "claims": [1], "locked_by": ["r1-0badcafe 1f"], "statuses": ["done"], "delays_s": [0.0],
         "charged": [True], "holds_lane": [False], "answers": [None], "replica": "r1-0badcafe", "failed_ordinals": [],
@@ -50,7 +50,7 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
 
 
 def settle_lanes() -> tuple[bytes, dict[str, object]]:
-    """Returns its second statement, for the lane (billing, order-1), without chaining."""
+    """Returns the second settle statement for the lane (billing, order-1), without starting the lane's next job."""
     return SQL["settle_lanes"], {
         "destinations": ["billing"], "entity_keys": ["order-1"], "chains": [False], "settled": False,
         "locked_by": "r1-0badcafe", "lease_s": 60.0,
@@ -58,12 +58,12 @@ def settle_lanes() -> tuple[bytes, dict[str, object]]:
 
 
 async def blocks_another(watching: Connection, session: Connection) -> bool:
-    """Whether any session waits for a lock of this one."""
+    """Returns whether another session is waiting for a lock that `session` holds."""
     query = "SELECT FROM pg_stat_activity a WHERE %s = ANY (pg_blocking_pids(a.pid))"
     return bool(await rows(watching, query, session.info.backend_pid))
 
 
 async def is_waiting(watching: Connection, session: Connection) -> bool:
-    """Whether this session waits for a lock."""
+    """Returns whether `session` is waiting for a lock."""
     [(blockers,)] = await rows(watching, "SELECT cardinality(pg_blocking_pids(%s))", session.info.backend_pid)
     return bool(blockers)

@@ -1,4 +1,4 @@
-"""The configuration with which these tests run `relay`, and the result of a run."""
+"""The default configuration for the CLI tests, and helpers to run `relay` and read its result."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.support.command import run_relay as run_command
 
-# `run_relay` fails if `relay` prints one of these.
+# The `run_relay` fixture fails if `relay` prints any of these secrets.
 SECRETS = {"SIGNING": "whsec_" + "c2VjcmV0" * 4, "BEARER": "Bearer hunter2-bearer"}
 CONFIGURATION = """
 destinations:
@@ -58,7 +58,7 @@ def configure(file: Path, old: str = "", new: str = "", more: str = "") -> None:
 
 
 async def run_and_answer(answer: str, *arguments: str, database: str, configured: Path) -> tuple[int | None, str, str]:
-    """Runs `relay` on a terminal and answers its question; returns the exit code, stdout and stderr."""
+    """Runs `relay` on a terminal and answers its confirmation prompt. Returns the exit code, stdout and stderr."""
     ours, theirs = pty.openpty()
     variables = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
     os.write(ours, f"{answer}\n".encode())

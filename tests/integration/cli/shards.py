@@ -1,4 +1,4 @@
-"""Runs commands on several databases, and puts rows into those."""
+"""Fixtures and helpers that run commands on multiple databases and insert rows into them."""
 
 import json
 from collections.abc import AsyncIterator, Mapping
@@ -16,9 +16,10 @@ from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.postgres import Postgres
 from tests.support.queries import RESET_SQL
 
-#: No server listens in this folder.
+#: The socket directory does not exist, so connecting always fails.
 UNREACHABLE_DSN = "host=/nonexistent-folder dbname=away password=hunter2-away"
-#: The last visit of a replica of billing and search, so many seconds ago. Visits have stopped after 630 s.
+#: Records that a replica serving billing and search last visited the database the given number of seconds ago. After
+#: 630 s without a visit, the database is no longer considered served.
 VISIT = """
 INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)
 VALUES (now() - %s * interval '1 s', 'r2-0ddba11', '1.2.0', 300, '{billing,search}', false)
@@ -30,7 +31,10 @@ UPDATE outbox.job SET status = 'dead', holds_lane = false, claims = 1, attempts 
 
 
 class Shards:
-    """Runs `relay` with a section `databases`. Every connection string has a password, which `run_relay` looks for."""
+    """Runs `relay` with a `databases` section.
+
+    Every connection string contains a password, and `run_relay` fails if that password appears in the output.
+    """
 
     def __init__(self, run_relay: Relay, file: Path) -> None:
         self._run_relay, self.file = run_relay, file
@@ -39,7 +43,10 @@ class Shards:
     def configure(
         self, named: Mapping[str, str], *, listed: tuple[str, str] | None = None, more: str = "", **common: object
     ) -> None:
-        """`listed` is a connection string and a query; `common` the section `database`."""
+        """Writes the configuration file.
+
+        `listed` is a connection string and a query, and `common` becomes the `database` section.
+        """
         groups = database_settings(
             {name: self._secret(dsn) for name, dsn in named.items()},
             listed and {"dsn": self._secret(listed[0]), "query": listed[1]},
@@ -49,7 +56,7 @@ class Shards:
         self.file.write_text("\n".join([CONFIGURATION + more, *lines]))
 
     def configure_endpoints(self, named: Mapping[str, str], *, listed: tuple[str, str] | None = None) -> None:
-        """Like `configure`, with the section `endpoints`."""
+        """Like `configure`, but also adds an `endpoints` section."""
         self.variables["ENDPOINT_KEY"] = KEY
         self.configure(named, listed=listed, more=f"endpoints: {json.dumps({**SECTION, 'deadline_s': 5})}")
 
@@ -68,14 +75,14 @@ def shards(run_relay: Relay, configured: Path) -> Shards:
 
 @pytest.fixture(scope="module")
 async def _second(postgres: Postgres, template: str) -> AsyncIterator[str]:
-    """Shared by the tests of a file, since a database takes long to create and to remove."""
+    """A second database, shared by the tests of a module because creating and dropping a database is slow."""
     async with temporary_database(postgres, template, "second") as dsn:
         yield dsn
 
 
 @pytest.fixture
 def dsns(database: str, _second: str) -> dict[str, str]:
-    """Two migrated databases without rows; north is `database`."""
+    """The connection strings of two empty, migrated databases. `north` is the database of the `database` fixture."""
     query(_second, RESET_SQL.decode())
     return {"north": database, "south": _second}
 

@@ -1,4 +1,4 @@
-"""`relay advance-ids`: after a restore or a failover, no id is used again."""
+"""`relay advance-ids`, which prevents ids from being reused after a restore or failover."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ CLOCK_ID = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 
 
 async def restore(connection, last_id):
-    """Forgets everything after the job `last_id`, as the restore of a backup does."""
+    """Simulates restoring a backup that was taken just after job `last_id` was inserted."""
     await connection.execute("TRUNCATE outbox.backfill, outbox.operation RESTART IDENTITY")
     await connection.execute("DELETE FROM outbox.job WHERE id > %s", (last_id,))
     await set_sequence(connection, last_id)
@@ -32,7 +32,7 @@ async def set_sequence(connection, last_id):
 
 
 async def reserve(connection):
-    """Begins a backfill, and returns the last id that it has reserved."""
+    """Starts a backfill and returns the last id that the backfill reserved."""
     await connection.execute("TRUNCATE outbox.backfill")
     await connection.execute(SQL["backfill_start"], BACKFILL)
     [(last_id,)] = await rows(connection, "SELECT last_id FROM outbox.backfill")
@@ -43,7 +43,7 @@ async def advanced_an_hour_ago(connection):
     await connection.execute(f"SELECT setval('outbox.job_id_seq', {CLOCK_ID} - 3600000000)")
 
 
-async def test_the_sequence_is_not_lowered_when_all_jobs_are_deleted(
+async def test_advance_ids_does_not_lower_the_sequence_when_the_job_table_is_empty(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await set_sequence(connection, 20_000_001)
@@ -52,7 +52,7 @@ async def test_the_sequence_is_not_lowered_when_all_jobs_are_deleted(
     assert 20_000_001 < advanced["to_id"] == await insert() - 1 < 2**53
 
 
-async def test_a_receiver_that_drops_older_events_gets_new_ones_after_each_restore(
+async def test_receiver_that_drops_older_events_accepts_new_events_after_advance_ids(
     relay: Relay, connection: Connection, insert: Insert
 ):
     async def processed(sequence):
@@ -72,7 +72,7 @@ async def test_a_receiver_that_drops_older_events_gets_new_ones_after_each_resto
         assert await processed(await insert())
 
 
-async def test_ids_that_a_lost_backfill_reserved_after_an_earlier_restore_are_passed(
+async def test_advance_ids_skips_ids_reserved_by_backfills_that_were_lost_in_a_restore(
     relay: Relay, connection: Connection, insert: Insert
 ):
     backup = await insert()
@@ -81,14 +81,14 @@ async def test_ids_that_a_lost_backfill_reserved_after_an_earlier_restore_are_pa
     for _ in range(3):
         await reserve(connection)
         lost = await insert()
-    # The old job makes the range of ids wide, but a backfill reserves only as many as there are jobs.
+    # The old job makes the id range wide, but a backfill sizes its reservation by the number of jobs.
     assert lost - before < 3 * 11_010_000
     await restore(connection, backup)
     await relay("advance-ids")
     assert lost < await insert() < 2**53
 
 
-async def test_a_backfill_reserves_an_id_for_each_job(connection: Connection, insert: Insert):
+async def test_backfill_sizes_its_id_reservation_by_the_number_of_jobs(connection: Connection, insert: Insert):
     await insert()
     await advanced_an_hour_ago(connection)
     await connection.execute(
@@ -98,13 +98,15 @@ async def test_a_backfill_reserves_an_id_for_each_job(connection: Connection, in
     assert 10_000 <= reserved - 10_000_000 < 20_000
 
 
-async def test_a_backfill_that_would_pass_the_clock_is_told_when_to_begin(connection: Connection):
-    # In one round trip, since the refusal ends after 11 s.
+async def test_reserving_ids_right_after_advance_ids_fails_with_the_time_to_wait(connection: Connection):
+    # Send both statements in one round trip, because the reservation is only rejected for 11 s.
     with pytest.raises(psycopg.DataError, match=r"advanced a moment ago.* begin the backfill in \d+ s"):
         await connection.execute("SELECT outbox.advance_ids(NULL); SELECT outbox.reserve_ids()")
 
 
-async def test_producers_go_on_while_it_runs_twice_at_once(relay: Relay, database: str, connection: Connection):
+async def test_concurrent_advance_ids_runs_keep_ids_increasing_while_producers_insert(
+    relay: Relay, database: str, connection: Connection
+):
     drawn, stop = [], asyncio.Event()
 
     async def produce():
@@ -125,7 +127,7 @@ async def test_producers_go_on_while_it_runs_twice_at_once(relay: Relay, databas
     assert await rows(connection, f"SELECT {CLOCK_ID}") >= [(second["to_id"],)]
 
 
-async def test_ids_ahead_of_the_clock_need_the_highest_that_was_seen(
+async def test_advance_ids_requires_the_past_option_when_ids_are_ahead_of_the_clock(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await set_sequence(connection, 2**51 + 2**50)
@@ -141,7 +143,7 @@ async def test_ids_ahead_of_the_clock_need_the_highest_that_was_seen(
     assert await insert() > highest
 
 
-async def test_an_id_that_leaves_no_room_below_2_to_the_53_is_refused(
+async def test_advance_ids_rejects_2_to_the_53_as_the_highest_known_id(
     relay: Relay, connection: Connection, insert: Insert
 ):
     assert (await relay("advance-ids", "--past", str(2**53))).code == 2
@@ -150,7 +152,9 @@ async def test_an_id_that_leaves_no_room_below_2_to_the_53_is_refused(
     assert await insert() == 1
 
 
-async def test_nothing_moves_while_the_clocks_differ(database: str, insert: Insert, tmp_path):
+async def test_advance_ids_changes_nothing_when_local_and_database_clocks_differ(
+    database: str, insert: Insert, tmp_path
+):
     (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
     environment = {"RELAY_DATABASE_DSN": database, "PYTHONPATH": str(tmp_path)}
     process = await asyncio.create_subprocess_exec(
@@ -161,7 +165,7 @@ async def test_nothing_moves_while_the_clocks_differ(database: str, insert: Inse
     assert await insert() == 1
 
 
-async def test_operations_and_replays_get_new_ids_too(relay: Relay, connection: Connection):
+async def test_advance_ids_also_advances_the_operation_and_replay_sequences(relay: Relay, connection: Connection):
     await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
     replay = (
         "INSERT INTO outbox.replay (destination, actor, rate_per_s, since, until, collected_up_to)"
@@ -177,7 +181,7 @@ async def test_operations_and_replays_get_new_ids_too(relay: Relay, connection: 
     assert (newest["verb"], newest["detail"]["why"]) == ("advance-ids", "restored")
 
 
-async def test_jobs_that_were_inserted_too_soon_are_named_until_they_are_cancelled(
+async def test_jobs_inserted_before_advance_ids_are_reported_until_they_are_canceled(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await set_sequence(connection, 100)
@@ -197,7 +201,9 @@ async def test_jobs_that_were_inserted_too_soon_are_named_until_they_are_cancell
     assert await insert(entity_key="order-1") > max(older)
 
 
-async def test_a_cutover_in_the_right_order_names_no_job(relay: Relay, connection: Connection, insert: Insert):
+async def test_no_job_is_reported_as_out_of_order_if_advance_ids_runs_before_inserts(
+    relay: Relay, connection: Connection, insert: Insert
+):
     await insert(entity_key="order-1")
     await insert(entity_key="order-1")
     await connection.execute("ALTER SEQUENCE outbox.job_id_seq RESTART")

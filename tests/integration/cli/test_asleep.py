@@ -1,4 +1,4 @@
-"""Commands take a database that sleeps for served, until its visits stop."""
+"""Commands treat a sleeping database as served for as long as replicas keep visiting it."""
 
 from pathlib import Path
 
@@ -18,7 +18,9 @@ WAITS = "waits for the next visit or wake request"
 STOPPED_S = 631
 
 
-async def test_status_says_that_it_sleeps_and_when_it_was_seen(relay: Relay, connection: Connection, insert: Insert):
+async def test_status_shows_that_the_database_is_asleep_and_when_it_was_last_visited(
+    relay: Relay, connection: Connection, insert: Insert
+):
     await relay("sync")
     await insert()
     await connection.execute(VISIT, [120])
@@ -33,7 +35,7 @@ async def test_status_says_that_it_sleeps_and_when_it_was_seen(relay: Relay, con
     assert [each["condition"]["asleep"] for each in status["destinations"]] == [True, True]
 
 
-async def test_a_database_is_unserved_once_its_visits_have_stopped(
+async def test_sleeping_database_is_reported_as_unserved_after_visits_stop(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await relay("sync")
@@ -49,14 +51,14 @@ async def test_a_database_is_unserved_once_its_visits_have_stopped(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_database_with_a_replica_is_awake_despite_a_recent_visit(relay: Relay, connection: Connection):
+async def test_database_with_a_connected_replica_is_awake_despite_a_recent_visit(relay: Relay, connection: Connection):
     await connection.execute(VISIT, [0])
     await relay("sync")
     status = (await relay("status", "--json")).json
     assert (status["asleep"], [each["condition"]["asleep"] for each in status["destinations"]]) == (None, [False] * 2)
 
 
-async def test_a_destination_that_the_visitor_lacks_is_unserved(
+async def test_destination_not_configured_on_the_visiting_replica_is_reported_as_unserved(
     relay: Relay, connection: Connection, configured: Path, insert: Insert
 ):
     configure(configured, more=AUDIT)
@@ -69,7 +71,9 @@ async def test_a_destination_that_the_visitor_lacks_is_unserved(
     assert "no connected replica has this destination configured" in shown.out
 
 
-async def test_a_resumption_would_take_effect_at_the_next_visit(relay: Relay, connection: Connection, insert: Insert):
+async def test_resume_dry_run_reports_that_jobs_could_start_at_the_next_visit(
+    relay: Relay, connection: Connection, insert: Insert
+):
     await relay("sync")
     await insert()
     await relay("pause", "billing")
@@ -77,7 +81,9 @@ async def test_a_resumption_would_take_effect_at_the_next_visit(relay: Relay, co
     assert "1 due job could start at the next visit" in (await relay("resume", "billing", "--dry-run")).out
 
 
-async def test_resume_now_promises_no_time_while_the_database_sleeps(relay: Relay, connection: Connection):
+async def test_resume_now_on_a_sleeping_database_reports_that_it_waits_for_the_next_visit(
+    relay: Relay, connection: Connection
+):
     await connection.execute(VISIT, [0])
     assert (await relay("resume", "billing", "--now")).out == (
         "billing was not paused; the database is asleep, so a replica will send a request at the next visit, or after "
@@ -85,7 +91,9 @@ async def test_resume_now_promises_no_time_while_the_database_sleeps(relay: Rela
     )
 
 
-async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns: dict[str, str], insert: Insert):
+async def test_multidb_status_does_not_report_a_sleeping_database_as_a_problem(
+    shards: Shards, dsns: dict[str, str], insert: Insert
+):
     shards.configure(dsns)
     await shards("sync")
     waiting = {"created_at": "now() - interval '2 min'", "run_at": "now() - interval '2 min'"}
@@ -105,7 +113,7 @@ async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns:
     assert (await shards("status", "--json")).lines[1]["troubles"] == ["jobs are late"]
 
 
-async def test_check_warns_of_sleep_without_a_wake_token_or_address(relay: Relay, configured: Path):
+async def test_check_warns_if_sleep_is_enabled_without_wake_token_or_wake_url(relay: Relay, configured: Path):
     assert check_results(await relay("check", "--json"), "sleep") == []
     configure(configured, more="database: {sleep_after_s: 60}\n")
     result = await relay("check", "--json")
@@ -127,7 +135,9 @@ async def test_check_counts_the_connections_of_awake_databases_and_visits(shards
     assert (level, "up to 208 " in sentence, "lower database.max_awake" in sentence) == ("warning", True, True)
 
 
-async def test_check_warns_if_the_list_is_read_from_a_database_that_should_sleep(shards: Shards, dsns: dict[str, str]):
+async def test_check_warns_if_the_database_list_query_runs_on_a_database_that_should_sleep(
+    shards: Shards, dsns: dict[str, str]
+):
     async def warnings(listed: str, **common: object) -> list[str]:
         shards.configure({}, listed=(dsns["north"], f"SELECT 'one' AS name, '{dbname(listed)}' AS dbname"), **common)
         return [

@@ -1,4 +1,4 @@
-"""A user's names and reasons are never read as parts of the relay's sentences, and printed statements run."""
+"""Names and reasons with special characters do not corrupt the relay's messages or the SQL that it prints."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.support.schema.captured import Shop, shop, shop_dsn
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 
 
-async def test_a_column_with_a_colon_stays_in_the_cause(relay: Relay, shop: Shop) -> None:
+async def test_column_name_with_a_colon_appears_intact_in_the_cause_of_a_finding(relay: Relay, shop: Shop) -> None:
     shop.admin.execute("""
         ALTER TABLE orders ADD "Total: net" integer;
         SELECT outbox.capture('orders', columns => ARRAY['id', 'Total: net']);
@@ -22,7 +22,7 @@ async def test_a_column_with_a_colon_stays_in_the_cause(relay: Relay, shop: Shop
 
 
 @pytest.mark.parametrize("name", ["a: b", "`relay job list`", "two\nlines \\ \u200b"])
-async def test_the_printed_statement_removes_a_rule_of_any_name(
+async def test_sql_printed_by_check_drops_a_rule_with_special_characters_in_its_name(
     shards: Shards, dsns: dict[str, str], name: str
 ) -> None:
     shards.configure(dsns)
@@ -38,7 +38,7 @@ async def test_the_printed_statement_removes_a_rule_of_any_name(
 
 
 @pytest.mark.parametrize("why", ["see `relay job list", "see `relay job list`"])
-async def test_a_reason_neither_takes_nor_gets_the_option_for_the_database(
+async def test_database_option_is_added_to_suggested_commands_but_not_to_a_pause_reason(
     shards: Shards, dsns: dict[str, str], why: str
 ) -> None:
     shards.configure(dsns)

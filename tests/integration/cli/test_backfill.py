@@ -10,9 +10,7 @@ from tests.integration.cli.running import Relay
 from tests.support.queries import Connection, rows
 
 
-async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_paused(
-    relay: Relay, insert: Insert
-) -> None:
+async def test_backfill_after_sync_reports_out_of_order_jobs_and_keeps_the_pause(relay: Relay, insert: Insert) -> None:
     await insert("billing", "order-1")
     await insert("billing", "order-2")
     await relay("sync")
@@ -30,7 +28,7 @@ async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_pa
     )
 
 
-async def test_the_result_of_a_backfill_in_json(relay: Relay, insert: Insert) -> None:
+async def test_backfill_prints_its_result_as_json(relay: Relay, insert: Insert) -> None:
     await insert("billing", "order-1")
     await relay("sync")
     result = await relay("backfill", "search", "--from", "billing", "--since", "2020-01-02", "--json")
@@ -40,7 +38,7 @@ async def test_the_result_of_a_backfill_in_json(relay: Relay, insert: Insert) ->
 
 
 @pytest.mark.parametrize("registered", [False, True], ids=["a new destination", "a merge"])
-async def test_a_backfill_keeps_the_tenant(
+async def test_backfill_preserves_the_tenant_of_copied_jobs(
     relay: Relay, insert: Insert, connection: Connection, *, registered: bool
 ) -> None:
     await insert("billing", "order-1", tenant="'acme'")
@@ -52,7 +50,7 @@ async def test_a_backfill_keeps_the_tenant(
     assert await rows(connection, "SELECT tenant FROM outbox.job WHERE destination = 'search'") == [("acme",)]
 
 
-async def test_a_resumed_backfill_rejects_filters_that_it_would_ignore(relay: Relay, connection: Connection) -> None:
+async def test_resumed_backfill_rejects_a_different_topic_or_since_filter(relay: Relay, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     begun = {"destination": "search", "source": "billing", "topic": "order.*", "since": None}
     await connection.execute(SQL["backfill_start"], begun)
@@ -63,7 +61,7 @@ async def test_a_resumed_backfill_rejects_filters_that_it_would_ignore(relay: Re
 
 
 @pytest.mark.parametrize("verb", ["--from", "--abort"])
-async def test_the_remedy_for_the_pause_of_an_interrupted_backfill_ends_it(
+async def test_suggested_commands_end_the_pause_left_by_an_interrupted_backfill(
     relay: Relay, insert: Insert, connection: Connection, verb: str
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")

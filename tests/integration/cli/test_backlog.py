@@ -1,4 +1,4 @@
-"""The full count: who takes it, how often, what lateness means, and how a count that was cut short is marked."""
+"""The full backlog count: when replicas refresh it, how lateness is measured and how capped counts are marked."""
 
 import asyncio
 import random
@@ -64,7 +64,9 @@ async def gauges(pool: Database) -> dict[tuple[str, str], float]:
     return {(each.name, each.reason): each.value for each in sampler.gauges}
 
 
-async def test_a_page_marks_a_capped_number_until_a_replica_has_counted(pool: Database, connection: Connection) -> None:
+async def test_status_marks_the_due_count_as_capped_until_a_full_count_exists(
+    pool: Database, connection: Connection
+) -> None:
     await add(connection, 2_500)
     before = await on_a_page(pool)
     await current_count(pool, every_s=0.0)
@@ -73,7 +75,7 @@ async def test_a_page_marks_a_capped_number_until_a_replica_has_counted(pool: Da
 
 
 @pytest.mark.parametrize(("counted", "age"), [(5, "1 s"), (2_500, "1 h")], ids=["before the backlog", "long ago"])
-async def test_an_outdated_count_is_not_used(pool: Database, connection: Connection, counted: int, age: str) -> None:
+async def test_outdated_full_count_is_not_used(pool: Database, connection: Connection, counted: int, age: str) -> None:
     await add(connection, counted)
     await current_count(pool, every_s=0.0)
     await connection.execute("UPDATE outbox.backlog SET counted_at = now() - %s::interval", (age,))
@@ -81,8 +83,8 @@ async def test_an_outdated_count_is_not_used(pool: Database, connection: Connect
     assert (await on_a_page(pool)).capped == ["due"]
 
 
-async def test_a_count_is_not_used_once_its_large_backlog_has_gone(pool, connection, monkeypatch) -> None:
-    """The scheduled jobs are still too many for the page, which would otherwise take all numbers from the count."""
+async def test_full_count_is_not_used_after_the_large_backlog_has_drained(pool, connection, monkeypatch) -> None:
+    """The scheduled jobs still exceed the status query's cap, which would normally make it use the full count."""
     monkeypatch.setattr("relay.operator.status.snapshot._LARGE_BACKLOG", 2_500)
     await add(connection, 5_000)
     await current_count(pool, every_s=0.0)
@@ -91,7 +93,7 @@ async def test_a_count_is_not_used_once_its_large_backlog_has_gone(pool, connect
     assert (await on_a_page(pool)).due == 0
 
 
-async def test_status_says_that_its_count_is_old(relay: Relay, pool: Database, connection: Connection) -> None:
+async def test_status_shows_the_age_of_an_old_full_count(relay: Relay, pool: Database, connection: Connection) -> None:
     await add(connection, 2_500)
     for took_s, ago_s in ((100, 10_000), (100, 600)):
         await current_count(pool, every_s=0.0)
@@ -100,7 +102,7 @@ async def test_status_says_that_its_count_is_old(relay: Relay, pool: Database, c
 
 
 @pytest.mark.parametrize(("age_s", "is_replaced"), [(4_900, False), (5_100, True)])
-async def test_after_two_slow_counts_the_next_waits_fifty_times_the_shorter(
+async def test_after_two_slow_counts_the_next_count_waits_50_times_the_shorter_duration(
     pool: Database, connection: Connection, age_s: int, *, is_replaced: bool
 ) -> None:
     for took_s, ago_s in ((100, 10_000), (300, age_s)):
@@ -111,7 +113,7 @@ async def test_after_two_slow_counts_the_next_waits_fifty_times_the_shorter(
     assert (count.age_s < age_s) == is_replaced
 
 
-async def test_one_count_that_stalls_does_not_freeze_the_numbers(pool: Database, connection: Connection) -> None:
+async def test_single_slow_count_does_not_postpone_the_next_count(pool: Database, connection: Connection) -> None:
     await add(connection, 1)
     await current_count(pool, every_s=10.0)
     await connection.execute(TOOK, (8, 11))
@@ -121,7 +123,9 @@ async def test_one_count_that_stalls_does_not_freeze_the_numbers(pool: Database,
     assert count.for_destination("billing").due == 3
 
 
-async def test_a_slow_count_of_an_earlier_version_postpones_the_next(pool: Database, connection: Connection) -> None:
+async def test_slow_count_stored_by_an_earlier_release_postpones_the_next_count(
+    pool: Database, connection: Connection
+) -> None:
     await current_count(pool, every_s=0.0)
     await connection.execute(TOOK, (100, 1_000))
     await connection.execute("UPDATE outbox.backlog SET counts = '{}'")
@@ -131,7 +135,9 @@ async def test_a_slow_count_of_an_earlier_version_postpones_the_next(pool: Datab
 
 
 @pytest.mark.timed
-async def test_a_busy_event_loop_does_not_make_counts_rarer(pool: Database, connection: Connection) -> None:
+async def test_count_duration_excludes_time_that_the_event_loop_was_blocked(
+    pool: Database, connection: Connection
+) -> None:
     await add(connection, 1)
     counting = asyncio.create_task(current_count(pool, every_s=0.0))
     while not counting.done():
@@ -142,7 +148,7 @@ async def test_a_busy_event_loop_does_not_make_counts_rarer(pool: Database, conn
     assert 0 < count.took_s < 0.2
 
 
-async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled(
+async def test_job_inserted_just_before_a_count_is_counted_as_due_not_scheduled(
     pool: Database, connection: Connection
 ) -> None:
     async with pool.transaction() as transaction:
@@ -153,19 +159,20 @@ async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled
     assert (billing.due, billing.scheduled) == (1, 0)
 
 
-async def test_replicas_that_start_together_count_once(pool: Database, connection: Connection) -> None:
+async def test_concurrently_starting_replicas_write_only_one_full_count(pool: Database, connection: Connection) -> None:
     await asyncio.gather(*(current_count(pool, every_s=3_600.0) for _ in range(4)))
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]
 
 
-async def test_a_count_is_recent_for_a_transaction_that_began_before_it(pool: Database) -> None:
+async def test_full_count_is_recent_for_a_transaction_that_started_before_the_count(pool: Database) -> None:
     async with pool.transaction() as earlier:
         await current_count(pool, every_s=0.0)
         assert backlog.deserialize(await earlier.fetch("backlog", {})).is_recent
 
 
-async def test_two_counts_that_time_out_postpone_the_next(pool: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    # A short statement_timeout raises the same error, but on a busy machine also for the other statements.
+async def test_two_timed_out_counts_postpone_the_next_count(pool: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Cancel the query to simulate a timeout. A short statement_timeout raises the same error, but could also cancel
+    # other statements on a busy machine.
     monkeypatch.setitem(
         SQL, "backlog_count", b"SELECT pg_sleep(0.5), pg_cancel_backend(pg_backend_pid()), pg_sleep(60)"
     )
@@ -175,7 +182,7 @@ async def test_two_counts_that_time_out_postpone_the_next(pool: Database, monkey
     assert (failed.complete, failed.period_s >= 50 * 0.5) == (False, True)
 
 
-async def test_a_count_that_was_cut_short_is_marked_on_pages_gauges_and_charts(
+async def test_capped_full_count_is_marked_in_status_gauges_and_charts(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backlog, "MAX_COUNTED_JOBS", 5_500)
@@ -188,7 +195,7 @@ async def test_a_count_that_was_cut_short_is_marked_on_pages_gauges_and_charts(
     assert (bool(lines["backlog"]), bool(lines["backlog capped"])) == (False, True)
 
 
-async def test_a_rate_beyond_what_is_read_is_marked(relay: Relay, connection: Connection) -> None:
+async def test_status_shows_a_capped_delivery_rate_with_a_plus_sign(relay: Relay, connection: Connection) -> None:
     await relay("sync")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
@@ -197,7 +204,9 @@ async def test_a_rate_beyond_what_is_read_is_marked(relay: Relay, connection: Co
     assert cells((await relay("status")).out, "billing")["RATE"] == "2,000+/s"
 
 
-async def test_a_job_behind_its_own_entity_is_late_although_none_is_due(pool: Database, insert: Insert) -> None:
+async def test_job_blocked_behind_a_running_job_is_late_even_though_no_job_is_due(
+    pool: Database, insert: Insert
+) -> None:
     await insert(entity_key="busy", **RUNNING)
     await insert(entity_key="busy", **BLOCKED)
     sample = await gauges(pool)
@@ -210,7 +219,7 @@ async def test_a_job_behind_its_own_entity_is_late_although_none_is_due(pool: Da
     [(DEAD, 86_400), ({"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}, None)],
     ids=["dead", "scheduled"],
 )
-async def test_jobs_that_cannot_be_sent_raise_no_alert_and_are_late_only_behind_a_dead_letter(
+async def test_unsendable_jobs_set_no_lateness_gauge_and_are_late_only_behind_a_dead_letter(
     pool: Database, insert: Insert, holder: dict[str, str], late_s: int | None
 ) -> None:
     await insert(entity_key="held", **holder)
@@ -221,7 +230,7 @@ async def test_jobs_that_cannot_be_sent_raise_no_alert_and_are_late_only_behind_
     assert outlook.late_s == pytest.approx(late_s, abs=600)
 
 
-async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, insert: Insert, relay: Relay) -> None:
+async def test_paused_destination_has_no_lateness_gauge(pool: Database, insert: Insert, relay: Relay) -> None:
     await relay("sync")
     await insert(created_at=YESTERDAY)
     await relay("pause", "billing", "--why", "maintenance")
@@ -229,7 +238,7 @@ async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, i
 
 
 async def counted_before(pool: Database, connection: Connection, jobs: int) -> None:
-    """Stores a count that remembers so many jobs of a moment ago."""
+    """Stores a full count whose history shows that billing had `jobs` jobs 10 s ago."""
     await current_count(pool, every_s=0.0)
     await connection.execute(
         """UPDATE outbox.backlog SET took_s = 0, counts = '{}', earlier = jsonb_build_array(jsonb_build_array(
@@ -255,7 +264,7 @@ URGENT = {"created_at": YESTERDAY, "run_at": YESTERDAY}
         pytest.param([URGENT, DELIVERED], 9, None, id="it has the usual priority"),
     ],
 )
-async def test_only_an_import_that_drains_is_left_out_of_the_urgent_age(
+async def test_urgent_age_excludes_low_priority_jobs_only_while_their_backlog_drains(
     pool: Database, connection: Connection, insert: Insert, jobs: list[dict[str, str]], before: int, age_s: int | None
 ) -> None:
     for job in jobs:
@@ -265,7 +274,7 @@ async def test_only_an_import_that_drains_is_left_out_of_the_urgent_age(
 
 
 @pytest.mark.parametrize(("attempts", "excused", "age_s"), [("3", True, 0), ("3", False, None), ("0", True, None)])
-async def test_retries_behind_a_breaker_that_bad_jobs_have_opened_are_left_out_of_the_urgent_age(
+async def test_urgent_age_excludes_retries_if_only_poison_jobs_opened_the_breaker(
     pool, connection, insert, attempts, excused, age_s
 ):
     await insert(**URGENT, attempts=attempts, claims=attempts)
@@ -279,22 +288,20 @@ async def test_retries_behind_a_breaker_that_bad_jobs_have_opened_are_left_out_o
 
 
 @pytest.mark.parametrize(("planned_in", "age_s"), [("1 hour", 0), ("0 s", None)])
-async def test_due_early_tries_are_left_out_of_the_urgent_age(pool, connection, insert, planned_in, age_s):
+async def test_urgent_age_excludes_due_early_tries(pool, connection, insert, planned_in, age_s):
     await insert(**URGENT, attempts="3", claims="3")
     await connection.execute("UPDATE outbox.job SET planned_at = now() + %s::interval", (planned_in,))
     assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == age_s
 
 
-async def test_a_job_that_a_replica_has_put_off_does_not_shrink_the_backlog(
-    pool: Database, connection: Connection
-) -> None:
+async def test_postponed_job_does_not_count_as_a_shrinking_backlog(pool: Database, connection: Connection) -> None:
     await add(connection, 1)
     await counted_before(pool, connection, 1)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 h'")
     assert (await on_a_page(pool)).outlook.change_per_s == 0
 
 
-async def test_a_lane_is_free_to_move_since_the_redrive_of_its_first_job(
+async def test_lane_waiting_time_restarts_when_its_first_job_is_redriven(
     pool: Database, insert: Insert, relay: Relay
 ) -> None:
     job_id = await insert(entity_key="order", created_at=YESTERDAY, **DEAD)
@@ -304,7 +311,9 @@ async def test_a_lane_is_free_to_move_since_the_redrive_of_its_first_job(
     assert billing.queued_s == billing.free_s < 600 < billing.overdue_s
 
 
-async def test_a_redriven_job_is_late_since_its_redrive(pool: Database, insert: Insert, relay: Relay) -> None:
+async def test_lateness_of_a_redriven_job_is_measured_from_the_redrive(
+    pool: Database, insert: Insert, relay: Relay
+) -> None:
     job_id = await insert(**DEAD, holds_lane="false", created_at=YESTERDAY)
     await relay("dead", "redrive", str(job_id), "--yes")
     sample = await gauges(pool)
@@ -330,7 +339,7 @@ async def test_dead_letters_and_other_entities_do_not_hide_a_late_entity(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_count_from_before_a_repair_does_not_deny_the_deliveries_since(
+async def test_diagnosis_considers_deliveries_made_after_the_last_full_count(
     relay: Relay, pool: Database, insert: Insert, connection: Connection
 ) -> None:
     await relay("sync")
@@ -343,7 +352,9 @@ async def test_a_count_from_before_a_repair_does_not_deny_the_deliveries_since(
     assert "raise `max_in_flight`" in finding.remedy
 
 
-async def test_dead_letters_that_nothing_waits_for_hide_none_that_holds_jobs_back(relay: Relay, insert: Insert) -> None:
+async def test_status_lists_a_blocked_lane_despite_older_dead_letters_that_block_nothing(
+    relay: Relay, insert: Insert
+) -> None:
     for number in range(12):
         await insert(entity_key=f"alone-{number}", **DEAD, created_at="now() - interval '6 d'")
     await insert(entity_key="held", **DEAD)
@@ -351,7 +362,7 @@ async def test_dead_letters_that_nothing_waits_for_hide_none_that_holds_jobs_bac
     assert "held" in {each["entity_key"] for each in (await relay("status", "--json")).json["lanes"]}
 
 
-async def test_each_busy_entity_is_among_the_waiting_ones(relay: Relay, connection: Connection) -> None:
+async def test_status_lists_every_entity_that_has_blocked_jobs(relay: Relay, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
         "SELECT 'billing', 'a', CASE WHEN n <= 300 THEN 'early-' || n ELSE 'warehouse-' || n % 3 END, '{}' "
@@ -362,7 +373,7 @@ async def test_each_busy_entity_is_among_the_waiting_ones(relay: Relay, connecti
 
 
 @pytest.mark.usefixtures("replica")
-async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, insert: Insert) -> None:
+async def test_status_reports_a_repeatedly_failing_job_among_newer_retries(relay: Relay, insert: Insert) -> None:
     await relay("sync")
     for minutes in range(1, 14):
         how = {"attempts": "9", "created_at": YESTERDAY} if minutes == 7 else {"attempts": "1"}
@@ -372,7 +383,9 @@ async def test_newer_retries_do_not_hide_a_job_that_keeps_failing(relay: Relay, 
 
 
 @pytest.mark.usefixtures("replica")
-async def test_newer_jobs_with_as_many_attempts_do_not_hide_it_either(relay: Relay, insert: Insert) -> None:
+async def test_status_reports_the_oldest_failing_job_when_attempt_counts_are_equal(
+    relay: Relay, insert: Insert
+) -> None:
     await relay("sync")
     failing = {"attempts": "3", "claims": "3"}
     await insert(run_at="now() + interval '7 min'", created_at="now() - interval '90 s'", **failing)
@@ -383,7 +396,7 @@ async def test_newer_jobs_with_as_many_attempts_do_not_hide_it_either(relay: Rel
 
 
 async def run_many(connection: Connection) -> None:
-    """Adds more running jobs than any count of a destination reads."""
+    """Adds more running jobs than any per-destination count reads."""
     await add(connection, 2_100)
     await connection.execute(
         "UPDATE outbox.job SET status = 'running', claims = 1, attempts = 1, locked_by = 'r1 1',"
@@ -397,7 +410,7 @@ async def run_many(connection: Connection) -> None:
     [(EXPIRED, "a job's lease has expired"), (FAILED_OFTEN, "job 2101 has failed 8 attempts")],
     ids=["expired lease", "failing job"],
 )
-async def test_other_running_jobs_hide_no_finding(
+async def test_many_running_jobs_do_not_hide_an_expired_lease_or_a_failing_job(
     relay: Relay, insert: Insert, connection: Connection, state: dict[str, str], cause: str
 ) -> None:
     await relay("sync")
@@ -408,7 +421,7 @@ async def test_other_running_jobs_hide_no_finding(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_transaction_that_holds_vacuum_back_hides_no_expired_lease(
+async def test_expired_lease_is_reported_while_a_transaction_holds_back_vacuum(
     relay: Relay, pool: Database, insert: Insert, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.status.vacuum._HELD_S", 0.0)
@@ -421,7 +434,7 @@ async def test_a_transaction_that_holds_vacuum_back_hides_no_expired_lease(
     assert [each.code for each in found.findings] == ["jobs_overdue"]
 
 
-async def test_the_last_error_is_that_of_the_newest_dead_letter(
+async def test_last_error_in_status_comes_from_the_newest_dead_letter(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     for age, detail in (("6 d", "answered 422"), ("1 h", "answered 401"), ("5 d", "answered 422")):

@@ -1,4 +1,4 @@
-"""Work that needs all jobs goes in steps, and its result does not depend on their size."""
+"""Operations that scan all jobs work in batches, and their results do not depend on the batch size."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -23,7 +23,8 @@ from tests.integration.cli.jobs import DEAD_ENTITY_INDEX, ENTITY_INDEX
 from tests.integration.cli.running import Relay
 from tests.support.queries import Connection, rows
 
-# 30 jobs in each of six states, of three destinations and five entities. Every other one has failed.
+# 30 jobs in each of six states, spread over three destinations and five entities. Half of the jobs have a failed
+# attempt.
 JOBS = """
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, attempts, claims,
                         run_at, finished_at)
@@ -85,7 +86,7 @@ async def listed(pool: Database, selected: Selection, *, pages: int | None, **ho
 
 @pytest.mark.parametrize("pages", [1, None])
 @pytest.mark.parametrize(("sort", "order"), [("newest", "id DESC"), ("oldest", "id")])
-async def test_a_sorted_list_of_a_status_has_each_match_once(
+async def test_sorted_job_list_filtered_by_status_returns_each_match_once(
     pool: Database, connection: Connection, sort: str, order: str, pages: int | None
 ) -> None:
     for status, statuses in (("pending", "'pending'"), ("waiting", "'pending', 'blocked'"), ("dead", "'dead'")):
@@ -94,7 +95,7 @@ async def test_a_sorted_list_of_a_status_has_each_match_once(
 
 
 @pytest.mark.usefixtures("any_indexes")
-async def test_the_lists_of_an_entity_have_its_jobs_at_every_destination(
+async def test_job_list_for_an_entity_returns_its_jobs_from_every_destination(
     pool: Database, connection: Connection
 ) -> None:
     for status, sort, condition, order in (
@@ -112,7 +113,7 @@ async def test_the_lists_of_an_entity_have_its_jobs_at_every_destination(
 
 @pytest.mark.usefixtures("any_indexes")
 @pytest.mark.parametrize("selected", [Selection(), ENTITY, Selection(destination="crm")], ids=["all", "entity", "crm"])
-async def test_a_count_and_its_change_reach_every_job(
+async def test_bulk_change_and_its_dry_run_both_cover_every_matching_job(
     pool: Database, connection: Connection, selected: Selection
 ) -> None:
     own = "entity_key = 'e1'" if selected.entity_key else "destination = 'crm'" if selected.destination else "true"
@@ -126,7 +127,7 @@ async def test_a_count_and_its_change_reach_every_job(
         assert (counted.changed, replace(counted, dry_run=False)) == (expected, await change(selected))
 
 
-async def test_a_count_of_an_entitys_dead_letters_says_if_it_has_stopped(
+async def test_dead_letter_count_for_an_entity_is_marked_incomplete_without_the_index(
     pool: Database, connection: Connection
 ) -> None:
     assert (await count_jobs(pool, ENTITY))["dead"].more
@@ -135,7 +136,7 @@ async def test_a_count_of_an_entitys_dead_letters_says_if_it_has_stopped(
     assert (dead.jobs, dead.more) == (len(await ids_where(connection, "entity_key = 'e1' AND status = 'dead'")), False)
 
 
-async def test_the_groups_of_dead_letters_add_up_their_steps(pool: Database, connection: Connection) -> None:
+async def test_dead_letter_groups_are_summed_across_batches(pool: Database, connection: Connection) -> None:
     progress = LastProgress()
     found, rest = await dead_groups(pool, Selection(), limit=5, progress=progress)
     expected = await rows(
@@ -147,14 +148,16 @@ async def test_the_groups_of_dead_letters_add_up_their_steps(pool: Database, con
     assert (groups, found.total, rest, progress.done) == (expected, 6, None, 56)
 
 
-async def test_a_key_leads_to_every_copy_and_to_the_newest_first(pool: Database, connection: Connection) -> None:
+async def test_idempotency_key_lookup_finds_every_job_with_the_newest_in_the_first_batch(
+    pool: Database, connection: Connection
+) -> None:
     found = [ids async for ids in find_ids_by_key(pool, "k0", LastProgress()) if ids]
     expected = await ids_where(connection, "idempotency_key = 'k0'")
     assert (sorted(each for ids in found for each in ids), expected[-1] in found[0]) == (expected, True)
     assert len(found) > 1
 
 
-async def test_a_look_up_can_find_all_open_jobs_with_a_key(
+async def test_idempotency_key_lookup_with_to_end_finds_all_undelivered_jobs(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = await ids_where(connection, "idempotency_key = 'k1' AND status <> 'done'")
@@ -165,10 +168,8 @@ async def test_a_look_up_can_find_all_open_jobs_with_a_key(
     assert len((await list_by_key(pool, query, limit=50, max_batches=None)).jobs) < len(expected)
 
 
-async def test_a_list_that_prints_as_it_goes_has_one_head_and_each_job_once(
-    relay: Relay, connection: Connection
-) -> None:
-    # The command runs with its usual caps.
+async def test_streamed_job_list_prints_one_header_and_each_job_once(relay: Relay, connection: Connection) -> None:
+    # The command runs in another process, so it uses the default batch sizes.
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload)"
         " SELECT 'billing', 'a', '{}' FROM generate_series(1, 10000)"

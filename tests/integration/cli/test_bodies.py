@@ -1,4 +1,4 @@
-"""What the commands say about a destination whose requests have a `body` or depend on the payload."""
+"""Command output for a destination whose requests have a `body` template or depend on the payload."""
 
 import json
 import tracemalloc
@@ -44,7 +44,7 @@ def configured(tmp_path):
     return tmp_path / "relay.yaml"
 
 
-async def test_a_trial_shows_the_requests_of_the_newest_jobs_without_needing_the_secrets(relay, insert):
+async def test_try_request_shows_requests_for_the_newest_jobs_without_needing_secrets(relay, insert):
     await insert("chat")
     good, bad = await insert("chat", key="k", payload=PAYLOAD), await insert("chat")
     gone, plain = await insert("chat", topic="order.deleted"), await insert("chat", topic="other")
@@ -67,7 +67,7 @@ async def test_a_trial_shows_the_requests_of_the_newest_jobs_without_needing_the
     assert shown[-4] == f"job {good}, order.paid: POST as a/b"
 
 
-async def test_an_erased_job_has_no_request_and_is_not_tried(relay, insert):
+async def test_try_request_skips_an_erased_job(relay, insert):
     good, erased = await insert("chat", key="k", payload=PAYLOAD), str(await insert("chat", payload=PAYLOAD))
     assert (await relay("job", "erase", erased, "--discard", "--why", "asked", "--yes")).code == 0
     shown = (await relay("try-request", "chat")).out.splitlines()
@@ -78,7 +78,7 @@ async def test_an_erased_job_has_no_request_and_is_not_tried(relay, insert):
     assert "dead letter" not in (await relay("job", "show", erased, "--payload")).out
 
 
-async def test_a_trial_names_the_line_of_a_body_that_replicas_would_skip(relay, configured):
+async def test_try_request_reports_the_line_number_of_an_invalid_body_template(relay, configured):
     configured.write_text(
         "replica: {skip_broken_destinations: true}\ndestinations:\n  good: {url: 'https://a.example/', signed: false}\n"
         "  chat: {url: 'https://b.example/', signed: false, requests: {a: {body: '{nothing}'}}}\n"
@@ -87,7 +87,7 @@ async def test_a_trial_names_the_line_of_a_body_that_replicas_would_skip(relay, 
     assert "there is no destination goood; did you mean good?" in (await relay("try-request", "goood")).err
 
 
-async def test_a_trial_covers_each_of_several_databases(run_relay, configured, several):
+async def test_try_request_covers_every_configured_database(run_relay, configured, several):
     dsns = several("north", "south")
     named = {name: {"dsn": {"env": name.upper()}} for name in dsns}
     configure(configured, requests={"*": {"body": "{database}"}}, databases={"named": named})
@@ -100,14 +100,14 @@ async def test_a_trial_covers_each_of_several_databases(run_relay, configured, s
     }
 
 
-async def test_a_job_shows_its_body_only_together_with_its_payload(relay, insert):
+async def test_job_show_includes_the_request_body_only_when_it_includes_the_payload(relay, insert):
     job = str(await insert("chat", "a", key="k", payload=PAYLOAD, **DEAD))
     assert (await relay("job", "show", job, "--json")).json["request"]["body"] is None
     assert (await relay("dead", "show", job, "--json")).json["request"]["body"] == SENT
     assert '"id":"k-chat"' in (await relay("job", "show", job, "--payload")).out
 
 
-async def test_the_status_of_a_destination_shows_its_bodies_without_secrets(relay):
+async def test_destination_status_shows_body_templates_with_secrets_redacted(relay):
     await relay("sync")
     shown = json.dumps(BODY | {"key": "[withheld]"})
     assert f"request for order.* POST as a/b; body: {shown}" in " ".join((await relay("status", "chat")).out.split())
@@ -115,7 +115,7 @@ async def test_the_status_of_a_destination_shows_its_bodies_without_secrets(rela
     assert [each["body"] for each in entries if each["topic"].startswith("order.")] == ["", shown]
 
 
-async def test_a_ping_sends_the_body_of_its_entry_and_a_dry_run_withholds_the_secret(relay, receiver, configured):
+async def test_ping_sends_the_configured_body_and_its_dry_run_redacts_the_secret(relay, receiver, configured):
     configure(configured, receiver.url())
     assert (await relay("ping", "chat", "--dry-run")).out.endswith('{"text":"relay.ping","key":"[withheld]"}\n')
     assert (await relay("ping", "chat")).code == 0
@@ -124,7 +124,9 @@ async def test_a_ping_sends_the_body_of_its_entry_and_a_dry_run_withholds_the_se
 
 @pytest.mark.parametrize("entry", [{"body": {}}, {"content_type": "a/b"}, {"send_body": False}])
 @pytest.mark.usefixtures("_beats")
-async def test_sync_refuses_a_body_while_a_replica_of_an_earlier_release_runs(relay, configured, connection, entry):
+async def test_sync_rejects_body_settings_while_a_replica_of_an_earlier_release_runs(
+    relay, configured, connection, entry
+):
     configure(configured, requests={"*": entry})
     await connection.cursor().executemany(REPLICA, [("earlier", "1.4.9"), ("first", "1.5.0"), ("later", "1.10.0")])
     refused = await relay("sync")
@@ -138,7 +140,7 @@ async def test_sync_refuses_a_body_while_a_replica_of_an_earlier_release_runs(re
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_an_earlier_release_that_only_visits_counts_beside_a_connected_replica(relay, connection):
+async def test_visiting_replica_of_an_earlier_release_is_detected_despite_a_connected_replica(relay, connection):
     await connection.execute(REPLICA, ["new", "1.5.0"])
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
@@ -149,7 +151,7 @@ async def test_an_earlier_release_that_only_visits_counts_beside_a_connected_rep
 
 
 @pytest.mark.parametrize(("ago", "code"), [("1 min", 5), ("1 h", 0)])
-async def test_a_newer_visitor_does_not_hide_an_earlier_release(relay, connection, ago, code):
+async def test_recent_visit_by_an_earlier_release_blocks_sync_despite_later_visits(relay, connection, ago, code):
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
         " VALUES (now() - %s::interval, 'visitor', '1.4.0', 600, '{}', false)",
@@ -169,7 +171,7 @@ async def test_a_newer_visitor_does_not_hide_an_earlier_release(relay, connectio
     assert (await relay("status", "--json")).code == 0
 
 
-async def test_the_memory_of_a_trial_does_not_grow_with_its_jobs(database, configured, connection):
+async def test_try_request_memory_does_not_grow_with_the_number_of_jobs(database, configured, connection):
     configure(configured, requests={"*": {"body": ["{$.text}", "{$.text}"]}})
     destination = load(configured, {"RELAY_DATABASE_DSN": database}).destinations_without_secrets()["chat"]
     await connection.execute(
@@ -187,7 +189,7 @@ async def test_the_memory_of_a_trial_does_not_grow_with_its_jobs(database, confi
     assert peaks[100] < 2 * peaks[10]
 
 
-async def test_a_trial_shows_the_request_that_when_chooses(relay, configured, insert):
+async def test_try_request_shows_the_request_selected_by_the_when_condition(relay, configured, insert):
     configure(configured, requests={"*": CONDITIONAL})
     for payload in ("{}", '{"public": false}', '{"public": true}'):
         await insert("chat", "page:7", payload=payload)
@@ -200,13 +202,13 @@ async def test_a_trial_shows_the_request_that_when_chooses(relay, configured, in
     assert [each["otherwise"] for each in requests] == [None, None, "DELETE /7"]
 
 
-async def test_a_job_without_its_payload_shows_both_possible_requests(relay, configured, insert):
+async def test_job_show_without_the_payload_lists_both_possible_requests(relay, configured, insert):
     configure(configured, requests={"*": CONDITIONAL})
     job = str(await insert("chat", "page:7", payload='{"public": false}'))
     assert "POST ?key=id or DELETE /7, depending on the payload" in (await relay("job", "show", job)).out
 
 
-async def test_the_status_of_a_destination_shows_when_and_otherwise(relay, configured):
+async def test_destination_status_shows_the_when_and_otherwise_settings(relay, configured):
     configure(configured, requests={"*": CONDITIONAL})
     await relay("sync")
     shown = " ".join((await relay("status", "chat")).out.split())

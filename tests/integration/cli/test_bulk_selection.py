@@ -1,4 +1,4 @@
-"""A bulk command changes only what the operator confirmed, and a list says when --limit has cut it off."""
+"""Bulk commands change only what the operator confirmed, and lists report when --limit truncates them."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ Confirm = Callable[..., Awaitable[Result]]
 
 @pytest.fixture
 def confirm_after(database: str, configured: Path) -> Confirm:
-    """Runs a command on a terminal, and executes a change while its prompt is open."""
+    """Runs a command on a terminal, calls `change` while the confirmation prompt is open, and then confirms."""
 
     async def run(change: Callable[[], Awaitable[object]], *arguments: str) -> Result:
         ours, theirs = pty.openpty()
@@ -47,7 +47,7 @@ def confirm_after(database: str, configured: Path) -> Confirm:
 
 
 @pytest.mark.parametrize("verb", ["retry", "cancel"])
-async def test_an_old_job_that_starts_to_match_during_the_prompt_is_skipped(
+async def test_job_that_starts_matching_during_the_confirmation_prompt_is_skipped(
     confirm_after: Confirm, insert: Insert, connection: Connection, verb: str
 ) -> None:
     counted, other = await insert(**BACKING_OFF), await insert(**DEAD, holds_lane="false")
@@ -60,7 +60,7 @@ async def test_an_old_job_that_starts_to_match_during_the_prompt_is_skipped(
     assert (result.code, "1 job skipped" in result.err) == (5, True)
 
 
-async def test_a_timer_that_is_scheduled_during_the_prompt_is_skipped(
+async def test_timer_scheduled_during_the_confirmation_prompt_is_not_canceled(
     confirm_after: Confirm, connection: Connection
 ) -> None:
     await connection.execute(SCHEDULE, ["counted"])
@@ -70,13 +70,13 @@ async def test_a_timer_that_is_scheduled_during_the_prompt_is_skipped(
 
 
 @pytest.mark.parametrize("command", [dead.redrive, dead.discard, job.retry, job.cancel], ids=lambda each: each.name)
-def test_every_option_of_a_bulk_command_counts_as_a_filter(command: click.Command) -> None:
+def test_has_filter_recognizes_every_filter_option_of_the_bulk_commands(command: click.Command) -> None:
     names = {each.name for each in command.params if each.expose_value} - NOT_FILTERS
     assert {name for name in names if not has_filter({name: ""})} == set()
 
 
 @pytest.mark.parametrize("command", ["dead list --json", "operations"])
-async def test_a_list_says_when_the_limit_cuts_it_off(
+async def test_list_warns_when_limit_truncates_the_output(
     relay: Relay, insert: Insert, connection: Connection, command: str
 ) -> None:
     for _ in range(2):

@@ -1,4 +1,4 @@
-"""`relay capture`, and what `relay check` says about captures. The table's owner has only outbox_producer."""
+"""`relay capture`, and the capture results of `relay check`. The table's owner has only the role outbox_producer."""
 
 import json
 import shlex
@@ -26,7 +26,7 @@ async def findings(run: Relay):
     return [(each["level"], each["sentence"]) for each in lines if each["subject"] == "captures"]
 
 
-async def test_the_owner_adds_lists_and_removes_a_capture(run: Relay, shop: Shop):
+async def test_table_owner_can_add_list_and_remove_a_capture(run: Relay, shop: Shop):
     options = "--topic order --column id --column total --changed total --tenant account --shape row --as-text total"
     added = await run("capture", "add", "orders", *options.split(), *OWNER)
     assert added.out == "app.orders sends order.created, order.updated, order.deleted\n"
@@ -43,7 +43,7 @@ async def test_the_owner_adds_lists_and_removes_a_capture(run: Relay, shop: Shop
     assert (await run("capture")).out == "no captured tables\n"
 
 
-async def test_the_commands_of_the_page_print_what_it_shows(run: Relay, shop: Shop):
+async def test_documented_capture_commands_print_the_documented_output(run: Relay, shop: Shop):
     shop.writer.execute("INSERT INTO orders VALUES (42, 'new', 1990, 'acme')")
     for block in snippet(PAGE, "commands").split("$ relay ")[1:]:
         command, _, printed = block.partition("\n")
@@ -51,7 +51,7 @@ async def test_the_commands_of_the_page_print_what_it_shows(run: Relay, shop: Sh
         assert result.out.strip() == printed.strip(), result.err
 
 
-async def test_the_example_of_an_empty_table_has_nulls_and_makes_no_job(run: Relay, shop: Shop):
+async def test_capture_example_for_an_empty_table_has_null_values_and_inserts_no_job(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id,status}')")
     assert (await run("capture", "example", "orders", *OWNER)).json["row"] == {"id": None, "status": None}
     assert shop.events() == []
@@ -71,24 +71,24 @@ async def test_the_example_of_an_empty_table_has_nulls_and_makes_no_job(run: Rel
         ("dismiss orders", "app.orders is not captured"),
     ],
 )
-async def test_a_mistake_is_refused_with_its_cause(run: Relay, line, sentence):
+async def test_invalid_capture_command_is_rejected_with_the_cause(run: Relay, line, sentence):
     result = await run("capture", *line.split(), user="capture_owner")
     assert (result.code, sentence in result.err) == (5, True), result.err
 
 
-async def test_a_change_gives_up_while_a_writer_holds_the_table(run: Relay, shop: Shop):
+async def test_capture_add_fails_while_a_writer_holds_a_lock_on_the_table(run: Relay, shop: Shop):
     shop.writer.execute("BEGIN; INSERT INTO orders DEFAULT VALUES")
     result = await run("capture", "add", "orders", *OWNER)
     assert (result.code, "another transaction holds a lock on app.orders" in result.err) == (5, True)
 
 
-async def test_an_owner_without_the_role_is_told_the_grant(run: Relay, shop: Shop):
+async def test_capture_add_suggests_the_grant_if_the_owner_lacks_outbox_producer(run: Relay, shop: Shop):
     shop.admin.execute("ALTER TABLE orders OWNER TO capture_writer")
     result = await run("capture", "add", "app.orders", "--user", "capture_writer")
     assert "GRANT outbox_producer TO capture_writer" in result.err
 
 
-async def test_a_database_without_the_schema_is_told_to_migrate(run_relay: Relay, new_database: str):
+async def test_capture_suggests_migrate_if_the_database_has_no_outbox_schema(run_relay: Relay, new_database: str):
     result = await run_relay("capture", RELAY_DATABASE_DSN=new_database)
     assert (result.code, "run `relay migrate`" in result.err) == (4, True)
 
@@ -100,20 +100,20 @@ async def test_a_database_without_the_schema_is_told_to_migrate(run_relay: Relay
         {"RELAY_DATABASE_DSN": "postgresql://relay@db/app", "RELAY_DATABASE_PASSWORD": "secret"},
     ],
 )
-def test_another_user_does_not_get_the_configured_password(variables):
+def test_connecting_as_another_user_does_not_reuse_the_configured_password(variables):
     section = load(environ=variables).database
     assert conninfo_to_dict(section.as_user("shop").current_dsn()) == {"user": "shop", "host": "db", "dbname": "app"}
     assert conninfo_to_dict(section.as_user("relay").current_dsn())["password"] == "secret"
     assert conninfo_to_dict(section.current_dsn())["user"] == "relay"
 
 
-async def test_check_is_silent_without_captures_and_content_with_a_sound_one(run: Relay, shop: Shop):
+async def test_check_reports_nothing_without_captures_and_ok_for_a_healthy_capture(run: Relay, shop: Shop):
     assert await findings(run) == []
     shop.owner.execute("SELECT outbox.capture('orders')")
     assert [level for level, _ in await findings(run)] == ["ok"]
 
 
-async def test_check_reports_each_problem_of_the_page(run: Relay, shop: Shop):
+async def test_check_reports_capture_problems_with_the_documented_level_and_message(run: Relay, shop: Shop):
     shop.admin.execute("""
         SELECT outbox.capture('orders', columns => '{id,status}', tenant => 'account');
         INSERT INTO orders VALUES (1, 'new', 5, '');
@@ -121,7 +121,7 @@ async def test_check_reports_each_problem_of_the_page(run: Relay, shop: Shop):
         ALTER TABLE orders DISABLE TRIGGER outbox_capture_update, DROP status, DROP CONSTRAINT orders_pkey;
         UPDATE outbox.destination SET topics = '{orders.created}' WHERE name = 'search'""")
     found = await findings(run)
-    # tests/integration/schema/test_capture_tools.py and its neighbours produce the others.
+    # The remaining problems are tested in tests/integration/schema/test_capture_tools.py and related files.
     here = ('`"disabled"`', '`"column_gone"`', '`"key_changed"`', '`"no_subscriber"`', '`"snapshot_unfinished"`', "")
     rows = [row for row in table(PAGE, "Message contains") if row[2] in here]
     for (level, sentence), (words, documented, *_) in zip(found, rows, strict=True):
@@ -132,18 +132,18 @@ async def test_check_reports_each_problem_of_the_page(run: Relay, shop: Shop):
     assert listed.err.splitlines() == [f"relay: {sentence}" for _, sentence in found]
 
 
-def test_the_page_has_every_kind_of_problem():
+def test_every_kind_of_capture_problem_is_documented():
     documented = [json.loads(row[2].strip("`")) for row in table(PAGE, "Message contains") if row[2]]
     assert documented == list(get_args(get_type_hints(CaptureProblem)["kind"]))
 
 
-async def test_the_advice_for_a_renamed_column_has_the_snapshot(run: Relay, shop: Shop):
+async def test_advice_for_a_renamed_column_ends_with_the_snapshot_command(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{total}'); ALTER TABLE orders RENAME total TO sum")
     [(_, sentence)] = await findings(run)
     assert sentence.endswith("then run `relay capture snapshot app.orders`")
 
 
-async def test_a_swapped_table_is_a_fault_and_a_finding(run: Relay, shop: Shop):
+async def test_swapped_table_is_reported_by_check_and_status_and_cannot_be_snapshotted(run: Relay, shop: Shop):
     shop.owner.execute(f"SELECT outbox.capture('orders'); {SWAP}")
     [(level, sentence)] = await findings(run)
     assert (level, "has replaced app.retired" in sentence) == ("fault", True)
@@ -152,8 +152,8 @@ async def test_a_swapped_table_is_a_fault_and_a_finding(run: Relay, shop: Shop):
     assert (refused.code, refused.err) == (5, f"relay: {sentence}\n")
 
 
-async def test_omitted_rows_are_counted_with_their_reason(run: Relay, shop: Shop):
-    """The cast of PostGIS reads a table of its own schema."""
+async def test_rows_omitted_from_events_are_counted_and_check_reports_the_reason(run: Relay, shop: Shop):
+    """Simulates PostGIS, whose cast to JSON reads a table in its own schema."""
     shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('second', '{orders.*}')")
     shop.admin.execute("DROP SCHEMA IF EXISTS gis CASCADE; CREATE SCHEMA gis AUTHORIZATION capture_owner")
     shop.owner.execute("""
@@ -171,13 +171,13 @@ async def test_omitted_rows_are_counted_with_their_reason(run: Relay, shop: Shop
     assert "because a value cannot become JSON: permission denied for schema gis" in sentence
 
 
-async def test_a_second_add_warns_the_subscribers_of_the_first(run: Relay, shop: Shop):
+async def test_capture_add_with_a_new_topic_warns_about_the_existing_subscribers(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders')")
     added = await run("capture", "add", "orders", "--topic", "index", *OWNER)
     assert (added.code, "warning: app.orders has one capture, so search will no longer get" in added.err) == (0, True)
 
 
-async def test_a_second_add_enables_the_triggers_of_a_partition(run: Relay, shop: Shop):
+async def test_repeating_capture_add_reenables_the_triggers_of_a_partition(run: Relay, shop: Shop):
     shop.owner.execute("""
         CREATE TABLE sales (id int PRIMARY KEY) PARTITION BY RANGE (id);
         CREATE TABLE rest PARTITION OF sales DEFAULT;
@@ -187,7 +187,7 @@ async def test_a_second_add_enables_the_triggers_of_a_partition(run: Relay, shop
     assert (await run("capture", "add", "sales", "--json", *OWNER)).json["problems"] == []
 
 
-async def test_the_status_and_the_job_explain_the_fault_destination(run: Relay, shop: Shop):
+async def test_status_and_job_show_explain_a_capture_fault_job(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
     shop.writer.execute("INSERT INTO orders (account) VALUES ('')")
     for command in (("status",), ("job", "show", str(fetch_value(shop.admin, "SELECT id FROM outbox.job")))):
@@ -197,7 +197,7 @@ async def test_the_status_and_the_job_explain_the_fault_destination(run: Relay, 
     assert [level for level, _ in await findings(run)] == ["ok"]
 
 
-async def test_the_catalogue_counts_as_a_subscriber_only_with_a_tenant(run: Relay, shop: Shop):
+async def test_topic_catalog_counts_as_a_subscriber_only_if_the_capture_has_a_tenant(run: Relay, shop: Shop):
     shop.admin.execute("""
         TRUNCATE outbox.destination;
         INSERT INTO outbox.topic (name, description, patterns, routed)
@@ -208,7 +208,7 @@ async def test_the_catalogue_counts_as_a_subscriber_only_with_a_tenant(run: Rela
         assert (listed["subscribers"], bool(listed["problems"])) == (expected, not expected)
 
 
-async def test_odd_names_stay_text_and_the_suggested_command_works(run: Relay, shop: Shop):
+async def test_unusual_names_are_escaped_and_the_suggested_capture_command_works(run: Relay, shop: Shop):
     name = '''"It's ""$(a)"" 5%"'''
     shop.owner.execute(f'CREATE TABLE {name} ("\x1b[2J" int PRIMARY KEY); INSERT INTO {name} VALUES (1)'.encode())  # noqa: S608
     assert (await run("capture", "add", name, "--topic", "odd", "--column", "\x1b[2J", *OWNER)).code == 0
@@ -220,7 +220,9 @@ async def test_odd_names_stay_text_and_the_suggested_command_works(run: Relay, s
     assert shop.lanes() == [("odd.created", "odd:1")]
 
 
-async def test_of_several_databases_all_are_changed_and_listed_but_one_is_sent(shards: Shards, dsns, shop: Shop):
+async def test_capture_commands_cover_all_databases_but_snapshot_requires_a_single_database(
+    shards: Shards, dsns, shop: Shop
+):
     shop.admin.execute(RESET)
     query(dsns["south"], "CREATE SCHEMA app; CREATE TABLE app.orders (id int PRIMARY KEY)")
     shop.writer.execute("INSERT INTO orders DEFAULT VALUES")

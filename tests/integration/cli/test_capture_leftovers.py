@@ -1,4 +1,4 @@
-"""`relay check` lists the capture triggers on tables that are not captured, with the SQL that removes them."""
+"""`relay check` lists leftover capture triggers on uncaptured tables, and prints the SQL that removes them."""
 # ruff: noqa: S608
 
 import subprocess
@@ -57,7 +57,7 @@ def tables_with_triggers(shop: Shop) -> set[str]:
     return set(fetch_value(shop.admin, WITH_TRIGGERS))
 
 
-async def test_a_detached_partition_restores_elsewhere_after_the_printed_statement(
+async def test_detached_partition_can_be_restored_elsewhere_after_running_the_printed_sql(
     run: Relay, shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:
     # The dump of a single partition does not include the sequence that its default uses.
@@ -95,7 +95,7 @@ async def test_a_detached_partition_restores_elsewhere_after_the_printed_stateme
         pytest.param(COPIED + "ALTER TABLE child NO INHERIT parent", {"child"}, id="former inheritance child"),
     ],
 )
-async def test_the_printed_statements_remove_exactly_the_leftovers(shop: Shop, setup: str, removed: set[str]) -> None:
+async def test_printed_sql_removes_exactly_the_leftover_triggers(shop: Shop, setup: str, removed: set[str]) -> None:
     shop.owner.execute(PARTITIONED + setup)
     before = tables_with_triggers(shop)
     for sentence in await leftovers(shop):
@@ -118,21 +118,21 @@ async def test_the_printed_statements_remove_exactly_the_leftovers(shop: Shop, s
         ),
     ],
 )
-async def test_a_trigger_that_is_in_use_is_not_listed(shop: Shop, setup: str) -> None:
+async def test_trigger_in_use_is_not_listed_as_a_leftover(shop: Shop, setup: str) -> None:
     shop.owner.execute(PARTITIONED + setup)
     assert await leftovers(shop) == []
 
 
-async def test_a_table_that_lost_its_definition_gets_the_advice_to_capture_it_again(shop: Shop) -> None:
+async def test_check_suggests_recapturing_a_table_that_lost_its_capture_definition(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} DROP TRIGGER outbox_capture ON orders")
     [sentence] = await leftovers(shop)
     assert "capture-fault" in sentence
     assert "capture the table again" in sentence
 
 
-async def test_an_interrupted_concurrent_detach_is_finalized_before_the_trigger_is_dropped(shop: Shop) -> None:
+async def test_printed_sql_finalizes_an_interrupted_detach_before_dropping_the_trigger(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
-    # The detach waits for this transaction after it has committed its first step.
+    # The concurrent detach commits its first step, then waits for this transaction.
     shop.writer.execute("BEGIN; SELECT FROM orders")
     shop.owner.execute("SET lock_timeout = '50ms'")
     with pytest.raises(errors.LockNotAvailable):
@@ -144,7 +144,7 @@ async def test_an_interrupted_concurrent_detach_is_finalized_before_the_trigger_
     assert tables_with_triggers(shop) == {"orders", "high"}
 
 
-async def test_each_owner_can_run_its_statements_without_outbox_privileges(shop: Shop) -> None:
+async def test_each_table_owner_can_run_the_printed_sql_without_outbox_privileges(shop: Shop) -> None:
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} {DETACH}")
     shop.admin.execute("ALTER TABLE high OWNER TO capture_writer")
     shop.owner.execute("SELECT outbox.stop_capture('orders')")
@@ -154,13 +154,13 @@ async def test_each_owner_can_run_its_statements_without_outbox_privileges(shop:
     assert tables_with_triggers(shop) == set()
 
 
-async def test_a_reader_sees_tables_in_a_schema_that_it_cannot_use(run: Relay, shop: Shop) -> None:
+async def test_check_as_a_reader_finds_leftovers_in_a_schema_without_usage_privilege(run: Relay, shop: Shop) -> None:
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} {DETACH} DROP TABLE orders CASCADE")
     shop.owner.execute("REVOKE USAGE ON SCHEMA app FROM PUBLIC")
     assert "DROP TRIGGER outbox_capture_truncate ON app.low;" in (await run("check", user="capture_reader")).out
 
 
-async def test_the_statements_quote_any_table_name(run: Relay, shop: Shop) -> None:
+async def test_printed_sql_quotes_unusual_table_names(run: Relay, shop: Shop) -> None:
     shop.owner.execute(PARTITIONED)
     names = [
         "select",
@@ -197,14 +197,14 @@ async def test_one_warning_covers_hundreds_of_tables(shop: Shop) -> None:
     assert tables_with_triggers(shop) == {"orders", "low", "high"}
 
 
-async def test_the_check_does_not_wait_for_a_locked_table(shop: Shop) -> None:
+async def test_leftover_trigger_check_does_not_wait_for_a_locked_table(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE + DETACH)
     shop.owner.execute("BEGIN; LOCK orders, low")
     assert len(await leftovers(shop)) == 1
 
 
 @pytest.mark.slow
-def test_the_documented_commands_restore_a_dump_that_contains_the_triggers(
+def test_documented_commands_restore_a_dump_that_contains_the_triggers(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1), (2); {CAPTURE}")

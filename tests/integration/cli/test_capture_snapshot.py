@@ -1,4 +1,4 @@
-"""`relay capture snapshot` sends each row once, beside the application, and continues after any interruption."""
+"""`relay capture snapshot` sends each row once while the application writes, and resumes after an interruption."""
 
 import asyncio
 import contextlib
@@ -40,7 +40,7 @@ def begin(shop: Shop) -> None:
 
 
 def step(shop: Shop, most: int = 2):
-    """Returns whether the snapshot is finished."""
+    """Sends one batch of the snapshot and returns whether the snapshot is finished."""
     return fetch_value(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, %s)", most)
 
 
@@ -50,25 +50,25 @@ def finish(shop: Shop) -> None:
 
 @contextlib.asynccontextmanager
 async def waiting(shop: Shop, folder, sentence: str, *options: str, **variables: str):
-    """The command, when it has said `sentence`."""
+    """Starts the snapshot command and yields its process once `sentence` appears on stderr."""
     environment = {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS, **variables}
     started = await start_relay([*SNAPSHOT, *options], environment, folder)
     try:
-        await said(started, sentence)
+        await wait_for_stderr(started, sentence)
         yield started
     finally:
         started.process.kill()
         await started.ended()
 
 
-async def said(started, sentence: str) -> None:
+async def wait_for_stderr(started, sentence: str) -> None:
     lines = []
     while sentence not in "".join(lines):
         lines.append((await started.stderr.readline()).decode())
         assert lines[-1], lines
 
 
-async def test_every_row_is_sent_once_in_small_transactions(run: Relay, shop: Shop):
+async def test_snapshot_sends_every_row_once_in_transactions_of_at_most_500_jobs(run: Relay, shop: Shop):
     fill(shop, 1_200)
     result = await run(*SNAPSHOT, "--json")
     assert result.json == {"table": "app.orders", "destination": None, "sent": 1_200, "sent_before": 0}
@@ -79,7 +79,7 @@ async def test_every_row_is_sent_once_in_small_transactions(run: Relay, shop: Sh
     assert ids(shop) == list(range(1, 1_201))
 
 
-async def test_a_finished_snapshot_is_listed_and_the_next_one_begins_anew(run: Relay, shop: Shop):
+async def test_finished_snapshot_is_listed_and_the_next_snapshot_starts_over(run: Relay, shop: Shop):
     fill(shop, 2)
     await run(*SNAPSHOT)
     [listed] = (await run("capture", "--json")).json["snapshots"]
@@ -88,12 +88,12 @@ async def test_a_finished_snapshot_is_listed_and_the_next_one_begins_anew(run: R
     assert ids(shop) == [1, 2, 1, 2]
 
 
-async def test_an_empty_table_is_finished_at_once(run: Relay, shop: Shop):
+async def test_snapshot_of_an_empty_table_sends_nothing(run: Relay, shop: Shop):
     fill(shop, 0)
     assert (await run(*SNAPSHOT, "--json")).json["sent"] == 0
 
 
-async def test_only_the_named_destination_gets_it(run: Relay, shop: Shop):
+async def test_snapshot_with_the_destination_option_is_sent_only_to_that_destination(run: Relay, shop: Shop):
     fill(shop, 2)
     await run(*SNAPSHOT, "--destination", "billing")
     assert [each.destination for each in shop.events()] == ["billing"] * 2
@@ -109,7 +109,9 @@ async def test_only_the_named_destination_gets_it(run: Relay, shop: Shop):
         ("ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY", (), "row-level security"),
     ],
 )
-async def test_it_is_refused_rather_than_incomplete(run: Relay, shop: Shop, change, options, sentence):
+async def test_snapshot_that_would_be_incomplete_is_rejected_and_sends_nothing(
+    run: Relay, shop: Shop, change, options, sentence
+):
     fill(shop, 2)
     shop.admin.execute(change)
     result = await run(*SNAPSHOT, *options)
@@ -118,7 +120,9 @@ async def test_it_is_refused_rather_than_incomplete(run: Relay, shop: Shop, chan
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGKILL, -9), (signal.SIGTERM, 130)])
-async def test_it_stops_at_the_backlog_and_continues_after_a_signal(run: Relay, shop: Shop, tmp_path, number, code):
+async def test_snapshot_waits_at_the_backlog_limit_and_resumes_after_being_terminated(
+    run: Relay, shop: Shop, tmp_path, number, code
+):
     fill(shop, 25)
     async with waiting(shop, tmp_path, "while search has 10+ jobs", "--backlog", "10") as started:
         assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.job") == 10
@@ -132,13 +136,13 @@ async def test_it_stops_at_the_backlog_and_continues_after_a_signal(run: Relay, 
 
 
 @pytest.mark.usefixtures("run")
-async def test_it_stops_at_the_backlog_with_the_priority_of_its_session(shop: Shop, tmp_path):
+async def test_snapshot_backlog_limit_counts_jobs_with_a_custom_session_priority(shop: Shop, tmp_path):
     fill(shop, 25)
     async with waiting(shop, tmp_path, "while search has 10+", "--backlog", "10", PGOPTIONS="-c outbox.priority=3"):
         assert shop.admin.execute("SELECT priority FROM outbox.job").fetchall() == [(3,)] * 10
 
 
-async def test_an_abort_ends_the_running_command_and_the_next_begins_anew(run: Relay, shop: Shop, tmp_path):
+async def test_abort_stops_the_running_snapshot_and_the_next_snapshot_starts_over(run: Relay, shop: Shop, tmp_path):
     fill(shop, 3)
     async with waiting(shop, tmp_path, "while search has", "--backlog", "2") as started:
         assert (await run(*SNAPSHOT, "--abort", "--json")).json["aborted"]
@@ -150,7 +154,7 @@ async def test_an_abort_ends_the_running_command_and_the_next_begins_anew(run: R
 
 
 @pytest.mark.usefixtures("run")
-async def test_it_passes_locked_rows_and_returns_to_them_as_they_were_committed(shop: Shop, tmp_path):
+async def test_snapshot_skips_locked_rows_and_later_sends_their_committed_state(shop: Shop, tmp_path):
     fill(shop, 5)
     with shop.writer.transaction():
         shop.writer.execute("SELECT FROM orders WHERE id IN (2, 3) FOR UPDATE")
@@ -167,7 +171,7 @@ async def test_it_passes_locked_rows_and_returns_to_them_as_they_were_committed(
 
 
 @pytest.mark.usefixtures("run")
-async def test_a_row_whose_job_was_routed_before_the_subscription_is_waited_for(shop: Shop, tmp_path):
+async def test_snapshot_waits_for_a_transaction_that_started_before_the_subscription(shop: Shop, tmp_path):
     fill(shop, 0)
     shop.writer.execute("BEGIN; INSERT INTO orders DEFAULT VALUES")
     shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('late', '{orders.*}')")
@@ -178,7 +182,7 @@ async def test_a_row_whose_job_was_routed_before_the_subscription_is_waited_for(
 
 
 @pytest.mark.usefixtures("run")
-async def test_it_waits_for_a_migration_that_renames_a_partitioned_table(shop: Shop, tmp_path):
+async def test_snapshot_waits_for_a_migration_that_renames_a_partitioned_table(shop: Shop, tmp_path):
     shop.owner.execute(PARTITIONED)
     shop.owner.execute("BEGIN; LOCK orders; ALTER TABLE orders RENAME TO sales")
     async with waiting(shop, tmp_path, "waiting for a lock") as started:
@@ -189,7 +193,7 @@ async def test_it_waits_for_a_migration_that_renames_a_partitioned_table(shop: S
 
 @pytest.mark.usefixtures("run")
 class TestSteps:
-    def test_a_row_cannot_change_until_its_job_is_committed(self, shop: Shop):
+    def test_row_stays_locked_until_its_snapshot_job_is_committed(self, shop: Shop):
         fill(shop, 3)
         begin(shop)
         with shop.owner.transaction():
@@ -197,7 +201,7 @@ class TestSteps:
             free = shop.writer.execute("SELECT id FROM orders FOR NO KEY UPDATE SKIP LOCKED").fetchall()
         assert free == [(2,), (3,)]
 
-    def test_a_step_that_is_rolled_back_leaves_neither_jobs_nor_progress(self, shop: Shop):
+    def test_rolled_back_snapshot_step_leaves_no_jobs_and_no_progress(self, shop: Shop):
         fill(shop, 3)
         begin(shop)
         with shop.owner.transaction(force_rollback=True):
@@ -205,7 +209,7 @@ class TestSteps:
         finish(shop)
         assert ids(shop) == [1, 2, 3]
 
-    def test_it_remembers_at_most_1000_locked_rows(self, shop: Shop):
+    def test_snapshot_queues_at_most_1000_locked_rows_for_retry(self, shop: Shop):
         fill(shop, 1_100)
         begin(shop)
         with shop.writer.transaction():
@@ -217,7 +221,7 @@ class TestSteps:
         assert any(step(shop, 500) for _ in range(1_100))
         assert sorted(ids(shop)) == list(range(1, 1_101))
 
-    def test_rows_beyond_the_highest_key_of_the_start_do_not_prolong_it(self, shop: Shop):
+    def test_snapshot_excludes_rows_above_the_highest_key_at_its_start(self, shop: Shop):
         fill(shop, 3)
         begin(shop)
         step(shop)
@@ -233,7 +237,7 @@ class TestSteps:
             "SELECT outbox.stop_capture('orders'); SELECT outbox.capture('orders')",
         ],
     )
-    def test_it_begins_again_if_the_rows_so_far_no_longer_count(self, shop: Shop, change):
+    def test_snapshot_restarts_after_the_key_type_or_capture_definition_changes(self, shop: Shop, change):
         fill(shop, 11)
         begin(shop)
         step(shop)
@@ -243,7 +247,7 @@ class TestSteps:
         finish(shop)
         assert sorted(map(int, ids(shop))) == list(range(1, 12))
 
-    def test_a_partitioned_table_with_a_composite_key_is_sent_whole(self, shop: Shop):
+    def test_snapshot_sends_all_rows_of_a_partitioned_table_with_a_composite_key(self, shop: Shop):
         shop.owner.execute(PARTITIONED)
         begin(shop)
         finish(shop)
@@ -251,8 +255,8 @@ class TestSteps:
             {"region": region, "id": n, "v": n} for region in "nsw" for n in range(1, 5)
         ]
 
-    async def test_a_row_of_a_partition_that_changes_during_a_step_is_sent_as_it_is_now(self, shop: Shop):
-        """PostgreSQL 18 crashes at the next row if it prunes partitions for the statement that locks them."""
+    async def test_partition_row_updated_during_a_snapshot_step_is_sent_with_its_new_value(self, shop: Shop):
+        """Guards against a PostgreSQL 18 crash on the next row when the row-locking statement prunes partitions."""
         shop.owner.execute(PARTITIONED)
         shop.admin.execute(WAITS_AT_EACH_JOB)
         begin(shop)
@@ -267,7 +271,7 @@ class TestSteps:
         finish(shop)
         assert [each["row"]["v"] for each in shop.payloads() if each["op"] == "snapshot"] == [1, -2, -3, -4] * 3
 
-    def test_the_rows_of_an_inheriting_table_are_left_out_as_their_changes_are(self, shop: Shop):
+    def test_snapshot_excludes_rows_of_inheritance_children(self, shop: Shop):
         fill(shop, 1)
         shop.owner.execute("CREATE TABLE heir () INHERITS (orders); INSERT INTO heir (id) VALUES (0), (1), (2)")
         begin(shop)
@@ -294,7 +298,7 @@ class TestSteps:
             ("citext", "(ARRAY['a', 'B', 'c', 'D', 'e'])[n]"),
         ],
     )
-    def test_keys_of_any_type_survive_between_sessions(self, shop: Shop, kind, value):
+    def test_snapshot_resumes_with_any_key_type_after_session_settings_change(self, shop: Shop, kind, value):
         if kind == "citext":
             if not fetch_value(shop.admin, "SELECT count(*) FROM pg_available_extensions WHERE name = 'citext'"):
                 pytest.skip("this PostgreSQL has no citext")
@@ -318,7 +322,7 @@ class TestSteps:
         finish(shop)
         assert sorted(each["row"]["key"] for each in shop.payloads()) == [1, 2, 3, 4, 5]
 
-    def test_keys_that_are_older_than_a_constraint_of_their_domain_are_sent(self, shop: Shop):
+    def test_snapshot_sends_keys_that_violate_a_not_valid_domain_constraint(self, shop: Shop):
         shop.owner.execute("CREATE DOMAIN number AS int; ALTER TABLE orders ALTER id TYPE number")
         fill(shop, 3)
         shop.owner.execute("ALTER DOMAIN number ADD CHECK (VALUE > 100) NOT VALID")
@@ -327,7 +331,7 @@ class TestSteps:
         assert ids(shop) == [1, 2, 3]
 
     @pytest.mark.parametrize("kind", ["int", "code"])
-    def test_a_step_reads_as_many_rows_as_it_sends(self, shop: Shop, kind):
+    def test_snapshot_step_does_not_scan_the_whole_table(self, shop: Shop, kind):
         shop.owner.execute(
             f"""
             DROP TABLE orders;
@@ -344,7 +348,7 @@ class TestSteps:
             step(shop, 10)
             assert 20 <= fetch_value(shop.owner, read) - before < 100
 
-    def test_retries_count_as_backlog_but_jobs_for_later_do_not(self, shop: Shop):
+    def test_snapshot_backlog_counts_retries_but_not_jobs_scheduled_for_later(self, shop: Shop):
         fill(shop, 0)
         shop.admin.execute("""
             INSERT INTO outbox.job (topic, destination, payload, run_at, attempts, claims)
@@ -352,7 +356,7 @@ class TestSteps:
         backlog = shop.owner.execute("SELECT * FROM outbox.snapshot_backlog('orders', NULL, 10)")
         assert backlog.fetchall() == [("search", 3)]
 
-    def test_endpoints_count_as_backlog_unless_they_fail(self, shop: Shop):
+    def test_snapshot_backlog_counts_endpoint_jobs_unless_the_endpoint_is_failing(self, shop: Shop):
         shop.admin.execute("""
             TRUNCATE outbox.destination;
             INSERT INTO outbox.endpoint_setting (enabled, max_per_tenant, insecure_http, generation)
@@ -372,7 +376,7 @@ class TestSteps:
     @pytest.mark.parametrize(
         "call", ["lock('orders', NULL, false)", "save('orders', NULL, '{}', 0)", "backlog('orders', NULL, 1)"]
     )
-    def test_a_producer_cannot_touch_the_snapshot_of_a_table_that_it_does_not_own(self, shop: Shop, call):
+    def test_snapshot_functions_reject_a_producer_that_does_not_own_the_table(self, shop: Shop, call):
         fill(shop, 1)
         shop.admin.execute("ALTER TABLE orders OWNER TO capture_writer")
         with pytest.raises(psycopg.errors.InsufficientPrivilege, match="must be owner"):

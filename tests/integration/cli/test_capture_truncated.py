@@ -1,4 +1,4 @@
-"""What the commands report after a TRUNCATE, and `relay capture dismiss`."""
+"""How commands report a TRUNCATE of a captured table, and how `relay capture dismiss` clears the report."""
 
 import json
 import re
@@ -18,7 +18,7 @@ MIRROR = {"requests": {"orders.*": PUT, "orders.deleted": DELETE}}
 
 @pytest.fixture
 def with_search(run_relay: Relay, shop: Shop, tmp_path):
-    """Truncates the captured table. Returns a function that configures the destination `search` for `relay`."""
+    """Truncates the captured table. Returns a function that configures `search` and returns a `relay` runner."""
     shop.admin.execute(f"{RESET}; DELETE FROM outbox.destination WHERE name = 'billing'")  # noqa: S608
     fill(shop, 1)
     shop.writer.execute("TRUNCATE orders")
@@ -48,18 +48,18 @@ async def findings(run: Relay) -> list[dict]:
         ({"topics": ["users.*"], "requests": {"*": DELETE}}, False),
     ],
 )
-async def test_only_a_subscriber_that_sends_deletes_causes_a_finding(with_search, settings, is_mirror):
+async def test_truncate_causes_a_finding_only_if_a_subscriber_sends_delete_requests(with_search, settings, is_mirror):
     found = [(each["code"], each["level"], each["subject"]) for each in await findings(with_search(settings))]
     assert found == [("capture_truncated", "warning", "app.orders")] * is_mirror
 
 
 @pytest.mark.parametrize(("settings", "level"), [(MIRROR, "warning"), ({}, "ok")])
-async def test_check_passes_and_warns_only_about_a_synced_table(with_search, settings, level):
+async def test_check_passes_after_a_truncate_and_warns_only_if_the_table_is_mirrored(with_search, settings, level):
     checked = await with_search(settings)("check", "--json")
     assert (checked.code, [each["level"] for each in checked.lines if each["subject"] == "captures"]) == (0, [level])
 
 
-async def test_the_list_shows_a_truncate_until_it_is_dismissed(with_search):
+async def test_capture_list_shows_a_truncate_until_it_is_dismissed(with_search):
     run = with_search({})
     listed = await run("capture")
     assert (listed.code, listed.out.split()[-1]) == (0, "truncated")
@@ -70,7 +70,7 @@ async def test_the_list_shows_a_truncate_until_it_is_dismissed(with_search):
     assert (again.code, again.out, again.err) == (0, "app.orders: no TRUNCATE to dismiss\n", "")
 
 
-async def test_a_snapshot_names_dismiss_as_the_next_step(with_search):
+async def test_snapshot_after_a_truncate_suggests_capture_dismiss(with_search):
     result = await with_search(MIRROR)("capture", "snapshot", "orders", *OWNER)
     assert "run `relay capture dismiss app.orders` after the snapshot" in result.err
 
@@ -82,7 +82,7 @@ async def test_dismiss_warns_if_the_table_was_truncated_again_after_the_snapshot
     assert "no complete snapshot" in (await run("capture", "dismiss", "orders", *OWNER)).err
 
 
-async def test_the_remedy_sends_every_row_despite_an_unfinished_snapshot(with_search, shop: Shop):
+async def test_truncate_remedy_sends_every_row_despite_an_unfinished_snapshot(with_search, shop: Shop):
     run = with_search(MIRROR)
     shop.owner.execute("""
         INSERT INTO orders VALUES (1), (2);
@@ -96,6 +96,6 @@ async def test_the_remedy_sends_every_row_despite_an_unfinished_snapshot(with_se
     assert (result.err, await findings(run)) == ("", [])
 
 
-async def test_the_remedy_sends_no_snapshot_to_a_destination_that_only_gets_deletes(with_search):
+async def test_truncate_remedy_omits_the_snapshot_if_the_destination_only_receives_deletes(with_search):
     [finding] = await findings(with_search({"topics": ["orders.deleted"], "requests": {"*": DELETE}}))
     assert re.findall(r"`relay ([^`]+)`", finding["remedy"]) == ["capture dismiss app.orders"]

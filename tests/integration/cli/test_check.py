@@ -1,4 +1,4 @@
-"""`relay check` finds what would keep a replica from working, and says how to fix it."""
+"""`relay check` finds problems that would stop a replica from working, and explains how to fix them."""
 
 import re
 import socket
@@ -18,7 +18,7 @@ from tests.support.queries import Connection, rows
 
 
 def verdicts(result: Result) -> dict[str, tuple[str, str]]:
-    """Returns the level and the sentence of each subject's worst verdict."""
+    """Returns the level and message of the most severe check result for each subject."""
     worst: dict[str, tuple[str, str]] = {}
     for each in sorted(result.lines, key=lambda each: ("ok", "warning", "fault").index(each["level"])):
         assert each.keys() == {"subject", "level", "sentence", "findings"}
@@ -44,7 +44,9 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     assert [line.split()[:2] for line in text.out.splitlines()] == starts
 
 
-async def test_a_backfill_that_has_not_ended_is_named_until_it_is_aborted(relay: Relay, connection: Connection) -> None:
+async def test_check_warns_about_an_unfinished_backfill_until_it_is_aborted(
+    relay: Relay, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('search', 'billing', 1, 2)"
     )
@@ -57,7 +59,7 @@ async def test_a_backfill_that_has_not_ended_is_named_until_it_is_aborted(relay:
     assert "backfill" not in verdicts(await relay("check", "--json"))
 
 
-async def test_a_lease_shorter_than_a_delivery_is_a_fault(relay: Relay, configured: Path) -> None:
+async def test_check_fails_if_the_lease_is_too_short_for_the_delivery_deadline(relay: Relay, configured: Path) -> None:
     configure(configured, more="    deadline_s: 56\nreplica: {lease_s: 60, drain_s: 90, termination_grace_s: 100}\n")
     result = await relay("check", "--json")
     assert result.code == 1
@@ -66,7 +68,7 @@ async def test_a_lease_shorter_than_a_delivery_is_a_fault(relay: Relay, configur
     assert "destinations.search.deadline_s: 56 s + 5 s must be less than replica.lease_s, 60 s" in finding["sentence"]
 
 
-async def test_a_limit_of_the_fleet_below_that_of_a_replica_is_named(relay: Relay, configured: Path) -> None:
+async def test_check_notes_a_fleet_wide_limit_below_the_per_replica_limit(relay: Relay, configured: Path) -> None:
     configure(configured, more="defaults: {max_in_flight_total: 10, rate_per_s: 5, rate_per_s_total: 5}\n")
     found = [each for each in (await relay("check", "--json")).lines if each["subject"] == "limits"]
     lower = "max_in_flight (64) has no effect, because max_in_flight_total (10) is lower"
@@ -76,14 +78,16 @@ async def test_a_limit_of_the_fleet_below_that_of_a_replica_is_named(relay: Rela
     ]
 
 
-async def test_a_drain_longer_than_the_grace_period_is_a_fault(relay: Relay, configured: Path) -> None:
+async def test_check_fails_if_the_drain_time_exceeds_the_termination_grace_period(
+    relay: Relay, configured: Path
+) -> None:
     configure(configured, more="replica: {drain_s: 45}\n")
     result = await relay("check", "--json")
     assert result.code == 1
     assert "45 s + 10 s must be at most replica.termination_grace_s, 40 s" in result.lines[0]["sentence"]
 
 
-async def test_an_unreadable_secret_does_not_end_the_check(relay: Relay) -> None:
+async def test_check_continues_after_an_unreadable_secret(relay: Relay) -> None:
     result = await relay("check", "--json", SIGNING="")
     assert result.code == 1
     found = verdicts(result)
@@ -92,7 +96,9 @@ async def test_an_unreadable_secret_does_not_end_the_check(relay: Relay) -> None
     assert found["listen"][0] == "ok"
 
 
-def test_a_clock_that_differs_from_the_database_is_a_fault(database: str, configured: Path, tmp_path: Path) -> None:
+def test_check_fails_if_the_local_clock_differs_from_the_database_clock(
+    database: str, configured: Path, tmp_path: Path
+) -> None:
     (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() - 600\n")
     environment = {"RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured), "PYTHONPATH": str(tmp_path)}
     command = [sys.executable, "-m", "relay", "check", "--json"]
@@ -101,18 +107,20 @@ def test_a_clock_that_differs_from_the_database_is_a_fault(database: str, config
     assert result.code == 1
     level, sentence = verdicts(result)["clock"]
     assert level == "fault"
-    # The measurement is off by up to half of its round trip.
+    # The measured offset can be wrong by up to half the round-trip time.
     assert re.search(r"\b(59|60)\d s behind the database's", sentence)
 
 
-async def test_two_destinations_with_one_receiver_are_a_warning(relay: Relay, configured: Path) -> None:
+async def test_check_warns_if_two_destinations_share_a_receiver_without_key_suffix(
+    relay: Relay, configured: Path
+) -> None:
     configure(configured, "    key_suffix: search\n", "")
     result = await relay("check", "--json")
     assert result.code == 0
     assert verdicts(result)["configuration"][0] == "warning"
 
 
-async def test_an_unreachable_database_is_a_fault(relay: Relay) -> None:
+async def test_check_fails_if_the_database_is_unreachable(relay: Relay) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
@@ -124,14 +132,14 @@ async def test_an_unreachable_database_is_a_fault(relay: Relay) -> None:
     assert "schema" not in verdicts(result)
 
 
-async def test_a_database_without_the_schema_is_a_fault(relay: Relay, new_database: str) -> None:
+async def test_check_fails_if_the_database_has_no_outbox_schema(relay: Relay, new_database: str) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=new_database)
     assert result.code == 1
     assert verdicts(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
     assert "privileges" not in verdicts(result)
 
 
-async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connection) -> None:
+async def test_check_fails_if_a_migration_is_missing(relay: Relay, connection: Connection) -> None:
     last = "DELETE FROM outbox.migration WHERE version = (SELECT max(version) FROM outbox.migration) RETURNING *"
     [row] = await rows(connection, last)
     try:
@@ -151,7 +159,7 @@ async def test_an_outdated_schema_is_a_fault(relay: Relay, connection: Connectio
     ],
     ids=["nothing", "the schema", "the migrations"],
 )
-async def test_a_user_without_the_grants_is_a_fault(
+async def test_check_fails_if_the_database_user_lacks_grants(
     relay: Relay, connection: Connection, database: str, grants: str, lacks: str
 ) -> None:
     dsn = await _user(connection, database, grants)
@@ -164,7 +172,9 @@ async def test_a_user_without_the_grants_is_a_fault(
     assert "registry" not in verdicts(result)
 
 
-async def test_a_reader_is_not_advised_a_role_that_writes(relay: Relay, connection: Connection, database: str) -> None:
+async def test_check_does_not_suggest_granting_outbox_relay_to_a_read_only_user(
+    relay: Relay, connection: Connection, database: str
+) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=await _user(connection, database, "outbox_reader"))
     level, sentence = verdicts(result)["privileges"]
     assert (result.code, level, "cannot run a replica" in sentence) == (1, "fault", True)
@@ -172,7 +182,9 @@ async def test_a_reader_is_not_advised_a_role_that_writes(relay: Relay, connecti
     assert "registry" in verdicts(result)
 
 
-async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connection, database: str) -> None:
+async def test_outbox_relay_role_has_enough_privileges_for_sync_and_check(
+    relay: Relay, connection: Connection, database: str
+) -> None:
     dsn = await _user(connection, database, "outbox_relay")
     await relay("sync", RELAY_DATABASE_DSN=dsn)
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
@@ -180,7 +192,9 @@ async def test_the_role_outbox_relay_is_enough(relay: Relay, connection: Connect
     assert {subject for subject, level in found.items() if level != "ok"} == {"served", "two-phase"}
 
 
-async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection: Connection, database: str) -> None:
+async def test_migrate_restores_the_grants_of_the_outbox_relay_role(
+    relay: Relay, connection: Connection, database: str
+) -> None:
     dsn = await _user(connection, database, "outbox_relay")
     await connection.execute("REVOKE DELETE ON outbox.job FROM outbox_relay")
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
@@ -197,7 +211,7 @@ async def test_migrate_restores_the_grants_of_the_role(relay: Relay, connection:
     assert verdicts(again)["privileges"][0] == "ok"
 
 
-async def test_row_level_security_that_hides_jobs_is_a_fault(
+async def test_check_fails_if_row_level_security_hides_jobs(
     relay: Relay, connection: Connection, database: str
 ) -> None:
     dsn = await _user(connection, database, "outbox_relay")
@@ -219,7 +233,7 @@ async def test_row_level_security_that_hides_jobs_is_a_fault(
     assert (level, "producers can insert only rows that a policy allows" in sentence) == ("warning", True)
 
 
-async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, connection: Connection) -> None:
+async def test_check_fails_if_the_job_sequence_would_reuse_an_id(relay: Relay, connection: Connection) -> None:
     insert = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"
     for _ in range(5):
         await connection.execute(insert)
@@ -232,7 +246,7 @@ async def test_a_sequence_that_would_repeat_an_id_is_a_fault(relay: Relay, conne
     assert await rows(connection, insert) > [(5,)]
 
 
-async def test_notify_is_a_warning_where_the_server_allows_prepared_transactions(
+async def test_check_warns_about_notify_if_the_server_allows_prepared_transactions(
     relay: Relay, configured: Path
 ) -> None:
     level, sentence = verdicts(await relay("check", "--json"))["two-phase"]
@@ -241,7 +255,7 @@ async def test_notify_is_a_warning_where_the_server_allows_prepared_transactions
     assert "two-phase" not in verdicts(await relay("check", "--json"))
 
 
-async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connection) -> None:
+async def test_check_fails_if_the_routing_trigger_is_disabled(relay: Relay, connection: Connection) -> None:
     await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_route")
     result = await relay("check", "--json")
     level, sentence = verdicts(result)["tables"]
@@ -250,7 +264,9 @@ async def test_a_disabled_trigger_is_a_fault(relay: Relay, connection: Connectio
     assert verdicts(await relay("check", "--json"))["tables"][0] == "ok"
 
 
-async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Path) -> None:
+async def test_check_warns_if_registered_destinations_differ_from_the_configuration(
+    relay: Relay, configured: Path
+) -> None:
     await relay("sync")
     configure(configured, "[order.paid]", "[order.shipped]")
     configure(configured, "  search:", "  finder:")
@@ -271,7 +287,9 @@ async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Pa
 
 @pytest.mark.needs("pgbouncer")
 @pytest.mark.parametrize("key", ["RELAY_DATABASE_DSN", "RELAY_DATABASE_LISTEN_DSN"])
-async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandbox, database: str, key: str) -> None:
+async def test_check_warns_about_listen_through_a_pooler(
+    relay: Relay, sandbox: Sandbox, database: str, key: str
+) -> None:
     with pgbouncer(sandbox, database) as pooled:
         result = await relay("check", "--json", **{key: pooled})
     assert result.code == 0
@@ -282,40 +300,42 @@ async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandb
 
 
 @pytest.mark.needs("pgbouncer")
-async def test_a_direct_or_disabled_listen_passes_the_check(relay: Relay, sandbox: Sandbox, database: str) -> None:
+async def test_check_accepts_a_pooler_if_listen_is_direct_or_disabled(
+    relay: Relay, sandbox: Sandbox, database: str
+) -> None:
     with pgbouncer(sandbox, database) as pooled:
         past = await relay("check", "--json", RELAY_DATABASE_DSN=pooled, RELAY_DATABASE_LISTEN_DSN=database)
         off = await relay("check", "--json", RELAY_DATABASE_DSN=pooled, RELAY_REPLICA_NOTIFY="false")
     assert levels(past)["listen"] == levels(off)["listen"] == "ok"
 
 
-async def test_a_listen_dsn_of_another_database_is_a_warning(relay: Relay, new_database: str) -> None:
+async def test_check_warns_if_listen_dsn_points_to_another_database(relay: Relay, new_database: str) -> None:
     ran = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN=new_database)
     assert verdicts(ran)["listen"][0] == "warning"
 
 
-async def test_an_unreachable_listen_dsn_is_a_fault(relay: Relay) -> None:
+async def test_check_fails_if_listen_dsn_is_unreachable(relay: Relay) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgresql://relay:hunter2@127.0.0.1:1/app")
     assert result.code == 1
     level, sentence = verdicts(result)["listen"]
     assert (level, sentence.startswith("database.listen_dsn at 127.0.0.1:1 cannot be reached: ")) == ("fault", True)
 
 
-async def test_an_invalid_connection_string_is_a_fault(relay: Relay) -> None:
+async def test_check_fails_for_an_invalid_connection_string(relay: Relay) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgres//relay:hunter2@127.0.0.1/app")
     assert result.code == 1
     [finding] = result.lines
     assert finding["sentence"].startswith("RELAY_DATABASE_LISTEN_DSN: database.listen_dsn: not a connection")
 
 
-async def test_a_missing_configuration_is_a_fault(run_relay: Relay, tmp_path: Path) -> None:
+async def test_check_fails_if_the_configuration_file_is_missing(run_relay: Relay, tmp_path: Path) -> None:
     result = await run_relay("--config", str(tmp_path / "none.yaml"), "check", "--json", **SECRETS)
     assert result.code == 1
     assert levels(result) == {"configuration": "fault"}
 
 
 async def _user(connection: Connection, database: str, grants: str) -> str:
-    """Returns the DSN of a new user with only these privileges or roles."""
+    """Returns the DSN of a new user that has only the privileges or roles in `grants`."""
     name: Any = sql.Identifier("newcomer")
     if await (await connection.execute("SELECT 1 FROM pg_roles WHERE rolname = 'newcomer'")).fetchone():
         await connection.execute(sql.SQL("DROP OWNED BY {}").format(name))
@@ -326,7 +346,7 @@ async def _user(connection: Connection, database: str, grants: str) -> str:
     return psycopg.conninfo.make_conninfo(database, user="newcomer")
 
 
-async def test_the_connection_budget_is_shown_and_a_destination_that_needs_more_is_named(
+async def test_check_shows_the_connection_budget_and_warns_if_max_in_flight_does_not_fit(
     relay: Relay, configured: Path
 ) -> None:
     configure(configured, more="replica: {connection_budget: 80}\n")

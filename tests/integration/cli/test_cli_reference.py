@@ -1,4 +1,4 @@
-"""The manual docs/reference/cli.md, and shell completion."""
+"""The CLI reference in docs/reference/cli.md, and shell completion."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ from tests.integration.cli.running import CONFIGURATION, Relay
 from tools.generators.cli_reference import PAGE, render_cli_reference
 
 
-def test_the_manual_is_up_to_date() -> None:
+def test_cli_reference_is_up_to_date() -> None:
     committed = PAGE.read_text(encoding="utf-8")
     assert committed == render_cli_reference(), "docs/reference/cli.md is out of date: run `make generate`"
 
@@ -26,7 +26,7 @@ def test_commands_have_examples_and_options_have_help_texts() -> None:
             assert isinstance(option, click.Argument) or option.help, f"{path} {option.name}"
 
 
-async def test_the_manual_contains_the_help_text(run_relay: Relay) -> None:
+async def test_cli_reference_contains_the_help_text(run_relay: Relay) -> None:
     result = await run_relay("job", "show", "-h", COLUMNS="120")
     assert result.code == 0
     assert result.out.strip() in PAGE.read_text(encoding="utf-8")
@@ -57,12 +57,14 @@ async def test_destinations_are_completed_from_the_configuration(run_relay: Rela
     ],
     ids=["JSON with tabs", "an IPv6 address", "a merge key"],
 )
-async def test_every_file_that_the_relay_reads_has_its_names(run_relay: Relay, tmp_path: Path, text: str) -> None:
+async def test_destinations_are_completed_from_any_supported_configuration_syntax(
+    run_relay: Relay, tmp_path: Path, text: str
+) -> None:
     (tmp_path / "other.yaml").write_text(text)
     assert await complete(run_relay, tmp_path / "other.yaml", "ping", "") == ["billing"]
 
 
-async def test_the_configuration_file_may_be_named_after_the_command(run_relay: Relay, configured: Path) -> None:
+async def test_config_option_is_accepted_after_the_subcommand(run_relay: Relay, configured: Path) -> None:
     for arguments in (
         ("--config", "nowhere.yaml", "job", "list"),
         ("job", "list"),
@@ -81,7 +83,7 @@ async def test_the_configuration_file_may_be_named_after_the_command(run_relay: 
     [('{"north": {}, "south": {}, "$(id)": {}}', ["north", "south"]), ("", ["east"]), ("{", []), ("[" * 9_999, [])],
     ids=["set", "empty", "not JSON", "deep"],
 )
-async def test_the_variable_for_databases_replaces_the_names_in_the_file(
+async def test_relay_databases_named_variable_overrides_the_file_for_name_completion(
     run_relay: Relay, tmp_path: Path, variable: str, names: list[str]
 ) -> None:
     file = tmp_path / "other.yaml"
@@ -100,7 +102,7 @@ async def test_completion_ignores_a_broken_configuration(run_relay: Relay, tmp_p
     assert await complete(run_relay, tmp_path / "none.yaml", "ping", "") == []
 
 
-async def test_the_completion_script_for_bash_is_printed(run_relay: Relay) -> None:
+async def test_completion_script_for_bash_is_printed(run_relay: Relay) -> None:
     result = await run_relay(_RELAY_COMPLETE="bash_source")
     assert result.code == 0
     assert "_RELAY_COMPLETE=bash_complete" in result.out

@@ -52,7 +52,7 @@ def server_context(issuer=CA):
         (-4, 1, ["warning"]),
     ],
 )
-def test_the_warning_period_depends_on_the_lifetime(tmp_path, start_days, end_days, levels):
+def test_certificate_expiry_warning_period_depends_on_the_certificate_lifetime(tmp_path, start_days, end_days, levels):
     verdicts = check_destination_certificates(bank(issue(tmp_path, start_days, end_days)), time.time())
     assert [each.level for each in verdicts] == levels
 
@@ -73,7 +73,9 @@ def test_check_warns_about_the_database_certificate(configured, tmp_path):
 @pytest.mark.parametrize(
     ("answer", "issuer", "is_cause"), [(400, CA, True), (204, CA, False), (500, CA, False), (204, trustme.CA(), False)]
 )
-async def test_ping_blames_an_expired_certificate_only_if_it_explains_the_result(tmp_path, answer, issuer, is_cause):
+async def test_ping_reports_an_expired_certificate_as_the_likely_cause_only_when_plausible(
+    tmp_path, answer, issuer, is_cause
+):
     async with Receiver(status(answer), tls=server_context(issuer)) as receiver:
         pinged = await ping(bank(issue(tmp_path, -9, -1), receiver.port), "bank")
     assert "client certificate for bank expired" in pinged.advice
@@ -82,7 +84,7 @@ async def test_ping_blames_an_expired_certificate_only_if_it_explains_the_result
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize(("end_days", "issuer"), [(-1, CA), (90, trustme.CA())], ids=["expired", "unknown CA"])
-async def test_a_tls_alert_points_to_the_client_certificate(tmp_path, version, end_days, issuer):
+async def test_advice_for_a_tls_alert_mentions_the_client_certificate_setting(tmp_path, version, end_days, issuer):
     context = server_context()
     context.verify_mode, context.maximum_version = ssl.CERT_REQUIRED, version
 

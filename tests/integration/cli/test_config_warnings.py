@@ -1,4 +1,4 @@
-"""`relay check` warns of settings that are valid, but do something else than was meant."""
+"""`relay check` warns about settings that are valid but probably do not do what the user intended."""
 
 import json
 
@@ -31,13 +31,13 @@ async def warnings(relay, configured, about, dsn=None, **settings):
         (["*"], AMOUNT, False),
     ],
 )
-async def test_a_filter_that_passes_no_event_of_the_relay(relay, configured, topics, written, warns):
+async def test_check_warns_about_a_filter_that_discards_every_relay_event(relay, configured, topics, written, warns):
     found = await warnings(relay, configured, "filter", topics=topics, filter=written)
     assert ["discards every relay event" in each for each in found] == [True] * warns
 
 
 @pytest.mark.parametrize(("entry", "warns"), [("pages.delete", True), ("pages.deleted", False)])
-async def test_an_entry_of_requests_that_misses_the_topics_of_a_captured_table(
+async def test_check_warns_if_requests_has_no_entry_for_the_delete_topic_of_a_capture(
     relay, configured, several, entry, warns
 ):
     dsn = several("shop")["shop"]
@@ -51,7 +51,9 @@ async def test_an_entry_of_requests_that_misses_the_topics_of_a_captured_table(
 
 
 @pytest.mark.parametrize(("shape", "warns"), [("row", True), ("change", False)])
-async def test_a_body_that_reads_the_empty_payload_of_a_deleted_row(relay, configured, several, shape, warns):
+async def test_check_warns_if_a_body_template_reads_the_empty_payload_of_a_deleted_row(
+    relay, configured, several, shape, warns
+):
     dsn = several("shop")["shop"]
     await run(dsn, f"CREATE TABLE pages (id int PRIMARY KEY); SELECT outbox.capture('pages', shape => '{shape}')")
     requests = {"*": {"body": {"MessageBody": "{payload_text}"}}}
@@ -60,19 +62,19 @@ async def test_a_body_that_reads_the_empty_payload_of_a_deleted_row(relay, confi
 
 
 @pytest.mark.parametrize(("text", "warns"), [("{{ $.id }}", True), ("a {{topic}}", True), ("{{{topic}}} {{a}}", False)])
-async def test_a_field_in_doubled_braces(relay, configured, text, warns):
+async def test_check_warns_about_a_template_field_in_double_braces(relay, configured, text, warns):
     found = await warnings(relay, configured, "requests", requests={"*": {"body": {"text": text}}})
     assert ["write single braces" in each for each in found] == [True] * warns
 
 
 @pytest.mark.parametrize(("entry", "warns"), [(DELETE, True), (CONDITIONAL, True), ({"method": "PUT"}, False)])
-async def test_a_filter_on_a_destination_that_sends_deletes(relay, configured, entry, warns):
+async def test_check_warns_about_a_filter_on_a_destination_that_sends_deletes(relay, configured, entry, warns):
     found = await warnings(relay, configured, "filter", filter=AMOUNT, requests={"*": entry})
     assert ["move the condition to `when`" in each for each in found] == [True] * warns
 
 
 @pytest.mark.parametrize(("shape", "result"), [("row", "becomes a dead letter"), ("change", "stay at the receiver")])
-async def test_a_condition_that_applies_to_deleted_rows(relay, configured, several, shape, result):
+async def test_check_warns_if_a_when_condition_applies_to_deleted_rows(relay, configured, several, shape, result):
     dsn = several("shop")["shop"]
     await run(dsn, f"CREATE TABLE pages (id int PRIMARY KEY); SELECT outbox.capture('pages', shape => '{shape}')")
     when = {"path": "$.id" if shape == "row" else "$.row.id", "gt": 100}
@@ -83,7 +85,7 @@ async def test_a_condition_that_applies_to_deleted_rows(relay, configured, sever
     assert await warnings(relay, configured, "requests", dsn, topics=["pages.*"], requests=requests) == []
 
 
-async def test_a_condition_is_compared_with_the_column_types(relay, configured, several):
+async def test_check_warns_if_a_when_condition_does_not_match_the_captured_columns(relay, configured, several):
     dsn = several("shop")["shop"]
     await run(dsn, "CREATE TABLE pages (id int PRIMARY KEY, a bool, b text, c jsonb); SELECT outbox.capture('pages')")
     when = {"all": [{"path": f"$.row.{name}", "eq": "1"} for name in ("id", "a", "b", "c", "d")]}
@@ -94,7 +96,7 @@ async def test_a_condition_is_compared_with_the_column_types(relay, configured, 
     assert "reads $.row.d" in missing
 
 
-async def test_a_delete_that_identifies_no_document(relay, configured):
+async def test_check_warns_about_a_delete_request_that_identifies_no_resource(relay, configured):
     entries = {
         "bare": {},
         "empty": {"send_body": False, "query": {"v": 1}},

@@ -1,4 +1,4 @@
-"""`relay dead list` and `relay dead show`, and which dead letters a selection contains."""
+"""`relay dead list`, `relay dead show` and the filters that select dead letters."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -19,7 +19,7 @@ BLOCKING = {**DEAD, "holds_lane": "true"}
 
 @pytest_asyncio.fixture
 async def dead_letters(insert: Insert, connection: Connection) -> dict[str, int]:
-    """One dead letter of each kind, by a name for it, beside a pending and a delivered job."""
+    """Inserts one dead letter of each kind, a pending job and a delivered job. Returns the dead letter ids by kind."""
     made = {
         "plain": await insert(topic="order.paid", **SKIPPED),
         "blocking": await insert(entity_key="order-1", topic="order.sent", **BLOCKING),
@@ -71,14 +71,16 @@ async def test_each_filter_selects_the_matching_dead_letters(
     assert [job.id for job in found] == [dead_letters[kind] for kind in kinds]
 
 
-async def test_every_filter_has_an_option(relay: Relay, dead_letters: dict[str, int]) -> None:
+async def test_dead_list_accepts_every_filter_as_a_command_line_option(
+    relay: Relay, dead_letters: dict[str, int]
+) -> None:
     filters = ("--destination", "billing", "--topic", "order.*", "--entity", "order-1", "--error", "503")
     times = ("--since", "2026-01-02T03:04:05", "--until", "2026-01-02T05:04:05+02:00")
     assert await listed(relay, *filters, *times) == [dead_letters["blocking"]]
     assert await listed(relay, "--since", "2h", "--limit", "1") == [dead_letters["fresh"]]
 
 
-async def test_the_list_shows_last_errors_and_waiting_jobs(
+async def test_dead_list_shows_the_last_error_and_the_number_of_blocked_jobs(
     relay: Relay, dead_letters: dict[str, int], insert: Insert
 ) -> None:
     for _ in range(3):
@@ -99,7 +101,7 @@ async def test_the_list_shows_last_errors_and_waiting_jobs(
     )
 
 
-async def test_as_json(relay: Relay, dead_letters: dict[str, int]) -> None:
+async def test_dead_list_prints_dead_letters_as_json(relay: Relay, dead_letters: dict[str, int]) -> None:
     assert (await relay("dead", "list", "--json", "--entity", "order-1")).json == {
         "id": dead_letters["blocking"], "destination": "billing", "topic": "order.sent", "entity_key": "order-1",
         "status": "dead", "holds_lane": True, "redrive": False, "attempts": 12,
@@ -108,26 +110,28 @@ async def test_as_json(relay: Relay, dead_letters: dict[str, int]) -> None:
     }  # fmt: skip
 
 
-async def test_an_empty_list_is_a_success(relay: Relay) -> None:
+async def test_dead_list_succeeds_when_there_are_no_dead_letters(relay: Relay) -> None:
     assert (await relay("dead", "list")).out == "0 dead letters\n"
     result = await relay("dead", "list", "--json")
     assert (result.code, result.out) == (0, "")
 
 
-async def test_an_unregistered_name_with_dead_letters_is_accepted(relay: Relay, insert: Insert) -> None:
+async def test_dead_list_accepts_an_unregistered_destination_only_if_it_has_dead_letters(
+    relay: Relay, insert: Insert
+) -> None:
     nobody = await insert("nobody", **SKIPPED)
     assert await listed(relay, "--destination", "nobody") == [nobody]
     result = await relay("dead", "list", "--destination", "biling")
     assert (result.code, result.err) == (5, "relay: there is no destination biling; did you mean billing?\n")
 
 
-async def test_an_invalid_time_is_wrong_usage(relay: Relay) -> None:
+async def test_invalid_since_value_is_a_usage_error(relay: Relay) -> None:
     result = await relay("dead", "list", "--since", "2w")
     assert result.code == 2
     assert "'2w' is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d" in result.err
 
 
-async def test_show_prints_a_dead_letter_and_its_waiting_jobs(
+async def test_dead_show_prints_the_dead_letter_and_the_number_of_blocked_jobs(
     relay: Relay, dead_letters: dict[str, int], insert: Insert
 ) -> None:
     await insert(entity_key="order-1", status="'blocked'")
@@ -140,7 +144,7 @@ async def test_show_prints_a_dead_letter_and_its_waiting_jobs(
     assert (shown["behind"], shown["content"]["text"], len(shown["job"]["failures"])) == (1, "{}", 1)
 
 
-async def test_show_refuses_a_job_that_is_not_dead(relay: Relay, insert: Insert) -> None:
+async def test_dead_show_rejects_a_job_that_is_not_dead(relay: Relay, insert: Insert) -> None:
     job = await insert()
     result = await relay("dead", "show", str(job))
     assert (result.code, result.out) == (5, "")
@@ -149,7 +153,7 @@ async def test_show_refuses_a_job_that_is_not_dead(relay: Relay, insert: Insert)
 
 
 async def test_paging_finds_each_dead_letter_once(connection: Connection, database: str) -> None:
-    """6,300 dead letters in three destinations are more than one statement reads."""
+    """The 6,300 dead letters across three destinations are more than a single statement reads."""
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane, priority) "
         "SELECT 'd' || n % 3, 'a.' || n % 7, '{}', 'dead', now(), false, 1 FROM generate_series(1, 6300) AS n"

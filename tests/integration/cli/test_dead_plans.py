@@ -1,4 +1,4 @@
-"""The statements for dead letters, retries, erasures and routing read only the indexes in their headers."""
+"""The statements for dead letters, retries, erasure and routing use only the indexes listed in their SQL headers."""
 
 import re
 from collections.abc import Iterator
@@ -21,13 +21,14 @@ from tests.support.engine.plan import (
 )
 from tests.support.postgres import Postgres
 
-# Pages for 100 jobs, of which each is read, locked and written twice, with its index entries and its operation.
-MOST = 100 * 60
+# The page budget for 100 jobs. Each job is read, locked and written twice, along with its index entries and its
+# operation record.
+MAX_PAGES = 100 * 60
 
 
 @pytest.fixture(scope="module")
 def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """100 dead holders of lanes, 100 unrouted and 5,000 blocked jobs, 5,000 delivered ones, and 200 in backoff."""
+    """Creates 100 lane-blocking dead letters, and 100 unrouted, 5,000 blocked, 5,000 done and 200 retrying jobs."""
     dsn = postgres.create_database("dead_letters", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(
@@ -57,7 +58,7 @@ def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_each_statement_reads_only_its_indexes_and_few_pages(
+def test_statement_uses_only_its_declared_indexes_within_the_page_budget(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     with planner.use_statistics(statistics):
@@ -66,4 +67,4 @@ def test_each_statement_reads_only_its_indexes_and_few_pages(
     used = {index for index in indexes(plan) if re.match("job_|attempt_", index)}
     assert used <= named_indexes(name)
     assert any(node.get("Actual Rows", 0) >= 100 for node in nodes(plan))
-    assert buffers(plan) <= MOST
+    assert buffers(plan) <= MAX_PAGES

@@ -1,4 +1,4 @@
-"""`relay dead redrive` and `relay dead discard`: what they change, refuse and leave unchanged."""
+"""`relay dead redrive` and `relay dead discard`: which jobs they change, reject or skip."""
 
 import asyncio
 import re
@@ -34,7 +34,7 @@ STATE = (
 OPERATIONS = "SELECT actor, verb, job_id, destination, detail FROM outbox.operation ORDER BY id"
 
 
-async def test_a_redriven_job_keeps_its_key_and_gets_a_new_budget(
+async def test_redriven_job_keeps_its_idempotency_key_and_its_attempts_are_reset(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(key="event-7", run_at="now() - interval '1 day'", **SKIPPED)
@@ -47,7 +47,7 @@ async def test_a_redriven_job_keeps_its_key_and_gets_a_new_budget(
     assert await rows(connection, OPERATIONS) == [("ada", "redrive", job, "billing", detail)]
 
 
-async def test_a_redriven_holder_runs_before_the_jobs_behind_it(
+async def test_redriven_lane_holder_stays_ahead_of_the_jobs_blocked_behind_it(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", **BLOCKING)
@@ -61,7 +61,7 @@ async def test_a_redriven_holder_runs_before_the_jobs_behind_it(
     assert await rows(connection, "SELECT redrive, holds_lane FROM outbox.job WHERE id = %s", head) == [(False, True)]
 
 
-async def test_an_overtaken_job_is_redriven_only_with_force(
+async def test_job_that_would_be_out_of_order_is_redriven_only_with_force(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     ordered = await insert("search", "order-1", **SKIPPED)
@@ -79,7 +79,7 @@ async def test_an_overtaken_job_is_redriven_only_with_force(
     assert await rows(connection, query) == [(ordered, "pending", True), (plain, "pending", False)]
 
 
-async def test_a_delivered_job_can_be_redriven_by_id(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_delivered_job_can_be_redriven_by_id(relay: Relay, insert: Insert, connection: Connection) -> None:
     plain, ordered = await insert(key="event-7", **DONE), await insert(entity_key="order-1", **DONE)
     result = await relay("dead", "redrive", str(plain), str(ordered), "--yes", "--json")
     assert result.code == 5
@@ -94,7 +94,7 @@ async def test_a_delivered_job_can_be_redriven_by_id(relay: Relay, insert: Inser
     assert [detail["was"] for *_, detail in await rows(connection, OPERATIONS)] == ["done", "done"]
 
 
-async def test_unfinished_jobs_are_refused_with_their_status(
+async def test_redrive_and_discard_reject_an_ineligible_job_and_report_its_status(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     pending, running, dead = await insert(), await insert(**RUNNING), await insert(**SKIPPED)
@@ -114,7 +114,7 @@ async def test_unfinished_jobs_are_refused_with_their_status(
     assert (result.code, result.err) == (5, f"relay: job {done} is done, not dead\n")
 
 
-async def test_a_discard_advances_the_lane_in_the_same_transaction(
+async def test_discard_advances_the_lane_in_the_same_transaction(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     heads = [await insert(entity_key=f"order-{n}", **BLOCKING) for n in range(3)]
@@ -138,7 +138,7 @@ async def test_a_discard_advances_the_lane_in_the_same_transaction(
 
 
 @pytest.mark.parametrize("verb", ["redrive", "discard"])
-async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
+async def test_dry_run_reports_the_outcome_and_changes_nothing(
     relay: Relay, insert: Insert, connection: Connection, verb: str
 ) -> None:
     for n in range(4):
@@ -155,14 +155,14 @@ async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
     assert done.json["changed"] == len(await rows(connection, OPERATIONS)) == (8 if verb == "redrive" else 12)
 
 
-async def test_a_limit_selects_the_lowest_ids(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_redrive_with_limit_selects_the_lowest_ids(relay: Relay, insert: Insert, connection: Connection) -> None:
     jobs = [await insert(**SKIPPED) for _ in range(5)]
     assert (await relay("dead", "redrive", "--all", "--limit", "2", "--yes")).code == 0
     assert await job_statuses(connection, *jobs) == ["pending"] * 2 + ["dead"] * 3
 
 
 @pytest.mark.parametrize("verb", ["redrive", "discard"])
-async def test_no_match_is_a_success(relay: Relay, verb: str) -> None:
+async def test_redrive_and_discard_succeed_when_no_job_matches(relay: Relay, verb: str) -> None:
     result = await relay("dead", verb, "--error", "503", "--yes")
     assert (result.code, result.err) == (0, "")
     assert re.match(r"0 matched: 0 (redriven|discarded)$", result.out)
@@ -181,7 +181,7 @@ async def test_no_match_is_a_success(relay: Relay, verb: str) -> None:
         (["1"], "cannot ask for confirmation without a terminal: pass --yes, or --dry-run to preview"),
     ],
 )
-async def test_an_ambiguous_selection_is_a_usage_error(
+async def test_invalid_discard_arguments_are_a_usage_error(
     relay: Relay, insert: Insert, connection: Connection, arguments: list[str], sentence: str
 ) -> None:
     job = await insert(**SKIPPED)
@@ -192,7 +192,7 @@ async def test_an_ambiguous_selection_is_a_usage_error(
 
 
 @pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "pending"), ("n", 1, "dead")])
-async def test_counts_are_shown_before_the_confirmation(
+async def test_redrive_shows_the_counts_before_asking_for_confirmation(
     insert: Insert, connection: Connection, database: str, configured: Path, answer: str, code: int, status: str
 ) -> None:
     job = await insert(**SKIPPED)
@@ -204,8 +204,8 @@ async def test_counts_are_shown_before_the_confirmation(
     assert await job_statuses(connection, job) == [status]
 
 
-async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Connection, database: str) -> None:
-    """Six jobs at 20 per second, in pairs: the third pair starts after 4/20 s, by the database's clock."""
+async def test_redrive_rate_limits_the_jobs_per_second(insert: Insert, connection: Connection, database: str) -> None:
+    """Six jobs at 20 per second make three batches of two. The third starts after 4/20 s by the database clock."""
     for _ in range(6):
         await insert(**SKIPPED)
     async with Database(database, name="test", pool_size=1) as pool:
@@ -222,7 +222,7 @@ async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Con
     assert seconds >= 4 / 20.0
 
 
-async def test_jobs_that_die_after_the_count_are_not_redriven(
+async def test_jobs_dead_lettered_after_the_preview_count_are_not_redriven(
     insert: Insert, connection: Connection, database: str
 ) -> None:
     counted = await insert(**SKIPPED)
@@ -234,7 +234,9 @@ async def test_jobs_that_die_after_the_count_are_not_redriven(
     assert await job_statuses(connection, counted, later) == ["pending", "dead"]
 
 
-async def test_a_locked_row_does_not_stop_the_others(insert: Insert, connection: Connection, database: str) -> None:
+async def test_locked_job_is_skipped_and_the_remaining_jobs_are_changed(
+    insert: Insert, connection: Connection, database: str
+) -> None:
     jobs = [await insert(entity_key=f"order-{n}", **BLOCKING) for n in range(5)]
     _, *middle, _ = jobs
     async with (
@@ -253,13 +255,14 @@ async def test_a_locked_row_does_not_stop_the_others(insert: Insert, connection:
 
 
 @pytest.mark.parametrize("lock", ["the holder", "none"])
-async def test_a_settle_during_a_discard_strands_no_job(
+async def test_settle_during_a_discard_does_not_strand_a_blocked_job(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, lock: str
 ) -> None:
-    """A job with a lower id was committed late and is running; another job is blocked behind the dead one.
+    """A job with a lower id was committed late and is running, and another job is blocked behind the dead letter.
 
-    The discard pauses after its update, the settle of the running job runs until it waits, and the discard continues.
-    Without the lock of the holder, the blocked job must be stranded, or this test would prove nothing.
+    The discard pauses after its update, the running job's settle proceeds until it waits for a lock, and then the
+    discard continues. The case without the lock on the lane holder must strand the blocked job, which shows that the
+    test reproduces the race.
     """
     correct = lock == "the holder"
     if not correct:
@@ -289,7 +292,7 @@ async def test_a_settle_during_a_discard_strands_no_job(
     assert await job_statuses(connection, blocked) == ["pending" if correct else "blocked"]
 
 
-async def test_a_lane_whose_holder_keeps_changing_is_skipped(
+async def test_discard_skips_a_lane_whose_holder_keeps_changing(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "lock_lanes", CHANGING_HOLDER)

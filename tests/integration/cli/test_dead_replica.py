@@ -1,4 +1,4 @@
-"""What a receiver gets after a redrive, from real replicas."""
+"""The requests that real replicas send to a receiver after a redrive."""
 
 import asyncio
 from collections import Counter
@@ -25,7 +25,7 @@ from tests.support.waiting import eventually
 async def installation(
     sandbox: Sandbox, tmp_path: Path, database: str, receiver: Receiver
 ) -> AsyncIterator[Installation]:
-    """Replicas with two destinations, for which a 400 is final; an error in their logs fails the test."""
+    """An installation with two destinations that treat 400 as permanent. An error in a replica's log fails the test."""
     installation = Installation(sandbox, tmp_path, database)
     final = {"permanent_statuses": [400], "max_in_flight": 4}
     installation.configure(
@@ -38,8 +38,8 @@ async def installation(
     await installation.close()
 
 
-def refuse(*sequences: int) -> object:
-    """Returns an answer: 400 to the first attempt of these jobs, 204 to every other request."""
+def reject_first_attempt(*sequences: int) -> object:
+    """Returns a handler that responds with 400 to the first attempt of these jobs, and with 204 otherwise."""
     left = set(sequences)
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
@@ -50,12 +50,12 @@ def refuse(*sequences: int) -> object:
     return answer
 
 
-async def test_only_out_of_order_deliveries_are_marked(
+async def test_only_out_of_order_deliveries_have_the_relay_redrive_header(
     installation: Installation, receiver: Receiver, insert: Insert
 ) -> None:
     blocked = [await insert("billing", "order-1", key=f"b{n}") for n in range(3)]
     skipped = [await insert("search", "order-1", key=f"s{n}") for n in range(3)]
-    receiver.answer = refuse(blocked[0], skipped[0])  # type: ignore[assignment]
+    receiver.answer = reject_first_attempt(blocked[0], skipped[0])  # type: ignore[assignment]
     replica = await installation.start()
     await replica.event("job_dead", destination="billing")
     await receiver.wait_until(lambda arrivals: sum(each.path == "/search" for each in arrivals) == 3)
@@ -85,13 +85,13 @@ async def test_only_out_of_order_deliveries_are_marked(
 async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     installation: Installation, receiver: Receiver, insert: Insert, connection: Connection, database: str
 ) -> None:
-    """Every job's first attempt is refused, so that each job blocks its lane once.
+    """The receiver rejects every job's first attempt, so each job blocks its lane once.
 
-    Two operators redrive all dead letters but every seventh, which they discard. A replica that had to repair a lane
-    would log an error and fail the test.
+    Two operators concurrently discard every seventh dead letter and redrive the rest. If a replica had to repair a
+    lane, it would log an error and fail the test.
     """
     jobs = [await insert("billing", f"order-{n % 4}") for n in range(48)]
-    receiver.answer = refuse(*jobs)  # type: ignore[assignment]
+    receiver.answer = reject_first_attempt(*jobs)  # type: ignore[assignment]
     await installation.start_two()
     unfinished = "SELECT 1 FROM outbox.job WHERE status NOT IN ('done', 'discarded') LIMIT 1"
 
@@ -109,7 +109,7 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     redriven = await rows(connection, "SELECT job_id, count(*) FROM outbox.operation WHERE verb = 'redrive' GROUP BY 1")
     assert statuses == Counter(done=len(redriven), discarded=48 - len(redriven))
     accepted = [each for each in oracle.from_arrivals(receiver.answered) if each.is_accepted]
-    # These redrives are of jobs that hold their lane, so they are not out of turn.
+    # These redriven jobs hold their lanes, so check their order like that of any other delivery.
     assert oracle.inversions(replace(each, is_redrive=False) for each in accepted) == []
     assert len({each.lane for each in accepted}) == 4
 

@@ -1,4 +1,4 @@
-"""What the relay makes of the query that lists databases."""
+"""How the relay validates and applies the result of the `databases.listed` query."""
 
 import json
 
@@ -11,7 +11,7 @@ from relay.multidb.directory import Directory
 
 @pytest.fixture
 def configure(tmp_path):
-    """Returns a directory that has this section `databases`, and has not read its list. All calls share it."""
+    """Returns a function that applies a `databases` section to one shared `Directory`, without running its query."""
     file, settings, directories = tmp_path / "relay.yaml", [], []
 
     def run(**section):
@@ -26,7 +26,7 @@ def configure(tmp_path):
 
 @pytest.fixture
 def listing(configure, database):
-    """Returns that directory after it has run this query."""
+    """Returns a function that configures a list query, runs it and returns the shared `Directory`."""
 
     async def run(query, hosts=("*.db.internal", "127.0.0.1"), *, named=("north",), dsn=database):
         listed = {"dsn": dsn, "query": query, "hosts": hosts}
@@ -41,7 +41,7 @@ def rows(*values, columns="name, dbname"):
     return f"SELECT * FROM (VALUES {', '.join(values)}) AS list ({columns})"  # noqa: S608
 
 
-async def test_the_named_databases_come_first_and_the_listed_ones_keep_their_order(listing):
+async def test_named_databases_come_first_and_listed_databases_keep_the_query_order(listing):
     found = await listing(rows("('zeta', 'z', 5433)", "('alpha', NULL, 5434)", columns="name, dbname, port") + ";")
     assert (list(found.members), found.faults) == (["north", "zeta", "alpha"], [])
 
@@ -64,7 +64,7 @@ async def test_the_named_databases_come_first_and_the_listed_ones_keep_their_ord
         ("('acme', 'a', '/tmp/x.db.internal')", "use a single host name"),
     ],
 )
-async def test_a_faulty_row_is_named_and_the_others_are_used(listing, row, fault):
+async def test_invalid_row_is_reported_and_valid_rows_are_used(listing, row, fault):
     found = await listing(rows("('good', 'good', 'one.DB.internal')", row, columns="name, dbname, host"))
     [sentence] = found.faults
     assert fault in sentence
@@ -85,25 +85,25 @@ async def test_a_faulty_row_is_named_and_the_others_are_used(listing, row, fault
         ("SELECT 'a' AS name, 'a' AS dbname WHERE false", "the list has become empty"),
     ],
 )
-async def test_a_list_that_cannot_be_used_is_reported_and_changes_nothing(listing, query, fault):
+async def test_unusable_query_result_is_reported_and_the_previous_list_is_kept(listing, query, fault):
     await listing(rows("('acme', 'acme')"))
     found = await listing(query)
     assert fault in found.list_error
     assert list(found.members) == ["north", "acme"]
 
 
-async def test_a_database_whose_row_becomes_faulty_stays_as_it_was(listing):
+async def test_database_keeps_its_connection_settings_when_its_row_becomes_invalid(listing):
     before = (await listing(rows("('acme', 'acme')"))).members["acme"].connection_key
     assert (await listing(rows("('acme', 'acme')", "('acme', 'other')"))).members["acme"].connection_key == before
 
 
-async def test_a_host_that_is_no_longer_allowed_is_left(listing):
+async def test_database_is_removed_when_its_host_is_no_longer_allowed(listing):
     query = rows("('acme', '127.0.0.1')", columns="name, host")
     assert "acme" in (await listing(query)).members
     assert "acme" not in (await listing(query, hosts=[])).members
 
 
-async def test_a_list_of_only_faulty_new_rows_counts_as_empty(listing):
+async def test_list_with_only_invalid_new_rows_is_treated_as_empty(listing):
     await listing(rows("('acme', 'acme')"))
     found = await listing(rows("('ACME', 'acme')"))
     assert list(found.members) == ["north", "acme"]
@@ -121,7 +121,7 @@ async def test_a_list_of_only_faulty_new_rows_counts_as_empty(listing):
         (rows("('ACME', 'acme')"), "the previous databases stay in use"),
     ],
 )
-async def test_named_databases_stay_until_the_list_that_replaces_them_has_one(
+async def test_named_databases_are_kept_until_the_replacing_list_returns_a_valid_database(
     configure, listing, database, query, fault
 ):
     configure(named={"north": {"dsn": database}})
@@ -132,7 +132,7 @@ async def test_named_databases_stay_until_the_list_that_replaces_them_has_one(
     assert (list(found.members), found.faults) == (["acme"], [])
 
 
-async def test_the_last_database_stays_although_its_host_is_no_longer_allowed(listing):
+async def test_last_remaining_database_is_kept_even_if_its_host_is_no_longer_allowed(listing):
     query = rows("('acme', '127.0.0.1')", columns="name, host")
     await listing(query, named=())
     found = await listing(query, hosts=[], named=())
@@ -140,7 +140,7 @@ async def test_the_last_database_stays_although_its_host_is_no_longer_allowed(li
     assert "the previous databases stay in use" in found.list_error
 
 
-async def test_listed_databases_follow_a_new_dsn_only_once_the_list_is_read_there(listing, database):
+async def test_listed_databases_switch_to_a_new_dsn_only_after_the_list_query_succeeds_there(listing, database):
     query = rows("('acme', 'acme')")
     before = (await listing(query)).members["acme"].current_dsn()
     assert (await listing(query, dsn="host=/nonexistent-folder")).members["acme"].current_dsn() == before
@@ -148,6 +148,6 @@ async def test_listed_databases_follow_a_new_dsn_only_once_the_list_is_read_ther
     assert "moved" in moved.members["acme"].current_dsn()
 
 
-async def test_a_list_that_is_empty_from_the_start_is_no_fault(listing):
+async def test_initially_empty_list_is_not_an_error(listing):
     found = await listing("SELECT 'a' AS name, 'a' AS dbname WHERE false", named=())
     assert (found.members, found.faults) == ({}, [])

@@ -1,4 +1,4 @@
-"""`relay check` and `relay status` report replicas that disagree on a destination."""
+"""`relay check` and `relay status` report replicas that have different settings for the same destination."""
 
 import pytest
 
@@ -11,7 +11,7 @@ AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,s
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_check_and_status_name_the_replicas_on_each_side(relay: Relay, connection: Connection):
+async def test_check_and_status_group_replicas_by_their_destination_url(relay: Relay, connection: Connection):
     await relay("sync")
     await add_mismatched_replicas(connection, "billing")
     checked = await relay("check", "--json")
@@ -24,9 +24,11 @@ async def test_check_and_status_name_the_replicas_on_each_side(relay: Relay, con
     assert (billing["about"], billing["groups"], search) == (["url"], [["here"], ["there"]], None)
 
 
-async def test_two_running_fleets_with_different_urls_are_reported(relay: Relay, connection: Connection, installation):
+async def test_running_replicas_with_different_urls_are_reported_once_the_mismatch_persists(
+    relay: Relay, connection: Connection, installation
+):
     async def published():
-        # Makes both replicas beat at once.
+        # This makes both replicas send a heartbeat immediately.
         await connection.execute("NOTIFY outbox, 'resume now'")
         return await rows(connection, "SELECT count(*) FROM outbox.replica WHERE fingerprints ? 'shop'") == [(2,)]
 

@@ -1,4 +1,4 @@
-"""`relay disarm-copy` empties a copy, and refuses a database that may be production."""
+"""`relay disarm-copy` empties the outbox of a database copy, and rejects a database that may be production."""
 
 import asyncio
 import re
@@ -23,7 +23,7 @@ BEAT = """
 
 @pytest.fixture
 async def disarm(relay: Relay, connection: Connection, insert: Insert) -> Relay:
-    """Runs the command on a database with two jobs. The test's own session is connected to it."""
+    """Runs `relay disarm-copy` on a database with two jobs, ignoring the test's own session."""
     await insert()
     await insert(**DONE)
 
@@ -33,14 +33,14 @@ async def disarm(relay: Relay, connection: Connection, insert: Insert) -> Relay:
     return run
 
 
-async def refusal(result: Result, connection: Connection) -> str:
-    """Returns the reason, after checking that nothing has changed."""
+async def rejection_message(result: Result, connection: Connection) -> str:
+    """Asserts that the command was rejected and deleted no jobs. Returns the error message."""
     assert (result.code, result.out) == (5, "")
     assert await rows(connection, "SELECT count(*) FROM outbox.job") == [(2,)]
     return result.err
 
 
-async def test_the_copy_is_emptied_and_the_audit_log_says_so(
+async def test_disarm_copy_empties_the_outbox_and_writes_an_audit_log_entry(
     disarm: Relay, connection: Connection, insert: Insert
 ) -> None:
     done = await disarm("--why", "refresh")
@@ -50,14 +50,14 @@ async def test_the_copy_is_emptied_and_the_audit_log_says_so(
     assert await insert() == 3
 
 
-async def test_the_timers_of_a_copy_are_counted_and_deleted(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_counts_and_deletes_timers(disarm: Relay, connection: Connection) -> None:
     await connection.execute("SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')")
     assert (await disarm()).out.startswith("deleted 2 jobs, 1 timer, ")
     assert await rows(connection, "SELECT name FROM outbox.timer") == []
 
 
 @pytest.mark.parametrize("options", [(), ("--dry-run",)])
-async def test_captures_are_listed_with_the_advice_to_anonymize_first(
+async def test_disarm_copy_lists_captures_and_advises_anonymizing_first(
     disarm: Relay, connection: Connection, options: tuple[str, ...]
 ) -> None:
     await connection.execute("CREATE TABLE public.users (id int PRIMARY KEY); SELECT outbox.capture('public.users')")
@@ -69,14 +69,14 @@ async def test_captures_are_listed_with_the_advice_to_anonymize_first(
     assert re.search(r"public\.users\n.*anonymize first", result.err)
 
 
-async def test_only_the_migrations_and_the_audit_log_are_kept(connection: Connection) -> None:
-    """A new table belongs into copy_truncate.sql, unless a copy needs its rows and they can reach nobody."""
+async def test_disarm_copy_truncates_every_table_except_migration_and_operation(connection: Connection) -> None:
+    """Add each new table to copy_truncate.sql, unless a copy needs its rows and they cannot cause a delivery."""
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
     emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
     assert tables - set(emptied) == {"migration", "operation"}
 
 
-async def test_a_dry_run_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_dry_run_reports_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:
     counts: dict[str, Any] = {"endpoints": 0, "jobs": 2, "portal_sessions": 0, "destinations": 0, "timers": 0}
     counts["captures"] = []
     assert (await disarm("--dry-run", "--json")).json == {"database": connection.info.dbname, "dry_run": True, **counts}
@@ -85,55 +85,63 @@ async def test_a_dry_run_counts_and_changes_nothing(disarm: Relay, connection: C
 
 
 @pytest.mark.usefixtures("disarm")
-async def test_a_database_of_another_name_is_refused(relay: Relay, connection: Connection) -> None:
+async def test_disarm_copy_rejects_a_mismatched_database_name(relay: Relay, connection: Connection) -> None:
     result = await relay("disarm-copy", "staging", "--despite-sessions")
-    assert f"points to the database {connection.info.dbname}, not to staging" in await refusal(result, connection)
+    assert f"points to the database {connection.info.dbname}, not to staging" in await rejection_message(
+        result, connection
+    )
 
 
 @pytest.mark.usefixtures("disarm")
-async def test_a_database_that_an_application_uses_is_refused(relay: Relay, connection: Connection) -> None:
+async def test_disarm_copy_rejects_a_database_with_application_sessions(relay: Relay, connection: Connection) -> None:
     await connection.execute("SET application_name = shop")
-    assert "postgres (shop)" in await refusal(await relay("disarm-copy", connection.info.dbname), connection)
+    assert "postgres (shop)" in await rejection_message(await relay("disarm-copy", connection.info.dbname), connection)
 
 
-async def test_a_database_whose_replicas_beat_is_refused(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_rejects_a_database_with_live_replica_heartbeats(
+    disarm: Relay, connection: Connection
+) -> None:
     await connection.execute(BEAT, ("0 s",))
     command = asyncio.create_task(disarm())
     while not command.done():
         await connection.execute(BEAT, ("0 s",))
         await asyncio.wait([command], timeout=0.1)
-    assert "replicas are running on it: relay-0" in await refusal(command.result(), connection)
+    assert "replicas are running on it: relay-0" in await rejection_message(command.result(), connection)
 
 
-async def test_a_beat_that_was_only_copied_is_waited_out(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_waits_for_a_copied_heartbeat_to_expire(disarm: Relay, connection: Connection) -> None:
     await connection.execute(BEAT, (f"{HEARTBEAT_TTL_S - 2} s",))
     assert (await disarm()).code == 0
     assert await rows(connection, "SELECT name FROM outbox.replica") == []
 
 
-async def test_a_sleeping_database_that_is_visited_is_refused(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_rejects_a_sleeping_database_that_replicas_still_visit(
+    disarm: Relay, connection: Connection
+) -> None:
     await connection.execute(VISIT, (200,))
     command = asyncio.create_task(disarm())
     while not command.done():
         await connection.execute(VISIT, (200,))
         await asyncio.wait([command], timeout=0.1)
-    assert "replicas are running on it: r2-0ddba11" in await refusal(command.result(), connection)
+    assert "replicas are running on it: r2-0ddba11" in await rejection_message(command.result(), connection)
 
 
-async def test_a_visit_that_was_only_copied_is_waited_out(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_waits_for_a_copied_visit_record_to_expire(disarm: Relay, connection: Connection) -> None:
     await connection.execute(VISIT, (628,))
     assert (await disarm()).code == 0
     assert await rows(connection, "SELECT seen_by FROM outbox.visit") == []
 
 
-async def test_the_role_of_replicas_is_refused(disarm: Relay, connection: Connection, database: str) -> None:
+async def test_disarm_copy_rejects_the_outbox_relay_role(disarm: Relay, connection: Connection, database: str) -> None:
     result = await disarm(RELAY_DATABASE_DSN=make_conninfo(database, options="-c role=outbox_relay"))
-    assert "connect as their owner" in await refusal(result, connection)
+    assert "connect as their owner" in await rejection_message(result, connection)
 
 
-async def test_a_foreign_key_of_the_application_is_named(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_reports_an_application_foreign_key_to_an_outbox_table(
+    disarm: Relay, connection: Connection
+) -> None:
     await connection.execute("CREATE TABLE public.hook (endpoint text REFERENCES outbox.endpoint)")
     try:
-        assert re.search(r"foreign keys of (public\.)?hook refer", await refusal(await disarm(), connection))
+        assert re.search(r"foreign keys of (public\.)?hook refer", await rejection_message(await disarm(), connection))
     finally:
         await connection.execute("DROP TABLE public.hook")

@@ -1,4 +1,4 @@
-"""A dry run only counts, and still foresees the report of its change."""
+"""A dry run only counts jobs, but returns the same report as the real change."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,7 @@ from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import ENTITY_INDEX
 from tests.support.queries import Connection
 
-# Every kind of job at two destinations, in an order of ids that no index has.
+# Every kind of job at two destinations, inserted so that the id order differs from the order of the other indexes.
 JOBS = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, status, holds_lane, attempts, claims, run_at,
                         finished_at, discard_reason, expires_at)
@@ -44,8 +44,8 @@ CHANGES: dict[str, tuple[type[BulkOperation], Callable[..., Awaitable[Report]], 
 }
 
 
-class Watched(Database):
-    """Counts its statements by name."""
+class CountingDatabase(Database):
+    """A `Database` that counts the statements it runs, by name."""
 
     sent: Counter[str]
 
@@ -63,12 +63,12 @@ async def jobs(connection: Connection) -> None:
 
 @pytest.mark.parametrize("limit", [None, 9])
 @pytest.mark.parametrize("name", CHANGES)
-async def test_a_dry_run_foresees_the_report_without_reading_single_jobs(
+async def test_dry_run_matches_the_real_report_without_loading_individual_jobs(
     database: str, monkeypatch: pytest.MonkeyPatch, name: str, limit: int | None
 ) -> None:
     monkeypatch.setattr("relay.operator.jobs.search.executor.BATCH_SIZE", 7)
     kind, method, selection = CHANGES[name]
-    async with Watched(database, name="test", pool_size=1) as pool:
+    async with CountingDatabase(database, name="test", pool_size=1) as pool:
         pool.sent = Counter()
         change = partial(method, kind(pool, actor="Ada"), replace(selection, limit=limit), why="asked")
         foreseen = await change(dry_run=True)
@@ -77,12 +77,12 @@ async def test_a_dry_run_foresees_the_report_without_reading_single_jobs(
         assert replace(foreseen, dry_run=False) == await change()
 
 
-async def test_with_the_documented_index_an_erasure_reads_only_its_entity(
+async def test_erasure_uses_the_documented_entity_index_instead_of_a_full_scan(
     database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.bulk.batches.FULL_SCAN_SIZE", 10)
     await connection.execute(ENTITY_INDEX.encode())
-    async with Watched(database, name="test", pool_size=1) as pool:
+    async with CountingDatabase(database, name="test", pool_size=1) as pool:
         pool.sent = Counter()
         report = await Erasure(pool, actor="Ada").erase(Selection(entity_key="ada"), discard=True, why="asked")
     assert (report.changed, pool.sent["scan_entity_finished"], pool.sent["scan_all"]) == (18, 2, 0)

@@ -1,4 +1,4 @@
-"""Errors that an operator can act on have a stable exit code and no traceback; the fixture checks the latter."""
+"""Errors that an operator can fix have a stable exit code. The `run_relay` fixture also checks for tracebacks."""
 
 import os
 import pty
@@ -21,25 +21,27 @@ NEEDS_DATABASE = [
     ("status",), ("sync",), ("pause", "billing"), ("resume", "billing"), ("job", "show", "1"), ("job", "cancel", "1"),
     ("migrate",), ("migrate", "--check"), ("run",),
 ]  # fmt: skip
-# Without `run`, which waits 30 s for its database: tests/system/runtime/test_start.py.
+# Excludes `run`, which waits 30 s for its database and is tested in tests/system/runtime/test_start.py.
 for_each_command = pytest.mark.parametrize("command", NEEDS_DATABASE[:-1], ids=" ".join)
 for_some_commands = pytest.mark.parametrize("command", NEEDS_DATABASE[:1] + NEEDS_DATABASE[-2:], ids=" ".join)
 
 
 @for_some_commands
-async def test_a_missing_configuration_exits_with_2(run_relay: Relay, tmp_path: Path, command: tuple[str, ...]) -> None:
+async def test_missing_configuration_file_exits_with_2(
+    run_relay: Relay, tmp_path: Path, command: tuple[str, ...]
+) -> None:
     result = await run_relay("--config", str(tmp_path / "none.yaml"), *command)
     assert (result.code, result.out) == (2, "")
     assert "none.yaml" in result.err
 
 
-async def test_without_any_configuration_the_error_says_what_to_set(run_relay: Relay) -> None:
+async def test_error_without_any_configuration_mentions_relay_database_dsn(run_relay: Relay) -> None:
     result = await run_relay("status")
     assert result.code == 2
     assert "RELAY_DATABASE_DSN" in result.err
 
 
-async def test_a_command_without_its_group_is_suggested(run_relay: Relay) -> None:
+async def test_subcommand_typed_without_its_group_gets_a_suggestion(run_relay: Relay) -> None:
     result = await run_relay("retry", "5")
     assert (result.code, "Did you mean `relay job retry` or `relay endpoint retry`?" in result.err) == (2, True)
 
@@ -53,7 +55,7 @@ async def test_a_command_without_its_group_is_suggested(run_relay: Relay) -> Non
     ],
     ids=["not YAML", "a bad value", "an unknown key"],
 )
-async def test_an_invalid_configuration_exits_with_2(relay: Relay, configured: Path, text: str, says: str) -> None:
+async def test_invalid_configuration_exits_with_2(relay: Relay, configured: Path, text: str, says: str) -> None:
     configure(configured, configured.read_text(), text)  # noqa: ASYNC240 - a file of ten lines
     result = await relay("status")
     assert (result.code, result.out) == (2, "")
@@ -74,7 +76,7 @@ async def test_an_invalid_configuration_exits_with_2(relay: Relay, configured: P
     ],
     ids=["no scheme", "bad percent", "a slash", "an at sign", "both", "an open quote", "no form at all"],
 )
-async def test_an_invalid_connection_string_is_never_printed(relay: Relay, dsn: str) -> None:
+async def test_invalid_connection_string_is_never_printed(relay: Relay, dsn: str) -> None:
     result = await relay("run", RELAY_DATABASE_DSN=dsn)
     assert (result.code, result.out) == (2, "")
     assert result.err.startswith("relay: RELAY_DATABASE_DSN: database.dsn: not a connection string")
@@ -82,7 +84,7 @@ async def test_an_invalid_connection_string_is_never_printed(relay: Relay, dsn: 
 
 
 @for_each_command
-async def test_an_unreachable_database_exits_with_3(relay: Relay, command: tuple[str, ...]) -> None:
+async def test_unreachable_database_exits_with_3(relay: Relay, command: tuple[str, ...]) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
@@ -91,14 +93,14 @@ async def test_an_unreachable_database_exits_with_3(relay: Relay, command: tuple
     assert str(port) in result.err
 
 
-async def test_an_unknown_host_exits_with_3(relay: Relay) -> None:
+async def test_unknown_database_host_exits_with_3(relay: Relay) -> None:
     result = await relay("status", RELAY_DATABASE_DSN="postgresql://relay:hunter2@nowhere.invalid/app")
     assert (result.code, result.out) == (3, "")
     assert "nowhere.invalid" in result.err
 
 
 @pytest.mark.parametrize("command", NEEDS_DATABASE[:1] + NEEDS_DATABASE[-2:-1], ids=" ".join)
-async def test_a_wrong_password_exits_with_3(
+async def test_wrong_password_exits_with_3(
     relay: Relay, connection: Connection, database: str, command: tuple[str, ...]
 ) -> None:
     await _require_password(connection)
@@ -120,13 +122,13 @@ async def test_a_wrong_password_exits_with_3(
     ],
     ids=["a function", "an object", "another kind"],
 )
-def test_a_missing_schema_object_is_a_schema_error(error: psycopg.Error) -> None:
+def test_missing_schema_object_raises_schema_error(error: psycopg.Error) -> None:
     found = to_relay_error(error)
     assert isinstance(found, SchemaError)
     assert str(error) in str(found)
 
 
-async def test_a_missing_privilege_exits_with_3(relay: Relay, connection: Connection, database: str) -> None:
+async def test_missing_privilege_exits_with_3(relay: Relay, connection: Connection, database: str) -> None:
     await connection.execute("DROP ROLE IF EXISTS viewer")
     await connection.execute("CREATE ROLE viewer LOGIN IN ROLE outbox_reader")
     result = await relay("pause", "billing", RELAY_DATABASE_DSN=psycopg.conninfo.make_conninfo(database, user="viewer"))
@@ -136,7 +138,7 @@ async def test_a_missing_privilege_exits_with_3(relay: Relay, connection: Connec
 
 
 @pytest.mark.parametrize("command", [each for each in NEEDS_DATABASE if each != ("migrate",)], ids=" ".join)
-async def test_a_database_without_the_schema_exits_with_4(
+async def test_database_without_the_outbox_schema_exits_with_4(
     relay: Relay, new_database: str, command: tuple[str, ...]
 ) -> None:
     result = await relay(*command, RELAY_DATABASE_DSN=new_database)
@@ -169,7 +171,7 @@ async def test_migrate_applies_each_migration_once(relay: Relay, new_database: s
     ],
     ids=ascii,
 )
-async def test_wrong_usage_exits_with_2(relay: Relay, arguments: tuple[str, ...], says: str) -> None:
+async def test_usage_error_exits_with_2(relay: Relay, arguments: tuple[str, ...], says: str) -> None:
     result = await relay(*arguments)
     assert (result.code, result.out) == (2, "")
     assert says in result.err
@@ -194,11 +196,11 @@ def on_a_terminal(*arguments: str, **variables: str) -> str:
 def _read(terminal: int) -> bytes:
     try:
         return os.read(terminal, 65536)
-    except OSError:  # on Linux, the last writer has closed the terminal
+    except OSError:  # Linux raises EIO once the last writer has closed the terminal.
         return b""
 
 
-async def test_only_terminals_without_no_color_get_colour(relay: Relay, configured: Path) -> None:
+async def test_output_is_colored_only_on_a_terminal_and_when_no_color_is_unset(relay: Relay, configured: Path) -> None:
     variables = {"RELAY_CONFIG": str(configured), **SECRETS}
     assert "\x1b[31mfault" in on_a_terminal("check", **variables)
     assert "\x1b[" not in on_a_terminal("check", NO_COLOR="1", **variables)
@@ -206,7 +208,7 @@ async def test_only_terminals_without_no_color_get_colour(relay: Relay, configur
 
 
 async def _require_password(connection: Connection) -> None:
-    """Makes PostgreSQL ask for a password, only for the user `guarded` of this test."""
+    """Makes PostgreSQL require a password for the test user `guarded` only."""
     await connection.execute("DROP ROLE IF EXISTS guarded")
     await connection.execute("CREATE ROLE guarded LOGIN PASSWORD 'another'")
     file = await _hba(connection)
@@ -227,14 +229,14 @@ async def _hba(connection: Connection) -> Path:
 
 
 @pytest.mark.parametrize("kind", UNAVAILABLE_ERRORS, ids=lambda kind: kind.__name__)
-def test_every_unavailable_database_error_is_explained(kind: type[Exception]) -> None:
-    """They include a timeout of the server, and a standby, which refuses BEGIN READ WRITE."""
+def test_every_unavailability_error_maps_to_database_unavailable_error(kind: type[Exception]) -> None:
+    """These errors include a server-side timeout, and a standby that rejects BEGIN READ WRITE."""
     error = to_relay_error(kind("not\nnow"))
     assert isinstance(error, DatabaseUnavailableError)
     assert str(error) == "the database cannot be used: not now"
 
 
-async def test_a_lock_timeout_is_explained_without_the_text_of_the_statement(database, connection):
+async def test_lock_timeout_message_omits_the_sql_text(database, connection):
     async with Database(database, name="locked") as pool, connection.transaction():
         await connection.execute("LOCK outbox.job")
         with pytest.raises(psycopg.errors.LockNotAvailable) as raised:
@@ -244,6 +246,8 @@ async def test_a_lock_timeout_is_explained_without_the_text_of_the_statement(dat
     assert "FROM" not in sentence
 
 
-async def test_refused_options_are_not_taken_for_an_outage(relay: Relay, database: str) -> None:
+async def test_invalid_connection_options_are_not_reported_as_an_unreachable_database(
+    relay: Relay, database: str
+) -> None:
     refused = await relay("status", RELAY_DATABASE_DSN=make_conninfo(database, options="-c+search_path=app"))
     assert (refused.code, "cannot be reached" in refused.err, "%20" in refused.err) == (3, False, True)

@@ -1,4 +1,4 @@
-"""The advice for a failure in the relay does not blame the receiver."""
+"""When an attempt fails inside the relay, the suggested fix does not blame the receiver."""
 
 import pytest
 
@@ -24,7 +24,7 @@ async def record(connection: Connection, job: int, error_class: str) -> None:
     ("error_class", "advice"),
     [("lease_expired", LEASE_ADVICE), ("internal", "`attempt_crashed`"), ("path", "fix `path` or `query`")],
 )
-async def test_the_finding_for_failing_jobs_points_to_the_relay(
+async def test_jobs_failing_remedy_does_not_blame_the_receiver_for_a_relay_side_error(
     relay: Relay, insert: Insert, connection: Connection, error_class: str, advice: str
 ) -> None:
     await relay("sync")
@@ -35,7 +35,7 @@ async def test_the_finding_for_failing_jobs_points_to_the_relay(
     assert "receiver" not in remedy
 
 
-async def test_every_report_of_a_dead_letter_points_to_the_replica(
+async def test_status_job_show_and_dead_groups_show_the_advice_for_an_expired_lease(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await relay("sync")

@@ -1,4 +1,4 @@
-"""An interrupted command reports how many jobs it changed, and changes the others when it is run again."""
+"""An interrupted command reports how many jobs it changed, and changes the remaining jobs when it is run again."""
 
 import os
 import signal
@@ -49,7 +49,7 @@ async def changed(connection: Connection) -> int:
     ],
     ids=["redrive", "discard", "cancel"],
 )
-async def test_an_interrupted_command_reports_what_it_changed(
+async def test_interrupted_bulk_command_reports_how_many_jobs_it_changed(
     start: Start,
     connection: Connection,
     statement: str,
@@ -68,7 +68,7 @@ async def test_an_interrupted_command_reports_what_it_changed(
     assert err == "relay: interrupted; the remaining jobs are unchanged; run the same command again to continue\n"
 
 
-async def test_an_interrupted_route_finishes_its_transaction(
+async def test_interrupted_route_finishes_its_current_transaction(
     start: Start, connection: Connection, database: str
 ) -> None:
     await connection.execute(UNROUTED.encode(), (JOBS,))
@@ -85,7 +85,7 @@ async def test_an_interrupted_route_finishes_its_transaction(
     assert await changed(connection) == 200
 
 
-async def test_an_interrupted_command_reports_in_json_too(start: Start, connection: Connection) -> None:
+async def test_interrupted_redrive_prints_its_partial_report_as_json(start: Start, connection: Connection) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20", "--json")
     await eventually(lambda: changed(connection))
@@ -95,7 +95,9 @@ async def test_an_interrupted_command_reports_in_json_too(start: Start, connecti
     assert f'"changed": {await changed(connection)}, ' in out
 
 
-async def test_a_lost_database_connection_is_reported_with_the_changes(start: Start, connection: Connection) -> None:
+async def test_redrive_reports_its_progress_when_the_database_connection_is_lost(
+    start: Start, connection: Connection
+) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
     await eventually(lambda: changed(connection))
@@ -120,7 +122,7 @@ async def test_repeating_the_command_changes_the_remaining_jobs(
     assert await rows(connection, "SELECT status, count(*) FROM outbox.job GROUP BY 1") == [("pending", JOBS)]
 
 
-async def test_an_interrupted_cancel_of_one_job_prints_one_line(
+async def test_interrupted_cancel_of_a_single_job_prints_one_line(
     start: Start, connection: Connection, insert: Insert, database: str
 ) -> None:
     job = await insert(entity_key="order-1")

@@ -1,4 +1,4 @@
-"""`relay job cancel ID`: discards the job, advances its lane, and records who did it."""
+"""`relay job cancel ID` discards the job, advances its lane and records who canceled it."""
 
 import asyncio
 import json
@@ -27,7 +27,9 @@ CANCELLABLE = {
 
 
 @pytest.mark.parametrize("kind", CANCELLABLE)
-async def test_an_unfinished_job_is_cancelled(relay: Relay, insert: Insert, connection: Connection, kind: str) -> None:
+async def test_pending_scheduled_or_dead_job_can_be_canceled(
+    relay: Relay, insert: Insert, connection: Connection, kind: str
+) -> None:
     job = await insert(**CANCELLABLE[kind])
     result = await relay("job", "cancel", str(job))
     assert (result.code, result.err) == (0, "")
@@ -35,7 +37,7 @@ async def test_an_unfinished_job_is_cancelled(relay: Relay, insert: Insert, conn
     assert await job_statuses(connection, job) == ["discarded"]
 
 
-async def test_an_unrouted_job_is_cancelled(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_unrouted_job_can_be_canceled(relay: Relay, insert: Insert, connection: Connection) -> None:
     job = await insert(None, "order-1", topic="nobody.asked")
     assert (await relay("job", "cancel", str(job), "--dry-run")).out == (
         f"job {job} is unrouted, and would be cancelled\n"
@@ -54,7 +56,7 @@ async def test_an_unrouted_job_is_cancelled(relay: Relay, insert: Insert, connec
     ],
     ids=["running", "done", "discarded"],
 )
-async def test_a_running_or_finished_job_is_refused(
+async def test_cancel_rejects_a_running_or_finished_job(
     relay: Relay, insert: Insert, connection: Connection, columns: dict[str, str], sentence: str
 ) -> None:
     job = await insert(entity_key="order-1", **columns)
@@ -66,13 +68,13 @@ async def test_a_running_or_finished_job_is_refused(
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
-async def test_an_unknown_job_is_refused(relay: Relay) -> None:
+async def test_cancel_rejects_an_unknown_job_id(relay: Relay) -> None:
     result = await relay("job", "cancel", "4711")
     assert (result.code, result.err) == (5, "relay: there is no job 4711\n")
 
 
 @pytest.mark.parametrize("head", [{}, {"run_at": "now() + interval '1 h'"}, {**DEAD, "holds_lane": "true"}])
-async def test_the_next_job_of_the_entity_becomes_due(
+async def test_canceling_the_lane_holder_unblocks_the_next_job_of_the_entity(
     relay: Relay, insert: Insert, connection: Connection, head: dict[str, str]
 ) -> None:
     first = await insert(entity_key="order-1", **head)
@@ -83,7 +85,7 @@ async def test_the_next_job_of_the_entity_becomes_due(
     assert await job_statuses(connection, first, second, third) == ["discarded", "pending", "discarded"]
 
 
-async def test_the_name_and_the_reason_are_recorded_and_shown(
+async def test_cancel_records_the_actor_and_reason_and_job_show_displays_them(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(entity_key="order-1")
@@ -94,7 +96,7 @@ async def test_the_name_and_the_reason_are_recorded_and_shown(
     assert shown.out.splitlines()[0].endswith(" by ada: order 1 was withdrawn")
 
 
-async def test_the_default_name_is_the_operating_system_user(
+async def test_default_actor_is_the_operating_system_user_and_hostname(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await relay("job", "cancel", str(await insert()))
@@ -103,7 +105,9 @@ async def test_the_default_name_is_the_operating_system_user(
     assert detail == {"was": "pending"}
 
 
-async def test_a_locked_lane_is_refused(relay: Relay, insert: Insert, connection: Connection, database: str) -> None:
+async def test_cancel_fails_if_another_session_has_locked_the_lane(
+    relay: Relay, insert: Insert, connection: Connection, database: str
+) -> None:
     head = await insert(entity_key="order-1")
     job = await insert(entity_key="order-1", status="'blocked'")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -114,10 +118,10 @@ async def test_a_locked_lane_is_refused(relay: Relay, insert: Insert, connection
     assert await job_statuses(connection, job) == ["blocked"]
 
 
-async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
+async def test_cancel_during_a_settle_advances_the_lane_from_its_new_holder(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
-    """The cancel waits for a settle between its two statements, and then finds another holder."""
+    """The cancel starts between the settle's two statements and waits, during which the lane's holder changes."""
     head = await insert(entity_key="order-1", **RUNNING)
     second, third = [await insert(entity_key="order-1", status="'blocked'") for _ in range(2)]
     async with await psycopg.AsyncConnection.connect(database) as settling:
@@ -129,7 +133,7 @@ async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
     assert await job_statuses(connection, head, second, third) == ["done", "discarded", "pending"]
 
 
-async def test_a_lane_whose_holder_keeps_changing_is_refused(
+async def test_cancel_fails_if_the_lane_holder_keeps_changing(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "lock_lanes", CHANGING_HOLDER)
@@ -140,7 +144,7 @@ async def test_a_lane_whose_holder_keeps_changing_is_refused(
     assert await job_statuses(connection, job) == ["pending"]
 
 
-async def test_cancelling_a_skipped_dead_job_leaves_its_lane_unchanged(
+async def test_canceling_a_non_blocking_dead_letter_leaves_its_lane_unchanged(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     dead = await insert("search", "order-1", **DEAD, holds_lane="false")

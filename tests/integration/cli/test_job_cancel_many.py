@@ -17,7 +17,7 @@ OPERATIONS = "SELECT actor, verb, job_id, destination, detail FROM outbox.operat
 JOBS = "SELECT j::text FROM outbox.job j ORDER BY id"
 
 
-async def test_a_destination_filter_cancels_only_its_waiting_jobs(
+async def test_destination_filter_cancels_only_the_waiting_jobs_of_that_destination(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     waiting = [
@@ -52,7 +52,7 @@ async def test_a_destination_filter_cancels_only_its_waiting_jobs(
         (["--unrouted", "--topic", "order.*"], ""),
     ],
 )
-async def test_a_job_is_cancelled_if_every_filter_matches(
+async def test_job_is_canceled_only_if_every_filter_matches(
     relay: Relay, insert: Insert, connection: Connection, arguments: list[str], kinds: str
 ) -> None:
     jobs = {
@@ -71,8 +71,8 @@ async def test_a_job_is_cancelled_if_every_filter_matches(
     assert {names[row[0]] for row in cancelled} == set(expected)
 
 
-async def test_paging_with_small_pages_misses_no_job(connection: Connection, database: str) -> None:
-    """The jobs lie in every range of the indexes, and some of them do not match."""
+async def test_cancel_with_small_batches_misses_no_job(connection: Connection, database: str) -> None:
+    """The jobs are spread over every index range that the scan reads, and some of them do not match the filter."""
     await insert_in_every_range(connection)
     async with SmallPages(database, name="test", pool_size=1) as pool:
         report = await WaitingJobs(pool, actor="test").cancel(Selection(topic="a"))
@@ -95,7 +95,7 @@ async def insert_in_every_range(connection: Connection) -> None:
     )
 
 
-async def test_the_remaining_jobs_of_an_entity_stay_in_order(
+async def test_remaining_jobs_of_an_entity_stay_in_order_after_a_cancel(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1")
@@ -110,7 +110,9 @@ async def test_the_remaining_jobs_of_an_entity_stay_in_order(
     assert transactions == (1,)
 
 
-async def test_running_jobs_are_refused_and_counted(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_bulk_cancel_rejects_and_counts_running_jobs(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     running = [await insert(**RUNNING), await insert(entity_key="order-1", **RUNNING)]
     behind = [await insert(entity_key="order-1", topic=topic, **BLOCKED) for topic in ("order.paid", "order.kept")]
     await insert("search", **RUNNING)
@@ -124,7 +126,7 @@ async def test_running_jobs_are_refused_and_counted(relay: Relay, insert: Insert
     assert await job_statuses(connection, *running, *behind) == ["running", "running", "discarded", "blocked"]
 
 
-async def test_the_jobs_of_a_retired_destination_can_be_cancelled(
+async def test_jobs_of_a_retired_destination_can_be_canceled(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics, retired_at) VALUES ('old', '{}', now())")
@@ -135,7 +137,7 @@ async def test_the_jobs_of_a_retired_destination_can_be_cancelled(
     assert (await relay("job", "cancel", "--destination", "old", "--yes")).out == "0 matched: 0 cancelled\n"
 
 
-async def test_an_unregistered_destination_with_jobs_is_accepted(
+async def test_bulk_cancel_accepts_an_unregistered_destination_that_has_jobs(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert("made-up")
@@ -146,9 +148,7 @@ async def test_an_unregistered_destination_with_jobs_is_accepted(
     assert "biling" in result.err
 
 
-async def test_the_unrouted_option_cancels_only_unrouted_jobs(
-    relay: Relay, insert: Insert, connection: Connection
-) -> None:
+async def test_unrouted_option_cancels_only_unrouted_jobs(relay: Relay, insert: Insert, connection: Connection) -> None:
     unrouted = [await insert(None, topic="nobody.asked"), await insert(None, "order-1", topic="nobody.asked")]
     others = [await insert(topic="nobody.asked"), await insert(**RUNNING)]
     result = await relay("job", "cancel", "--unrouted", "--topic", "nobody.*", "--yes", "--json")
@@ -156,7 +156,7 @@ async def test_the_unrouted_option_cancels_only_unrouted_jobs(
     assert await job_statuses(connection, *unrouted, *others) == ["discarded", "discarded", "pending", "running"]
 
 
-async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
+async def test_cancel_dry_run_reports_the_outcome_and_changes_nothing(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     for n in range(3):
@@ -174,7 +174,7 @@ async def test_a_dry_run_reports_the_outcome_and_changes_nothing(
     assert done.json["changed"] == len(await rows(connection, OPERATIONS)) == 9
 
 
-async def test_the_name_and_the_reason_are_recorded_for_each_job(
+async def test_bulk_cancel_records_the_actor_and_reason_for_each_job(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head, behind = await insert(entity_key="order-1"), await insert(entity_key="order-1", **BLOCKED)
@@ -205,7 +205,7 @@ async def test_the_name_and_the_reason_are_recorded_for_each_job(
         (["--since", "yesterday", "--yes"], "Invalid value for '--since'"),
     ],
 )
-async def test_an_ambiguous_selection_cancels_nothing(
+async def test_invalid_cancel_arguments_are_a_usage_error_and_cancel_nothing(
     relay: Relay, insert: Insert, connection: Connection, arguments: list[str], sentence: str
 ) -> None:
     job = await insert(topic="a")
@@ -217,7 +217,7 @@ async def test_an_ambiguous_selection_cancels_nothing(
 
 
 @pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "discarded"), ("n", 1, "pending")])
-async def test_counts_are_shown_before_the_confirmation(
+async def test_bulk_cancel_shows_the_counts_before_asking_for_confirmation(
     insert: Insert, connection: Connection, database: str, configured: Path, answer: str, code: int, status: str
 ) -> None:
     job = await insert()

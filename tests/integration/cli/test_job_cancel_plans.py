@@ -1,4 +1,4 @@
-"""The statements of `relay job cancel` with filters read their index, however many jobs have finished."""
+"""The statements of `relay job cancel` with filters use their indexes, regardless of how many jobs have finished."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -20,13 +20,13 @@ from tests.support.engine.plan import (
 )
 from tests.support.postgres import Postgres
 
-# Pages for each of 100 jobs, as in tests/integration/cli/test_dead_plans.py.
-MOST = 100 * 60
+# The page budget for 100 jobs, as in tests/integration/cli/test_dead_plans.py.
+MAX_PAGES = 100 * 60
 
 
 @pytest.fixture(scope="module")
 def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """Jobs that wait, 100 and more of each kind, and 5,000 that finished."""
+    """Creates at least 100 unfinished jobs of each kind, and 5,000 delivered jobs."""
     dsn = postgres.create_database("cancelling", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(
@@ -51,7 +51,7 @@ def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
 @pytest.mark.parametrize("name", PLANS)
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_each_statement_reads_only_its_index_and_few_pages(
+def test_cancel_statement_uses_only_its_index_within_the_page_budget(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters, index = PLANS[name]
@@ -61,7 +61,7 @@ def test_each_statement_reads_only_its_index_and_few_pages(
     assert not seq_scanned_tables(plan) & {"job", "attempt"}
     read = [node for node in executed if node.get("Index Name", "").startswith("job_")]
     assert {node["Index Name"] for node in read} == {index}
-    assert all(node["Actual Rows"] <= 101 for node in read)  # a window looks one row ahead
+    assert all(node["Actual Rows"] <= 101 for node in read)  # A window function reads one row ahead.
     assert {used for used in indexes(plan) if used.startswith("job_")} <= named_indexes(statement)
     assert any(node.get("Actual Rows", 0) >= 100 for node in executed)
-    assert buffers(plan) <= MOST
+    assert buffers(plan) <= MAX_PAGES

@@ -23,7 +23,7 @@ CANCELS: dict[str, Callable[[Database, int], Coroutine[None, None, object]]] = {
 }
 
 
-async def test_jobs_inserted_after_the_count_are_not_cancelled(
+async def test_jobs_inserted_after_the_preview_count_are_not_canceled(
     insert: Insert, connection: Connection, database: str
 ) -> None:
     counted = await insert()
@@ -35,7 +35,7 @@ async def test_jobs_inserted_after_the_count_are_not_cancelled(
     assert await job_statuses(connection, counted, later) == ["discarded", "pending"]
 
 
-async def test_locked_rows_are_counted_and_do_not_stop_the_others(
+async def test_bulk_cancel_skips_and_counts_locked_jobs_and_cancels_the_rest(
     insert: Insert, connection: Connection, database: str
 ) -> None:
     jobs = [await insert(entity_key=f"order-{n}") for n in range(3)] + [await insert() for _ in range(3)]
@@ -51,7 +51,7 @@ async def test_locked_rows_are_counted_and_do_not_stop_the_others(
 
 
 @pytest.mark.parametrize("entity_key", [None, "order-1"])
-async def test_a_job_claimed_in_the_meantime_is_not_cancelled(
+async def test_concurrently_claimed_job_is_not_canceled(
     insert: Insert, connection: Connection, database: str, entity_key: str | None
 ) -> None:
     """The cancel waits for the claim to commit, and then reads the row again."""
@@ -74,7 +74,7 @@ async def test_a_job_claimed_in_the_meantime_is_not_cancelled(
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
-async def test_a_job_routed_in_the_meantime_is_not_cancelled(
+async def test_concurrently_routed_job_is_not_canceled_as_unrouted(
     insert: Insert, connection: Connection, database: str
 ) -> None:
     job = await insert(None)
@@ -92,12 +92,13 @@ async def test_a_job_routed_in_the_meantime_is_not_cancelled(
 
 @pytest.mark.parametrize("cancel", CANCELS)
 @pytest.mark.parametrize("lock", ["the holder", "none"])
-async def test_a_settle_during_a_cancel_strands_no_job(
+async def test_settle_during_a_cancel_does_not_strand_a_blocked_job(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, cancel: str, lock: str
 ) -> None:
-    """The cancel pauses after its update, the settle of the holder runs until it waits, and the cancel continues.
+    """The cancel pauses after its update, and continues once the lane holder's settle is waiting for a lock.
 
-    Without the lock of the holder, the third job must be stranded, or this test would prove nothing.
+    The case without the lock on the lane holder must strand the third job, which shows that the test reproduces the
+    race.
     """
     correct = lock == "the holder"
     if not correct:
@@ -119,7 +120,7 @@ async def test_a_settle_during_a_cancel_strands_no_job(
         assert await job_statuses(watching, head, second) == ["running", "blocked"]
         await connection.execute("SELECT pg_advisory_unlock(77)")
         if correct:
-            # After its commit, the cancel advances the lane once more, and waits for this settle.
+            # After committing, the cancel advances the lane again, which has to wait for this settle.
             await settled
             await settling.commit()
         await cancelling

@@ -1,4 +1,4 @@
-"""`relay job erase` leaves nothing about a person in the database."""
+"""`relay job erase` removes a person's data from jobs and stored responses."""
 
 from pathlib import Path
 
@@ -38,7 +38,7 @@ SELECT id, n, n, 'r', 'status', '502', 0, 'Bad Gateway' FROM generate_series(1, 
 
 
 async def mentions(connection: Connection, word: str = "ada@") -> int:
-    """Returns the number of rows in the growing tables that contain `word`."""
+    """Returns how many jobs, operations and attempt responses contain `word`."""
     found = await rows(
         connection,
         "SELECT j::text FROM outbox.job j UNION ALL SELECT o::text FROM outbox.operation o "
@@ -47,7 +47,9 @@ async def mentions(connection: Connection, word: str = "ada@") -> int:
     return sum(word in row[0] for row in found)
 
 
-async def test_nothing_about_a_person_remains(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_erase_removes_all_personal_data_of_an_entity(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     headers = {"headers": """'{"X-Customer": "ada@example.com"}'"""}
     done, cancelled = await insert(**ADA, **DONE, **headers), await insert(**ADA)
     await relay("job", "cancel", str(cancelled))
@@ -72,21 +74,23 @@ async def test_nothing_about_a_person_remains(relay: Relay, insert: Insert, conn
     assert "erased at" in (await relay("job", "show", str(done))).out
 
 
-async def test_an_erased_job_is_never_sent_again(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_erased_job_cannot_be_redriven(relay: Relay, insert: Insert, connection: Connection) -> None:
     done = await insert(**DONE)
     assert (await relay("job", "erase", str(done), *WHY)).code == 0
     assert (await relay("dead", "redrive", str(done), "--force", "--yes")).code == 5
     assert await job_statuses(connection, done) == ["discarded"]
 
 
-async def test_the_entity_continues_behind_an_erased_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_erasing_the_lane_holder_unblocks_the_next_job_of_the_entity(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     first = await insert(entity_key="order-1", key="a")
     second = await insert(entity_key="order-1", key="b", status="'blocked'")
     assert (await relay("job", "erase", "--idempotency-key", "a", "--discard", *WHY)).code == 0
     assert await job_statuses(connection, first, second) == ["discarded", "pending"]
 
 
-async def test_an_erasure_searches_the_whole_table(database: str, insert: Insert, connection: Connection) -> None:
+async def test_erase_scans_the_whole_table_in_batches(database: str, insert: Insert, connection: Connection) -> None:
     for _ in range(2):
         await insert(**ADA, **DONE)
         await insert(**DONE)
@@ -102,7 +106,7 @@ async def test_an_erasure_searches_the_whole_table(database: str, insert: Insert
     assert await rows(connection, "SELECT id FROM outbox.job WHERE entity_key IS NOT NULL") == [(runs,)]
 
 
-async def test_an_erasure_needs_one_selection_and_a_reason(relay: Relay) -> None:
+async def test_erase_requires_exactly_one_selector_and_a_reason(relay: Relay) -> None:
     for arguments, reason in (
         (("--why", "x"), "pass IDs, --entity or --idempotency-key"),
         (("7", "--entity", "a", "--why", "x"), "pass IDs, --entity or --idempotency-key"),
@@ -113,7 +117,7 @@ async def test_an_erasure_needs_one_selection_and_a_reason(relay: Relay) -> None
         assert (result.code, reason in result.err) == (2, True)
 
 
-async def test_a_timer_that_fires_during_the_confirmation_is_erased_as_a_job(
+async def test_timer_that_fires_during_the_confirmation_prompt_is_erased_as_a_job(
     connection: Connection, database: str
 ) -> None:
     await connection.execute("SELECT outbox.schedule('a', 'b', now(), '\"ada@example.com\"', entity_key => 'ada')")
@@ -155,7 +159,7 @@ async def reader_dsn(connection: Connection, database: str) -> str:
 
 
 @pytest.mark.parametrize("selection", [("--entity", "ada@example.com"), ("1",), ("404",)])
-async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
+async def test_erase_that_changes_nothing_needs_no_write_privilege(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str, selection: tuple[str, ...]
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DEAD), "422", response=ECHO)
@@ -163,7 +167,7 @@ async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
     assert (result.code, result.json["changed"]) == (5, 0)
 
 
-async def test_an_erasure_fails_if_the_role_cannot_clear_the_responses_of_a_deleted_job(
+async def test_erase_fails_if_the_role_cannot_clear_the_responses_of_a_deleted_job(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -171,7 +175,9 @@ async def test_an_erasure_fails_if_the_role_cannot_clear_the_responses_of_a_dele
     assert (await relay("job", "erase", "1", *WHY, RELAY_DATABASE_DSN=reader_dsn)).code == 3
 
 
-async def test_only_the_first_erasure_reads_other_peoples_attempts(connection: Connection, database: str) -> None:
+async def test_only_the_first_erasure_scans_the_attempts_of_unrelated_jobs(
+    connection: Connection, database: str
+) -> None:
     for statement in (OTHER_PEOPLE, ENTITY_INDEX, DEAD_ENTITY_INDEX, "VACUUM ANALYZE outbox.job, outbox.attempt"):
         await connection.execute(statement.encode())
     with psycopg.connect(database) as catalog:
@@ -203,7 +209,7 @@ async def test_only_the_first_erasure_reads_other_peoples_attempts(connection: C
     ],
     ids=["delete", "truncate", "triggers disabled"],
 )
-async def test_a_later_erasure_covers_jobs_that_were_deleted_after_the_scan(
+async def test_later_erasure_clears_responses_of_jobs_deleted_after_the_first_scan(
     insert: Insert, connection: Connection, database: str, deletion: str
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -214,7 +220,7 @@ async def test_a_later_erasure_covers_jobs_that_were_deleted_after_the_scan(
     assert await mentions(connection) == 0
 
 
-async def test_every_erasure_scans_while_the_trigger_is_disabled(
+async def test_every_erasure_rescans_attempts_while_the_cleanup_trigger_is_disabled(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -230,7 +236,7 @@ async def test_every_erasure_scans_while_the_trigger_is_disabled(
     assert await mentions(connection) == 0
 
 
-async def test_an_interrupted_scan_continues_where_it_stopped(
+async def test_orphaned_response_scan_resumes_where_it_stopped(
     connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
@@ -250,7 +256,7 @@ async def test_an_interrupted_scan_continues_where_it_stopped(
         ("DELETE FROM outbox.job", ("1",)),
     ],
 )
-async def test_a_locked_response_of_a_deleted_job_is_reported(
+async def test_erase_reports_a_locked_response_of_a_deleted_job(
     relay: Relay, insert: Insert, connection: Connection, database: str, deletion: str, selection: tuple[str, ...]
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -264,7 +270,7 @@ async def test_a_locked_response_of_a_deleted_job_is_reported(
     assert await mentions(connection) == 0
 
 
-async def test_a_locked_response_is_reported_when_there_is_nothing_to_confirm(
+async def test_erase_reports_a_locked_response_when_there_is_nothing_to_confirm(
     connection: Connection, database: str, configured: Path
 ) -> None:
     await record_failure(connection, 100, "422", response=ECHO)
@@ -276,7 +282,7 @@ async def test_a_locked_response_is_reported_when_there_is_nothing_to_confirm(
 
 
 @pytest.mark.parametrize("table", ["job", "attempt", "response"])
-async def test_a_job_with_a_locked_row_is_reported(
+async def test_erase_skips_and_reports_a_job_with_a_locked_row(
     relay: Relay, insert: Insert, connection: Connection, database: str, table: str
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -287,7 +293,7 @@ async def test_a_job_with_a_locked_row_is_reported(
     assert (result.code, "1 job skipped: locked" in result.err) == (5, True)
 
 
-async def test_an_erasure_says_that_it_stopped_at_the_limit(relay: Relay, insert: Insert) -> None:
+async def test_erase_reports_that_it_stopped_at_the_limit(relay: Relay, insert: Insert) -> None:
     for _ in range(3):
         await insert(**ADA, **DONE)
     for stopped in (True, False):

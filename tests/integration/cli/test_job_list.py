@@ -62,7 +62,7 @@ async def test_jobs_are_listed_as_a_table_or_as_json_lines(
     ("due", "keys"),
     [("failed", ["late", "retry"]), ("retrying", ["retry"]), ("scheduled", ["timed"]), ("later", ["timed", "retry"])],
 )
-async def test_a_list_of_retries_or_scheduled_jobs_skips_the_backlog(
+async def test_listing_retries_or_scheduled_jobs_does_not_scan_the_due_backlog(
     database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch, due: str, keys: list[str]
 ) -> None:
     monkeypatch.setattr(listing, "BATCH_SIZE", 10)
@@ -82,7 +82,7 @@ async def test_a_list_of_retries_or_scheduled_jobs_skips_the_backlog(
     assert (found, len(pages)) == ([(name, f"{key}1") for name in "ab" for key in keys], 3)
 
 
-async def test_a_wrong_cursor_or_destination_is_refused(relay: Relay) -> None:
+async def test_job_list_rejects_an_invalid_cursor_or_unknown_destination(relay: Relay) -> None:
     wrong = await relay("job", "list", "--cursor", "abc")
     assert (wrong.code, "invalid pagination cursor" in wrong.err) == (2, True)
     unknown = await relay("job", "list", "--destination", "biling")
@@ -106,14 +106,14 @@ async def test_a_wrong_cursor_or_destination_is_refused(relay: Relay) -> None:
     ],
     ids=str,
 )
-def test_a_forged_cursor_never_reaches_the_database(values: object) -> None:
+def test_parse_cursor_rejects_forged_values(values: object) -> None:
     with pytest.raises(ValueError, match="invalid pagination cursor"):
         parse_cursor(base64.urlsafe_b64encode(json.dumps(values).encode()).decode())
 
 
 @pytest.fixture
 async def jobs(insert: Insert, connection: Connection) -> dict[int, str]:
-    """Jobs in every status, named by a letter."""
+    """Inserts jobs in every status except discarded. Returns a one-letter label for each job id."""
     found = {
         await insert(created_at="now() - interval '3 h'"): "a",
         await insert(entity_key="order-1", key="k", **RUNNING): "b",
@@ -156,13 +156,13 @@ async def jobs(insert: Insert, connection: Connection) -> dict[int, str]:
     ],
 )
 @pytest.mark.parametrize("width", [10_000, 2])
-async def test_every_filter_finds_its_jobs_on_pages_of_any_size(
+async def test_job_list_filters_return_the_same_jobs_with_any_batch_size(
     database: str, jobs: dict[int, str], filters: dict[str, Any], names: str, width: int
 ) -> None:
     how = {name: filters[name] for name in ("status", "sort") if name in filters}
     selection = Selection(**{name: value for name, value in filters.items() if name not in {*how, "key"}})
     read, kind = list_jobs, Database if width > 2 else SmallPages
-    if "key" in filters:  # a lookup scans only one batch of recent jobs
+    if "key" in filters:  # A lookup by key scans only one batch of recent jobs.
         read, kind, selection = list_by_key, Database, Selection(idempotency_key=filters["key"])
     found, after, complete = "", None, True
     async with kind(database, name="test", pool_size=1) as pool:
@@ -178,7 +178,9 @@ async def test_every_filter_finds_its_jobs_on_pages_of_any_size(
     assert complete or kind is SmallPages
 
 
-async def test_a_time_range_is_found_without_reading_what_lies_outside(database: str, connection: Connection) -> None:
+async def test_job_list_finds_a_time_range_without_scanning_jobs_outside_the_range(
+    database: str, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, created_at, claims) "
         "SELECT 'billing', 't', '{}', now() - n * interval '1 h', 1 FROM generate_series(100, 1, -1) n"
@@ -195,7 +197,7 @@ async def test_a_time_range_is_found_without_reading_what_lies_outside(database:
 
 @pytest.fixture(scope="module")
 def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """At least 100 jobs in every status but discarded, and 5,000 delivered ones."""
+    """Creates 5,000 delivered jobs, and 200 jobs in each other status except discarded."""
     dsn = postgres.create_database("listing", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(
@@ -217,7 +219,7 @@ def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
 @pytest.mark.parametrize("name", PLANS)
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_each_list_reads_only_its_index_and_few_pages(
+def test_list_statement_uses_only_its_index_within_the_page_budget(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters = PLANS[name]

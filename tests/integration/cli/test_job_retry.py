@@ -1,4 +1,4 @@
-"""`relay job retry` makes jobs due that wait for a retry."""
+"""`relay job retry` makes jobs that are waiting for a retry due immediately."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ BACKOFF = {"attempts": "3", "claims": "4", "run_at": "now() + interval '5 h'"}
 DUE = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY run_at, id"
 
 
-async def test_a_retry_changes_only_jobs_that_wait_for_one(
+async def test_retry_changes_only_jobs_that_are_waiting_for_a_retry(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     waiting = [await insert(entity_key="order-1", **BACKOFF), await insert(priority="0", **BACKOFF)]
@@ -38,7 +38,9 @@ async def test_a_retry_changes_only_jobs_that_wait_for_one(
     assert operations == [("ada", "retry", job_id, {"why": "it is back"}) for job_id in waiting]
 
 
-async def test_a_retry_by_id_says_why_others_are_refused(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_retry_by_id_explains_why_ineligible_jobs_are_rejected(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     waits, runs = await insert(**BACKOFF), await insert(**RUNNING)
     result = await relay("job", "retry", str(waits), str(runs), "99", "--yes", "--reset-attempts", "--json")
     reasons = ["there is no job 99", f"job {runs} is running, and is not waiting for a retry"]
@@ -61,7 +63,7 @@ async def test_a_retry_by_id_says_why_others_are_refused(relay: Relay, insert: I
         ({"limit": 2}, "ab"),
     ],
 )
-async def test_a_job_is_retried_if_every_filter_matches(
+async def test_job_is_retried_only_if_every_filter_matches(
     database: str, insert: Insert, connection: Connection, filters: dict[str, Any], kinds: str
 ) -> None:
     jobs = {
@@ -78,7 +80,7 @@ async def test_a_job_is_retried_if_every_filter_matches(
     assert "".join(jobs[job_id] for (job_id,) in await rows(connection, DUE)) == kinds
 
 
-async def test_paging_retries_every_job_once(database: str, connection: Connection) -> None:
+async def test_retry_with_small_batches_retries_each_job_once(database: str, connection: Connection) -> None:
     """A job that fails again while the command runs is not retried a second time."""
     await connection.execute(
         "INSERT INTO outbox.job (destination, priority, run_at, topic, payload, attempts, claims) "
@@ -96,7 +98,7 @@ async def test_paging_retries_every_job_once(database: str, connection: Connecti
 
 
 @pytest.mark.parametrize("by", ["id", "destination", "entity"])
-async def test_a_job_whose_early_try_is_due_still_waits_for_a_retry(relay, insert, connection, by):
+async def test_job_with_a_due_early_try_is_eligible_for_retry(relay, insert, connection, by):
     job = await insert(entity_key="order-1", **BACKOFF)
     await connection.execute("UPDATE outbox.job SET planned_at = run_at, run_at = now() - interval '1 min'")
     selected = {"id": [str(job)], "destination": ["--destination", "billing"], "entity": ["--entity", "order-1"]}[by]

@@ -1,4 +1,4 @@
-"""`relay job show` says why a job is not delivered."""
+"""`relay job show` explains a job's state and history, including why it has not been delivered."""
 
 from base64 import b64encode
 
@@ -7,7 +7,7 @@ from tests.integration.cli.running import Relay
 from tests.support.queries import Connection
 
 
-async def test_expired_leases_without_an_outcome_are_counted(
+async def test_job_show_counts_leases_that_expired_without_an_outcome(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DONE)
@@ -21,7 +21,7 @@ async def test_expired_leases_without_an_outcome_are_counted(
     )
 
 
-async def test_the_reason_is_followed_by_the_row_and_its_attempts(
+async def test_job_show_prints_the_waiting_reason_then_the_job_fields_and_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", attempts="3", claims="3", run_at="now() + interval '90 s'")
@@ -41,7 +41,7 @@ async def test_the_reason_is_followed_by_the_row_and_its_attempts(
     assert forgotten == "  up to 2 other requests are no longer stored"
 
 
-async def test_the_latest_response_comes_first_and_is_not_repeated(
+async def test_job_show_prints_the_latest_response_first_and_only_once(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(attempts="2", claims="2", run_at="now() + interval '1 h'")
@@ -52,7 +52,7 @@ async def test_the_latest_response_comes_first_and_is_not_repeated(
     assert [shown.count(each) for each in ("mlater", "next retry", "retrying", "attempts left    10 of 12")] == [1] * 4
 
 
-async def test_an_old_failure_is_not_the_latest_response_of_a_delivered_job(
+async def test_earlier_failure_is_not_shown_as_the_latest_response_of_a_delivered_job(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DONE, locked_by="'204'")
@@ -61,7 +61,9 @@ async def test_an_old_failure_is_not_the_latest_response_of_a_delivered_job(
     assert (lines[2:4], lines[-2:]) == (["  latest response: 204", ""], ["  response to request 1:", "  busy"])
 
 
-async def test_a_stored_successful_response_comes_first(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_stored_successful_response_is_shown_as_the_latest_response(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     job = await insert(**DONE, locked_by="'202'")
     await record_failure(connection, job, "503 Service Unavailable", claim=1, response=b"busy")
     await connection.execute(
@@ -70,7 +72,7 @@ async def test_a_stored_successful_response_comes_first(relay: Relay, insert: In
     assert (await relay("job", "show", str(job))).out.splitlines()[2:4] == ["  latest response: 202", "  queued"]
 
 
-async def test_a_replayed_job_counts_attempts_only_in_its_history(
+async def test_replayed_job_shows_attempt_numbers_only_in_its_timeline(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DONE | {"attempts": "1"}, redrive="true", revived="true")
@@ -83,7 +85,7 @@ async def test_a_replayed_job_counts_attempts_only_in_its_history(
     assert "attempt numbers restart at 1 after a replay" in history
 
 
-async def test_the_story_of_a_job_is_told_in_order(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_job_timeline_is_in_chronological_order(relay: Relay, insert: Insert, connection: Connection) -> None:
     job = await insert(**DONE, traceparent=f"'00-{TRACE}-b7ad6b7169203331-01'", created_at="'2026-01-01 00:00Z'")
     await record_failure(connection, job, "503 Service Unavailable", claim=1)
     await connection.execute("UPDATE outbox.attempt SET failed_at = '2026-01-01 00:01Z'")
@@ -106,7 +108,7 @@ async def test_the_story_of_a_job_is_told_in_order(relay: Relay, insert: Insert,
     ]
 
 
-async def test_a_running_job_shows_the_name_of_its_replica(relay: Relay, insert: Insert) -> None:
+async def test_job_show_includes_the_replica_that_is_running_the_job(relay: Relay, insert: Insert) -> None:
     head = await insert(entity_key="order-1", **RUNNING)
     behind = await insert(entity_key="order-1", status="'blocked'")
     shown = await relay("job", "show", str(head))
@@ -115,7 +117,9 @@ async def test_a_running_job_shows_the_name_of_its_replica(relay: Relay, insert:
     assert (await relay("job", "show", str(behind), "--json")).json["job"]["holder"]["locked_by"] == "r1-0badcafe"
 
 
-async def test_the_first_4_kib_of_each_response_are_shown(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_job_show_prints_stored_responses_as_text_or_base64(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     job = await insert(**DEAD, holds_lane="false")
     cut = ("é" * 2048).encode()[:-1] + b"y"
     for claim, response in enumerate((b"busy", b"busy", b"\xff\x00", b"x" + "é".encode() * 2047 + b"\xc3", cut), 1):
@@ -132,7 +136,7 @@ async def test_the_first_4_kib_of_each_response_are_shown(relay: Relay, insert: 
         assert lines[lines.index("  response to request 4:") + 1] == "  x" + "é" * 2047
 
 
-async def test_json_has_the_reason_the_row_the_holder_and_the_attempts(
+async def test_job_show_json_includes_the_reason_job_holder_and_failed_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", **DEAD, holds_lane="true")
@@ -149,7 +153,7 @@ async def test_json_has_the_reason_the_row_the_holder_and_the_attempts(
     assert (failure["error_class"], failure["status"], failure["duration_s"]) == ("status", 503, 0.25)
 
 
-async def test_a_key_shows_the_job_of_every_destination(relay: Relay, insert: Insert) -> None:
+async def test_job_show_by_idempotency_key_prints_the_job_for_every_destination(relay: Relay, insert: Insert) -> None:
     done = await insert("billing", key="event-7", **DONE)
     waiting = await insert("search", key="event-7")
     await insert("search", key="event-8")
@@ -162,7 +166,7 @@ async def test_a_key_shows_the_job_of_every_destination(relay: Relay, insert: In
     assert [each["job"]["id"] for each in (await relay("job", "show", "event-7", "--json")).lines] == [done, waiting]
 
 
-async def test_a_number_is_read_as_an_id_before_a_key(relay: Relay, insert: Insert) -> None:
+async def test_numeric_argument_is_tried_as_a_job_id_before_an_idempotency_key(relay: Relay, insert: Insert) -> None:
     first = await insert(key="2")
     second = await insert(key="77")
     assert (await relay("job", "show", "2", "--json")).json["job"]["id"] == second
@@ -170,16 +174,16 @@ async def test_a_number_is_read_as_an_id_before_a_key(relay: Relay, insert: Inse
     assert (await relay("job", "show", "77", "--json")).json["job"]["id"] == second
 
 
-async def test_a_key_is_found_behind_any_number_of_newer_jobs(
+async def test_idempotency_key_is_found_even_after_12000_newer_jobs(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
-    """The jobs that are stuck come first, without a search of the history."""
+    """Undelivered jobs are listed first, because finding them needs no scan of the finished jobs."""
     kinds = (RUNNING, {**DEAD, "holds_lane": "false"}, {"attempts": "1", "claims": "1"})
     old = [await insert(key="old", **kind) for kind in kinds]
     old += [await insert(key="old", entity_key="e", status="'blocked'"), await insert(None, topic="x.y", key="old")]
     done = await insert("search", key="old", **DONE)
     async with connection.transaction():
-        # Without triggers, and with claims: such a row is not checked as a producer's input.
+        # Disable triggers and set `claims`, so that these rows skip the validation of producer input.
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(
             "INSERT INTO outbox.job (destination, topic, payload, claims, status, finished_at, holds_lane) "
@@ -190,7 +194,9 @@ async def test_a_key_is_found_behind_any_number_of_newer_jobs(
     assert [each["job"]["id"] for each in shown.lines] == [*old, done, newest]
 
 
-async def test_the_payload_is_shown_only_on_request(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_payload_and_headers_are_shown_only_with_the_payload_option(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     job = await insert(payload='{"total":  "19.99"}', headers="""'{"X-Shop": "seven"}'""")
     assert "19.99" not in (await relay("job", "show", str(job))).out
     assert "seven" not in (await relay("job", "show", str(job), "--json")).out
@@ -205,7 +211,7 @@ async def test_the_payload_is_shown_only_on_request(relay: Relay, insert: Insert
     assert (content["text"], content["base64"]) == (None, "/wA=")
 
 
-async def test_an_unknown_id_or_key_exits_with_5(relay: Relay) -> None:
+async def test_unknown_id_or_key_exits_with_5(relay: Relay) -> None:
     for sought in ("4711", "no-such-key", "9" * 30, "it's"):
         shown = await relay("job", "show", sought)
         assert (shown.code, shown.out) == (5, "")
@@ -229,7 +235,7 @@ async def test_attempts_of_a_deleted_job_are_not_shown(relay: Relay, connection:
     assert (await relay("job", "show", "5")).code == 5
 
 
-async def test_a_job_scheduled_after_the_year_9999_is_shown(relay: Relay, insert: Insert) -> None:
+async def test_job_scheduled_after_the_year_9999_is_shown(relay: Relay, insert: Insert) -> None:
     job = await insert(run_at="'9999-12-31 23:59:59-05'", scheduled_at="'9999-12-31 23:59:59-05'")
     shown = await relay("job", "show", str(job))
     assert shown.code == 0
@@ -241,7 +247,7 @@ async def test_a_job_scheduled_after_the_year_9999_is_shown(relay: Relay, insert
     assert cancelled.out.startswith("1 matched: 1 cancelled")
 
 
-async def test_a_job_from_before_the_year_1_is_shown(relay: Relay, insert: Insert) -> None:
+async def test_job_from_before_the_year_1_is_shown(relay: Relay, insert: Insert) -> None:
     job = await insert(created_at="'0044-03-15 BC'", **DONE | {"finished_at": "'4713-01-01 BC'"})
     shown = await relay("job", "show", str(job))
     assert shown.code == 0

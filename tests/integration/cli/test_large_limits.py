@@ -1,4 +1,4 @@
-"""A `--limit` that PostgreSQL cannot store limits nothing."""
+"""Commands accept a `--limit` that is too large for a PostgreSQL bigint."""
 
 import pytest
 
@@ -16,7 +16,7 @@ import pytest
         "operations",
     ],
 )
-async def test_a_limit_beyond_bigint_is_accepted(relay, connection, insert, command):
+async def test_limit_beyond_bigint_is_accepted(relay, connection, insert, command):
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await insert(status="'done'", holds_lane="false", finished_at="now()", attempts="1", claims="1")
     result = await relay(*command.split(), "--limit", str(10**30))

@@ -1,4 +1,4 @@
-"""The version, the help and completion import none of the commands, and still know all of them."""
+"""`--version`, `--help` and shell completion cover every command without importing the command modules."""
 
 import subprocess
 import sys
@@ -17,7 +17,7 @@ _RELAY = "from relay.__main__ import main; main()"
 
 
 def imported(code: str, *arguments: str, **variables: str) -> tuple[set[str], str]:
-    """Returns the modules that a new Python has at its end, and what it has printed."""
+    """Runs `code` in a new Python process. Returns the modules loaded at exit, and the standard output."""
     script = f"import atexit, sys; atexit.register(lambda: print(*sys.modules, file=sys.stderr)); {code}"
     argv = [sys.executable, "-c", script, *arguments]
     done = subprocess.run(argv, env=environment_with(**variables), capture_output=True, text=True, check=True)
@@ -39,7 +39,7 @@ def of_click_and_psycopg() -> set[str]:
     ],
     ids=["version", "help", "completion", "completion of a name"],
 )
-def test_it_imports_fewer_modules_than_click_and_psycopg(
+def test_version_help_and_completion_import_fewer_modules_than_click_and_psycopg(
     of_click_and_psycopg: set[str], arguments: list[str], typed: str, printed: str, configured: Path
 ) -> None:
     shell = {"_RELAY_COMPLETE": "bash_complete", "COMP_WORDS": typed, "COMP_CWORD": "3"} if typed else {}
@@ -49,7 +49,7 @@ def test_it_imports_fewer_modules_than_click_and_psycopg(
     assert modules.isdisjoint({"psycopg", "pydantic", "asyncio"})
 
 
-def test_the_stand_ins_complete_what_the_commands_would() -> None:
+def test_lazy_command_stubs_offer_the_same_completions_as_the_real_commands() -> None:
     real = click.Group("relay", dict(main.commands), context_settings=main.context_settings)
     for path, command in commands(main).items():
         words = path.split()[1:]
@@ -61,12 +61,12 @@ def test_the_stand_ins_complete_what_the_commands_would() -> None:
             assert [(each.value, each.type) for each in ours] == [(each.value, each.type) for each in theirs], typed
 
 
-async def test_the_help_begins_with_the_everyday_commands(run_relay: Relay) -> None:
+async def test_help_lists_the_common_commands_first(run_relay: Relay) -> None:
     headings = [line for line in (await run_relay("--help")).out.splitlines() if line.endswith(":") and line[0] != " "]
     assert headings[:2] == ["Options:", "Common commands:"]
 
 
-def test_no_help_cuts_off_a_summary() -> None:
+def test_help_does_not_truncate_command_summaries() -> None:
     for group in (main, *(each for each in main.commands.values() if isinstance(each, click.Group))):
         _usage, *lines = group.get_help(click.Context(group, terminal_width=60)).partition("Options:")[1:]
         assert not [line for line in "".join(lines).splitlines() if line.endswith("...")]

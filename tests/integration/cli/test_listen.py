@@ -1,4 +1,4 @@
-"""The command `relay listen`: its options, and its life as a process."""
+"""`relay listen`: option validation, startup and shutdown."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ from tests.integration.cli.running import SECRETS, Relay
         (["--delay", "2"], "'2' is not a duration such as 200ms or 2s"),
     ],
 )
-def test_a_wrong_option_is_a_sentence_without_the_secret(
+def test_invalid_option_is_rejected_without_printing_the_secret(
     monkeypatch: pytest.MonkeyPatch, arguments: list[str], sentence: str
 ) -> None:
     monkeypatch.setenv("SHORT", "hunter2")
@@ -42,13 +42,13 @@ def test_a_wrong_option_is_a_sentence_without_the_secret(
     assert "hunter2" not in message
 
 
-async def test_duplicates_need_a_program_to_send_them_to(run_relay: Relay) -> None:
+async def test_duplicate_option_requires_the_forward_option(run_relay: Relay) -> None:
     result = await run_relay("listen", "--duplicate", "10%")
     assert result.code == 2
     assert "--duplicate needs --forward" in result.err
 
 
-async def test_it_prints_a_ping_as_json_until_it_is_interrupted(run_relay: Relay, tmp_path: Path) -> None:
+async def test_listen_prints_a_ping_as_json_and_exits_cleanly_on_sigint(run_relay: Relay, tmp_path: Path) -> None:
     listening = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "relay", "listen", "--port=0", "--secret=env:SIGNING", "--json",
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE, env=SECRETS,
@@ -69,14 +69,14 @@ async def test_it_prints_a_ping_as_json_until_it_is_interrupted(run_relay: Relay
     assert (listening.returncode, out, err) == (0, b"", b"")
 
 
-def test_a_replica_imports_nothing_of_it() -> None:
+def test_replica_does_not_import_the_demo_package_or_http_server() -> None:
     script = "import sys, relay.cli.main, relay.cli.serve, relay.runtime.run; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert [name for name in done.stdout.split() if name.startswith("relay.demo") or name == "http.server"] == []
 
 
-def test_the_listener_asks_for_no_name() -> None:
-    """The look-up of the name of 127.0.0.1 can take half a minute."""
+def test_listener_does_no_dns_lookup_at_startup() -> None:
+    """A reverse DNS lookup of 127.0.0.1 can take 30 s."""
     code = """
 import sys
 from relay.local.listen import Behavior, Listener

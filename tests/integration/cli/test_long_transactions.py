@@ -1,4 +1,8 @@
-"""A job has the time at which its transaction began, but the id of its INSERT. Every selection by time finds it."""
+"""Time range filters find jobs that were inserted by long transactions.
+
+A job's `created_at` is the start of its transaction, but its id is assigned by the INSERT, so the two orders can
+differ.
+"""
 
 from datetime import timedelta
 
@@ -42,7 +46,7 @@ async def pages(pool: Database, selection: Selection, sort: str, most: int) -> l
 
 @pytest.mark.parametrize("sort", ["newest", "oldest"])
 @pytest.mark.parametrize(("kind", "most"), [(Database, 1), (Database, 50), (SmallPages, 1), (SmallPages, 50)])
-async def test_every_range_lists_each_of_its_jobs_once(
+async def test_job_list_returns_each_job_in_a_time_range_exactly_once(
     database: str, sort: str, kind: type[Database], most: int
 ) -> None:
     async with kind(database, name="test", pool_size=1) as pool:
@@ -52,35 +56,37 @@ async def test_every_range_lists_each_of_its_jobs_once(
             assert sorted(job for page in found for job in page) == wanted, (since, until)
 
 
-async def test_a_search_ends_at_a_job_that_finished_before_its_range(database: str) -> None:
+async def test_scan_stops_at_a_job_that_finished_before_the_time_range(database: str) -> None:
     async with SmallPages(database, name="test", pool_size=1) as pool:
         assert await pages(pool, Selection(since=timedelta(hours=8.5)), "newest", 50) == [[18, 17], []]
 
 
-async def test_the_first_page_has_them_in_the_order_of_ids(relay: Relay) -> None:
+async def test_first_page_lists_jobs_from_long_transactions_in_id_order(relay: Relay) -> None:
     listed = await relay("job", "list", "--since", "1050m", "--until", "990m", "--json")
     assert ([job["id"] for job in listed.lines], "--cursor" in listed.err) == ([16, 12, 4], False)
 
 
-async def test_the_dashboard_counts_them(database: str) -> None:
+async def test_job_count_includes_jobs_from_long_transactions(database: str) -> None:
     async with Database(database, name="test", pool_size=1) as pool:
         done = (await count_jobs(pool, between(17.5, 16.5)))["done"]
     assert (done.jobs, done.more) == (3, False)
 
 
-async def test_a_change_of_many_jobs_selects_them(database: str) -> None:
+async def test_bulk_erase_selects_jobs_from_long_transactions(database: str) -> None:
     async with SmallPages(database, name="test", pool_size=1) as pool:
         report = await Erasure(pool, actor="test").erase(between(17.5, 16.5), dry_run=True)
     assert report.matched == 3
 
 
-async def test_a_replay_selects_them_by_their_delivery(database: str) -> None:
+async def test_replay_selects_jobs_from_long_transactions_by_delivery_time(database: str) -> None:
     async with SmallPages(database, name="test", pool_size=1) as pool:
         selection = Selection(destination="billing", since=timedelta(hours=15.5), until=timedelta(hours=14.5))
         assert (await Replays(pool, configured=["billing"]).plan(selection)).jobs == 3
 
 
-async def test_a_backfill_copies_the_jobs_on_both_sides_of_them(relay: Relay, connection: Connection) -> None:
+async def test_backfill_since_copies_jobs_whose_ids_surround_a_long_transaction(
+    relay: Relay, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     assert (await relay("backfill", "search", "--from", "billing", "--since", "1050m")).code == 0
     assert await rows(connection, "SELECT count(*) FROM outbox.job WHERE destination = 'search'") == [(13,)]

@@ -1,4 +1,4 @@
-"""The commands that change all of several databases."""
+"""Commands that change every database in a multi-database configuration."""
 
 import pytest
 from psycopg.conninfo import make_conninfo
@@ -14,7 +14,7 @@ BOTH = [("billing",), ("search",)]
 NO_ROWS = "SELECT 'a' AS name, 'a' AS dbname WHERE false"
 
 
-async def test_migrate_continues_past_a_missed_database_and_can_be_run_again(
+async def test_migrate_continues_after_an_unreachable_database_and_can_be_rerun(
     shards: Shards, dsns: dict[str, str], new_database: str
 ) -> None:
     named = {"north": new_database, "south": dsns["south"]}
@@ -43,7 +43,7 @@ async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, 
 
 
 @pytest.mark.parametrize("verb", ["migrate", "sync"])
-async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, verb: str) -> None:
+async def test_skip_unreachable_skips_unreachable_and_unresponsive_databases(shards: Shards, verb: str) -> None:
     async with silent_server() as silent:
         shards.configure({"away": UNREACHABLE_DSN, "silent": silent.dsn}, connect_timeout_s=0.3)
         result = await shards(verb, "--skip-unreachable")
@@ -53,7 +53,9 @@ async def test_unreachable_and_silent_databases_can_be_skipped(shards: Shards, v
 
 
 @pytest.mark.parametrize("wrong", [{"dbname": "dropped"}, {"user": "nobody"}])
-async def test_a_server_that_refuses_is_not_skipped(shards: Shards, database: str, wrong: dict[str, str]) -> None:
+async def test_skip_unreachable_does_not_skip_a_server_that_rejects_the_connection(
+    shards: Shards, database: str, wrong: dict[str, str]
+) -> None:
     shards.configure({"away": UNREACHABLE_DSN, "wrong": make_conninfo(database, **wrong), "north": database})
     result = await shards("sync", "--skip-unreachable")
     assert result.code == 7
@@ -74,7 +76,9 @@ async def test_a_server_that_refuses_is_not_skipped(shards: Shards, database: st
         ("SELECT 's' || n AS name, 'a' AS dbname FROM generate_series(1, 100000) n", "the query returns more than"),
     ],
 )
-async def test_a_fault_of_the_list_counts_as_missed(shards: Shards, database: str, listed: str, cause: str) -> None:
+async def test_invalid_database_list_makes_sync_exit_with_7_after_syncing_named_databases(
+    shards: Shards, database: str, listed: str, cause: str
+) -> None:
     shards.configure({"north": database}, listed=(database, listed))
     result = await shards("sync", "--skip-unreachable")
     assert result.code == 7
@@ -85,7 +89,7 @@ async def test_a_fault_of_the_list_counts_as_missed(shards: Shards, database: st
 @pytest.mark.parametrize(
     "command", ["pause billing", "resume billing", "endpoint rekey", "capture add orders", "capture remove orders"]
 )
-async def test_a_change_of_all_databases_fails_if_the_list_is_empty(
+async def test_command_that_changes_all_databases_fails_if_the_list_is_empty(
     shards: Shards, database: str, command: str
 ) -> None:
     shards.configure_endpoints({}, listed=(database, NO_ROWS))
@@ -94,7 +98,7 @@ async def test_a_change_of_all_databases_fails_if_the_list_is_empty(
     assert "running replicas may still be using the previous list" in result.err
 
 
-async def test_a_pause_beside_an_empty_list_changes_the_named_databases_and_fails(
+async def test_pause_with_an_empty_list_changes_the_named_databases_and_exits_with_7(
     shards: Shards, database: str
 ) -> None:
     shards.configure({"north": database}, listed=(database, NO_ROWS))
@@ -103,13 +107,17 @@ async def test_a_pause_beside_an_empty_list_changes_the_named_databases_and_fail
 
 
 @pytest.mark.parametrize("command", ["migrate", "sync", "check", "status"])
-async def test_a_first_deployment_succeeds_with_an_empty_list(shards: Shards, database: str, command: str) -> None:
+async def test_first_deployment_succeeds_with_an_empty_database_list(
+    shards: Shards, database: str, command: str
+) -> None:
     shards.configure({}, listed=(database, NO_ROWS))
     result = await shards(command)
     assert (result.code, result.err) == (0, "relay: databases.listed: the query returns no databases\n")
 
 
-async def test_an_error_of_a_users_trigger_stops_no_other_database(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_trigger_error_in_one_database_does_not_stop_sync_in_another(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     query(
         dsns["north"],
         "CREATE FUNCTION frozen() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'frozen'; END $$;"
@@ -123,14 +131,16 @@ async def test_an_error_of_a_users_trigger_stops_no_other_database(shards: Shard
     assert query(dsns["south"], REGISTERED) == BOTH
 
 
-async def test_a_database_with_two_names_is_changed_under_the_first(shards: Shards, database: str) -> None:
+async def test_database_with_two_names_is_synced_only_under_the_first_name(shards: Shards, database: str) -> None:
     shards.configure({"north": database, "alias": database})
     result = await shards("sync", "--json")
     assert (result.code, result.json["database"]) == (0, "north")
     assert "relay: alias: the same database as north" in result.err
 
 
-async def test_a_destination_is_retired_where_it_was_registered(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_destination_is_retired_only_in_databases_where_it_was_registered(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     query(dsns["north"], "INSERT INTO outbox.destination (name, topics) VALUES ('old', '{a}')")
     shards.configure(dsns)
     result = await shards("sync", "--retire", "old", "--json")

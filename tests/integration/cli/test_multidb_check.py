@@ -16,7 +16,7 @@ def found(result: Result, subject: str) -> list[tuple[str | None, str, str]]:
 
 
 @pytest.mark.usefixtures("replica")
-async def test_the_configuration_is_checked_once_and_each_database(
+async def test_check_validates_the_configuration_once_and_each_database_separately(
     shards: Shards, dsns: dict[str, str], database: str, new_database: str
 ) -> None:
     shards.configure({"north": database, "alias": database, "new": new_database, "south": dsns["south"]})
@@ -33,7 +33,9 @@ async def test_the_configuration_is_checked_once_and_each_database(
     ]
 
 
-async def test_the_advice_about_listen_names_the_setting_of_that_database(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_listen_advice_mentions_the_setting_of_the_affected_database(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     named = {"north": {"dsn": dsns["north"], "listen_dsn": dsns["south"]}}
     listed = {
         "dsn": dsns["north"],
@@ -46,7 +48,9 @@ async def test_the_advice_about_listen_names_the_setting_of_that_database(shards
     assert south.startswith("databases.listed.base_listen_dsn at /nonexistent-folder")
 
 
-async def test_equal_findings_share_a_line_and_faults_come_last(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_identical_check_results_share_a_line_and_faults_are_printed_last(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     shards.configure({"away": UNREACHABLE_DSN, **dsns}, listed=(dsns["north"], "SELECT 'B' AS name, 'b' AS dbname"))
     result = await shards("check")
     lines = result.out.splitlines()
@@ -56,7 +60,9 @@ async def test_equal_findings_share_a_line_and_faults_come_last(shards: Shards, 
     assert lines[-1].startswith("fault   list: databases.listed: 'B' is not a valid database name")
 
 
-async def test_a_server_must_allow_the_connections_to_all_its_databases(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_check_warns_if_a_server_cannot_accept_the_connections_for_all_its_databases(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     shards.configure(dsns)
     [(_, level, sentence)] = found(await shards("check", "--json"), "server")
     assert level == "ok"
@@ -67,7 +73,9 @@ async def test_a_server_must_allow_the_connections_to_all_its_databases(shards: 
     assert "up to 202" in sentence
 
 
-async def test_only_equal_keys_in_two_databases_ask_for_a_key_suffix(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_check_suggests_key_suffix_only_if_two_databases_share_an_idempotency_key(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     shards.configure(dsns)
     add_job(dsns["north"], key="order-42-paid")
     add_job(dsns["south"], key="order-43-paid")

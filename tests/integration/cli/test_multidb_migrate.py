@@ -1,4 +1,4 @@
-"""`relay migrate` on several databases of one server, and on one that falls silent."""
+"""`relay migrate` on several databases of one server, and on a server that stops responding."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transaction
 
 
 async def migrate_together(shards: Shards, server: str) -> Result:
-    """Creates the first role in a third session, so that a migration finds it missing and then taken."""
+    """Runs `relay migrate` while another session creates outbox_producer, so that creating the role conflicts."""
 
     async def waits() -> bool:
         return migrating.done() or await asyncio.to_thread(query, server, WAITING) != [(0,)]
@@ -33,14 +33,14 @@ async def migrate_together(shards: Shards, server: str) -> Result:
     return await migrating
 
 
-async def test_databases_of_one_server_create_the_same_roles_at_once(shards: Shards) -> None:
+async def test_migrate_succeeds_when_databases_on_one_server_create_the_same_roles_concurrently(shards: Shards) -> None:
     with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
         dsns = {name: postgres.create_database(name) for name in ("north", "south")}
         shards.configure_endpoints(dsns)
         first = await migrate_together(shards, postgres.dsn())
         assert first.code == 0, first.err
 
-        # As after a restore of both on a new server.
+        # Simulate restoring both databases on a new server.
         for dsn in dsns.values():
             query(dsn, "DROP OWNED BY outbox_producer")
         query(postgres.dsn(), "DROP ROLE outbox_producer")
@@ -49,8 +49,8 @@ async def test_databases_of_one_server_create_the_same_roles_at_once(shards: Sha
         assert restored.out.count("restored the grants") == 2
 
 
-class Freezing(TcpProxy):
-    """Forwards nothing more, on any connection, once a migration asks for its lock."""
+class FreezingProxy(TcpProxy):
+    """A proxy that stops forwarding on all connections once a migration requests its advisory lock."""
 
     frozen = False
 
@@ -66,10 +66,10 @@ class Freezing(TcpProxy):
                     writer.write(data)
 
 
-async def test_a_migration_is_given_up_when_its_server_falls_silent(
+async def test_migrate_times_out_when_the_server_stops_responding(
     shards: Shards, postgres: Postgres, new_database: str
 ) -> None:
-    async with Freezing(postgres.port) as proxy:
+    async with FreezingProxy(postgres.port) as proxy:
         shards.configure({"north": make_conninfo(new_database, port=proxy.port)}, connect_timeout_s=0.5)
         result = await shards("migrate")
     assert result.code == 7

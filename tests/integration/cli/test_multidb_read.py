@@ -1,4 +1,4 @@
-"""The commands that read all of several databases."""
+"""Commands that read every database in a multi-database configuration."""
 
 import asyncio
 import json
@@ -13,7 +13,7 @@ from tests.support.databases import silent_server
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
 
-async def test_status_shows_troubled_databases_first(
+async def test_status_lists_databases_with_problems_first(
     shards: Shards, dsns: dict[str, str], database: str, new_database: str, replica: str
 ) -> None:
     south = dsns["south"]
@@ -43,7 +43,7 @@ async def test_status_shows_troubled_databases_first(
     assert [each["name"] for each in search["destinations"]] == ["search"]
 
 
-async def test_the_status_of_a_destination_names_the_database_that_lacks_it(
+async def test_destination_status_reports_the_database_where_it_is_not_registered(
     shards: Shards, dsns: dict[str, str]
 ) -> None:
     shards.configure(dsns)
@@ -52,7 +52,7 @@ async def test_the_status_of_a_destination_names_the_database_that_lacks_it(
     assert (result.code, "destination_unregistered: billing in south" in result.out) == (8, True)
 
 
-async def test_the_remedy_for_a_pause_resumes_no_other_database(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_suggested_resume_command_targets_only_the_paused_database(shards: Shards, dsns: dict[str, str]) -> None:
     shards.configure(dsns)
     await shards("sync")
     await shards("pause", "billing", "--database", "south")
@@ -60,7 +60,7 @@ async def test_the_remedy_for_a_pause_resumes_no_other_database(shards: Shards, 
         assert "`relay resume billing --database south`" in (await shards(command)).out
 
 
-async def test_the_status_of_200_databases_fits_a_screen(shards: Shards) -> None:
+async def test_status_for_200_databases_prints_fewer_than_35_lines(shards: Shards) -> None:
     shards.configure({f"shop-{number}": UNREACHABLE_DSN for number in range(200)})
     result = await shards("status")
     assert len((result.out + result.err).splitlines()) < 35
@@ -68,7 +68,9 @@ async def test_the_status_of_200_databases_fits_a_screen(shards: Shards) -> None
     assert len((await shards("status", "--json")).lines) == 200
 
 
-async def test_a_silent_database_is_named_and_the_others_are_listed(shards: Shards, database: str) -> None:
+async def test_job_list_reports_an_unresponsive_database_and_lists_jobs_from_the_rest(
+    shards: Shards, database: str
+) -> None:
     job_id = add_job(database)
     async with silent_server() as silent:
         shards.configure({"silent": silent.dsn, "north": database})
@@ -77,7 +79,7 @@ async def test_a_silent_database_is_named_and_the_others_are_listed(shards: Shar
     assert "relay: silent: the database at 127.0.0.1" in result.err
 
 
-async def test_lists_have_a_column_for_the_database(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_job_and_dead_letter_lists_include_the_database_name(shards: Shards, dsns: dict[str, str]) -> None:
     shards.configure(dsns)
     assert (await shards("job", "list")).out == "no job matches\n"
     for name in ("north", "south", "south"):
@@ -101,7 +103,7 @@ async def test_operations_of_all_databases_are_merged_by_time(shards: Shards, ds
     assert [(each["verb"], each["database"]) for each in found] == [("resume", "north"), ("pause", "south")]
 
 
-async def test_an_endpoint_is_found_in_the_one_database_that_has_it(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_endpoint_is_found_when_it_exists_in_only_one_database(shards: Shards, dsns: dict[str, str]) -> None:
     shards.configure_endpoints(dsns)
     await shards("migrate")
     await shards("sync")
@@ -118,7 +120,7 @@ async def test_tail_follows_all_databases(shards: Shards, dsns: dict[str, str]) 
     shards.configure(dsns)
     for dsn in dsns.values():
         add_job(dsn)
-        # In the future, so that it is not from before the start of the command.
+        # Use a future time, because `tail` ignores jobs that finished before it started.
         query(dsn, "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() + interval '1 h'")
     tail = await start_relay(["tail", "--json"], {**SECRETS, **shards.variables}, shards.file.parent)
     try:
@@ -130,7 +132,7 @@ async def test_tail_follows_all_databases(shards: Shards, dsns: dict[str, str]) 
     assert sorted(each["database"] for each in lines) == ["north", "south"]
 
 
-async def test_tail_refuses_to_hold_a_connection_to_very_many_databases(shards: Shards) -> None:
+async def test_tail_rejects_more_than_32_databases(shards: Shards) -> None:
     shards.configure({f"shop-{number}": UNREACHABLE_DSN for number in range(33)})
     result = await shards("tail")
     assert result.code == 2

@@ -1,4 +1,4 @@
-"""The option --database."""
+"""The `--database` option."""
 
 import click
 import pytest
@@ -15,7 +15,7 @@ __all__ = ["_second", "dsns", "shards"]  # fixtures
 ENDPOINT = "ep.3f9c0a51d2e47b8816aa"
 
 
-def test_every_command_has_the_option_unless_it_serves_or_opens_no_database() -> None:
+def test_every_command_except_demo_listen_portal_and_run_has_the_database_option() -> None:
     every: dict[str, click.Command] = {**commands(main), "relay replay": main.commands["replay"]}
     without = [path for path, each in every.items() if not any("--database" in p.opts for p in each.params)]
     assert sorted(without) == ["relay demo", "relay listen", "relay portal", "relay run"]
@@ -41,7 +41,7 @@ def test_every_command_has_the_option_unless_it_serves_or_opens_no_database() ->
         f"endpoint delete {ENDPOINT}",
     ],
 )
-async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shards, line: str) -> None:
+async def test_single_database_command_requires_the_database_option(shards: Shards, line: str) -> None:
     shards.configure({"north": UNREACHABLE_DSN})
     result = await shards(*line.split())
     assert result.code == 2
@@ -49,7 +49,7 @@ async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shard
 
 
 @pytest.mark.long
-async def test_the_page_names_exactly_the_commands_that_cover_all_databases(shards: Shards) -> None:
+async def test_docs_list_exactly_the_commands_that_cover_all_databases(shards: Shards) -> None:
     shards.configure_endpoints({"north": UNREACHABLE_DSN})
     arguments = {"destination": "billing", "table": "orders"}
     covering = []
@@ -62,7 +62,7 @@ async def test_the_page_names_exactly_the_commands_that_cover_all_databases(shar
     assert sorted(covering) == sorted(inline_code(changing[0]) + inline_code(reading[0]))
 
 
-async def test_only_the_chosen_database_is_changed(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_only_the_selected_database_is_changed(shards: Shards, dsns: dict[str, str]) -> None:
     [job_id] = {add_job(dsn) for dsn in dsns.values()}
     shards.configure({}, listed=(dsns["north"], f"SELECT 'south' AS name, '{dbname(dsns['south'])}' AS dbname"))
     result = await shards("job", "cancel", str(job_id), "--database", "south", "--json")
@@ -70,7 +70,7 @@ async def test_only_the_chosen_database_is_changed(shards: Shards, dsns: dict[st
     assert [query(dsn, "SELECT status FROM outbox.job") for dsn in dsns.values()] == [[("pending",)], [("discarded",)]]
 
 
-async def test_a_named_database_works_while_the_list_cannot_be_read(shards: Shards, database: str) -> None:
+async def test_named_database_is_usable_while_the_database_list_cannot_be_read(shards: Shards, database: str) -> None:
     shards.configure({"north": database}, listed=(UNREACHABLE_DSN, "SELECT name, dbname FROM tenants"))
     named = await shards("status", "--database", "north")
     assert (named.code, named.err) == (0, "")
@@ -79,7 +79,7 @@ async def test_a_named_database_works_while_the_list_cannot_be_read(shards: Shar
     assert "no database has the name 'south'; databases.listed: the list cannot be read" in listed.err
 
 
-async def test_suggested_commands_name_the_database(shards: Shards, database: str, new_database: str) -> None:
+async def test_suggested_commands_include_the_database_option(shards: Shards, database: str, new_database: str) -> None:
     shards.configure({"north": database, "south": new_database})
     job_id = add_job(database)
     refused = await shards("dead", "show", str(job_id), "--database", "north")
@@ -92,21 +92,21 @@ async def test_suggested_commands_name_the_database(shards: Shards, database: st
     assert "run `relay migrate --database south`" in unmigrated.err
 
 
-async def test_a_single_database_refuses_it(relay: Relay) -> None:
+async def test_database_option_is_rejected_in_a_single_database_configuration(relay: Relay) -> None:
     result = await relay("status", "--database", "north")
     assert result.code == 2
     assert "this configuration has only database.dsn; omit the option" in result.err
 
 
 @pytest.mark.parametrize("value", ["", "postgresql://relay:hunter2@db/shop"])
-async def test_a_value_that_is_no_name_is_refused_and_not_repeated(shards: Shards, value: str) -> None:
+async def test_invalid_database_name_is_rejected_without_echoing_the_value(shards: Shards, value: str) -> None:
     shards.configure({"north": UNREACHABLE_DSN})
     result = await shards("pause", "billing", "--database", value)
     assert result.code == 2
     assert "expected a name from the databases section" in result.err
 
 
-async def test_the_shell_completes_named_databases(shards: Shards) -> None:
+async def test_shell_completion_offers_named_databases(shards: Shards) -> None:
     shards.configure({"north": UNREACHABLE_DSN, "south": UNREACHABLE_DSN})
     typed = {"COMP_WORDS": "relay route --database s", "COMP_CWORD": "3"}
     shards.variables |= {"_RELAY_COMPLETE": "bash_complete", **typed}

@@ -1,4 +1,4 @@
-"""`relay operations` lists what the other commands recorded."""
+"""`relay operations` lists the audit log that other commands write."""
 
 from pathlib import Path
 
@@ -52,7 +52,7 @@ async def test_commands_that_change_nothing_are_not_recorded(
         ("dead", "discard", str(dead), "--dry-run"), ("job", "cancel", "999"),
     ):  # fmt: skip
         await relay(*verb)
-    # Raising only the generation is not recorded either.
+    # A sync that only increases the generation is not recorded either.
     await relay("sync", RELAY_REGISTRY_GENERATION="7")
     assert await rows(connection, "SELECT verb FROM outbox.operation") == []
 
@@ -72,7 +72,7 @@ async def test_operations_are_filtered_and_listed_newest_first(relay: Relay, ins
     assert text[2].endswith("  was: dead, why: now\\x1b[2J")
 
 
-async def test_the_reader_role_may_list_operations(relay: Relay, connection: Connection, database: str) -> None:
+async def test_reader_role_can_list_operations(relay: Relay, connection: Connection, database: str) -> None:
     await connection.execute("DROP ROLE IF EXISTS viewer")
     await connection.execute("CREATE ROLE viewer LOGIN IN ROLE outbox_reader")
     await relay("pause", "billing", "--by", "ada")

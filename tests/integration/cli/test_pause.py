@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 OPERATIONS = "SELECT actor, verb, destination, detail FROM outbox.operation ORDER BY id"
 
 
-async def test_a_pause_is_shown_and_can_be_resumed(relay: Relay, connection: Connection) -> None:
+async def test_pause_is_shown_in_status_and_can_be_resumed(relay: Relay, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     paused = await relay("pause", "billing", "--why", "their maintenance", "--by", "ada")
     assert (paused.code, paused.out) == (0, "billing is paused; `relay resume billing` resumes deliveries\n")
@@ -28,7 +28,7 @@ async def test_a_pause_is_shown_and_can_be_resumed(relay: Relay, connection: Con
     ]
 
 
-async def test_a_dry_run_says_which_jobs_would_wait_or_start(
+async def test_pause_and_resume_dry_runs_report_which_jobs_would_wait_or_start(
     relay: Relay, connection: Connection, insert: Insert
 ) -> None:
     await insert()
@@ -48,7 +48,7 @@ async def test_a_dry_run_says_which_jobs_would_wait_or_start(
     assert len(await rows(connection, OPERATIONS)) == 1
 
 
-async def test_a_limited_pause_says_its_end(relay: Relay, connection: Connection) -> None:
+async def test_pause_with_a_duration_stores_its_end_time(relay: Relay, connection: Connection) -> None:
     assert (await relay("pause", "billing", "--for", "2h", "--why", "maintenance")).code == 0
     [(why, left_s)] = await rows(
         connection, "SELECT paused_why, extract(epoch FROM paused_until - now())::integer FROM outbox.destination"
@@ -63,7 +63,7 @@ async def test_a_limited_pause_says_its_end(relay: Relay, connection: Connection
     ("first", "second", "hours"),
     [("8s", None, None), (None, "2h", 2), ("5h", "2h", 2), ("2h", "5h", 5), (None, None, None)],
 )
-async def test_the_later_pause_decides(
+async def test_second_pause_replaces_the_reason_and_end_time_of_the_first(
     relay: Relay, connection: Connection, first: str | None, second: str | None, hours: int | None
 ) -> None:
     await relay("pause", "billing", "--why", "maintenance", *(("--for", first) if first else ()))
@@ -75,35 +75,37 @@ async def test_the_later_pause_decides(
     assert len(await rows(connection, OPERATIONS)) == 2
 
 
-async def test_the_same_pause_again_changes_nothing(relay: Relay, connection: Connection) -> None:
+async def test_repeating_the_same_pause_changes_nothing(relay: Relay, connection: Connection) -> None:
     await relay("pause", "billing", "--by", "ada")
     again = await relay("pause", "billing", "--by", "grace")
     assert (again.code, again.out) == (0, "billing was already paused; `relay resume billing` resumes deliveries\n")
     assert await rows(connection, OPERATIONS) == [("ada", "pause", "billing", {"why": "paused by an operator"})]
 
 
-async def test_a_resume_without_a_pause_changes_nothing(relay: Relay, connection: Connection) -> None:
+async def test_resume_without_a_pause_changes_nothing(relay: Relay, connection: Connection) -> None:
     assert (await relay("resume", "billing")).out == "billing was not paused\n"
     assert await rows(connection, OPERATIONS) == []
 
 
-async def test_resume_now_is_recorded_also_without_a_pause(relay: Relay, connection: Connection) -> None:
+async def test_resume_now_is_recorded_even_without_a_pause(relay: Relay, connection: Connection) -> None:
     resumed = await relay("resume", "--now", "billing", "--by", "ada")
     assert resumed.out == "billing was not paused; a replica will send a request within 5 s\n"
     assert await rows(connection, OPERATIONS) == [("ada", "resume", "billing", {"now": True})]
 
 
-async def test_a_configured_destination_can_be_paused_before_sync(relay: Relay, connection: Connection) -> None:
+async def test_configured_destination_can_be_paused_before_sync(relay: Relay, connection: Connection) -> None:
     assert (await relay("pause", "billing")).code == 0
     assert await rows(connection, "SELECT paused_why FROM outbox.destination") == [("paused by an operator",)]
 
 
-async def test_a_destination_can_be_paused_without_configuration(relay: Relay, connection: Connection) -> None:
+async def test_registered_destination_can_be_paused_without_being_configured(
+    relay: Relay, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('attic')")
     assert (await relay("pause", "attic")).code == 0
 
 
-async def test_a_pause_with_an_empty_reason_or_name_is_wrong_usage(relay: Relay, connection: Connection) -> None:
+async def test_pause_with_an_empty_reason_or_actor_is_a_usage_error(relay: Relay, connection: Connection) -> None:
     for option in ("--why", "--by"):
         result = await relay("pause", "billing", option, "")
         assert (result.code, result.out) == (2, "")
@@ -111,7 +113,7 @@ async def test_a_pause_with_an_empty_reason_or_name_is_wrong_usage(relay: Relay,
     assert await rows(connection, "SELECT FROM outbox.destination") == []
 
 
-async def test_pausing_a_misspelt_destination_registers_nothing(relay: Relay, connection: Connection) -> None:
+async def test_pausing_a_misspelled_destination_registers_nothing(relay: Relay, connection: Connection) -> None:
     for verb in ("pause", "resume"):
         result = await relay(verb, "biling")
         assert (result.code, result.out) == (5, "")
@@ -119,10 +121,10 @@ async def test_pausing_a_misspelt_destination_registers_nothing(relay: Relay, co
     assert await rows(connection, "SELECT FROM outbox.destination") == []
 
 
-async def test_running_replicas_keep_the_backlog_during_a_pause(
+async def test_running_replicas_send_no_jobs_to_a_paused_destination_until_it_is_resumed(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    """A claim covers all destinations, so a replica that took a job of `final` has passed over those of `billing`."""
+    """A claim covers all destinations, so a replica that claimed a `final` job has skipped the `billing` jobs."""
 
     async def refuse(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=400 if arrival.path == "/final" else 204)
@@ -152,5 +154,5 @@ async def test_running_replicas_keep_the_backlog_during_a_pause(
 
 
 async def delivered(connection: Connection) -> bool:
-    """Whether every job for billing is delivered."""
+    """Returns whether every job for billing is delivered."""
     return not await rows(connection, "SELECT FROM outbox.job WHERE destination = 'billing' AND status <> 'done'")

@@ -1,4 +1,4 @@
-"""`relay job list --payload` finds jobs by what they contain."""
+"""`relay job list --payload` finds jobs whose payload matches a JSON path."""
 
 import pytest
 
@@ -14,7 +14,7 @@ from tests.integration.cli.running import Relay
 async def test_jobs_are_found_by_a_json_path(relay: Relay, insert: Insert) -> None:
     ada = await insert(payload='{"customer": {"id": 42}}')
     await insert(payload='{"customer": {"id": 43}}')
-    # PostgreSQL's jsonb cannot represent this one.
+    # PostgreSQL's jsonb cannot represent the NUL character in this payload.
     await insert(payload='{"customer": {"id": 42, "name": "\\u0000"}}')
     for path in ("$.customer.id == 42", "$.customer ? (@.id == 42)"):
         found = await relay("job", "list", "--since", "1h", "--payload", path, "--json")
@@ -29,14 +29,14 @@ async def test_jobs_are_found_by_a_json_path(relay: Relay, insert: Insert) -> No
         (("--payload", "a ==", "--since", "1h"), "not a JSON path such as $.customer.id == 42"),
     ],
 )
-async def test_a_search_without_a_time_range_or_path_is_refused(
+async def test_payload_search_without_since_or_with_an_invalid_path_is_rejected(
     relay: Relay, arguments: tuple[str, ...], reason: str
 ) -> None:
     result = await relay("job", "list", *arguments)
     assert (result.code, reason in result.err) == (2, True)
 
 
-async def test_a_page_examines_a_limited_number_of_payloads(
+async def test_each_page_examines_a_limited_number_of_payloads(
     database: str, insert: Insert, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "PAYLOAD_BATCH_SIZE", 2)

@@ -1,4 +1,4 @@
-"""`relay ping` sends a delivery like a replica's, and prints the outcome."""
+"""`relay ping` sends a test request the way a replica sends a job, and prints the outcome."""
 
 import asyncio
 import json
@@ -22,7 +22,7 @@ def point_at(configured: Path, url: str) -> None:
     configure(configured, "http://127.0.0.1:9/hook?token=hunter2-url", url)
 
 
-async def test_a_ping_is_one_signed_delivery_without_a_job(
+async def test_ping_sends_one_signed_request_without_inserting_a_job(
     relay: Relay, configured: Path, connection: Connection
 ) -> None:
     async with Receiver() as receiver:
@@ -41,7 +41,7 @@ async def test_a_ping_is_one_signed_delivery_without_a_job(
     assert await rows(connection, "SELECT FROM outbox.job") == []
 
 
-async def test_a_dry_run_prints_the_request_without_credentials(
+async def test_ping_dry_run_prints_the_request_without_credentials(
     relay: Relay, configured: Path, connection: Connection
 ) -> None:
     async with Receiver() as receiver:
@@ -54,7 +54,9 @@ async def test_a_dry_run_prints_the_request_without_credentials(
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 
 
-async def test_a_ping_names_the_chosen_database(shards: Shards, dsns: dict[str, str], receiver: Receiver) -> None:
+async def test_ping_sends_the_selected_database_in_the_relay_database_header(
+    shards: Shards, dsns: dict[str, str], receiver: Receiver
+) -> None:
     shards.configure(dsns)
     shards.file.write_text(shards.file.read_text().replace("http://127.0.0.1:9/hook", receiver.url()))
     assert "\nRelay-Database: north\n" in (await shards("ping", "billing", "--database", "north", "--dry-run")).out
@@ -62,7 +64,7 @@ async def test_a_ping_names_the_chosen_database(shards: Shards, dsns: dict[str, 
     assert [each.headers["Relay-Database"] for each in receiver.arrivals] == ["south"]
 
 
-async def test_each_ping_has_its_own_key(relay: Relay, configured: Path) -> None:
+async def test_each_ping_request_has_its_own_idempotency_key(relay: Relay, configured: Path) -> None:
     async with Receiver() as receiver:
         point_at(configured, receiver.url())
         for _ in range(2):
@@ -71,7 +73,7 @@ async def test_each_ping_has_its_own_key(relay: Relay, configured: Path) -> None
 
 
 @pytest.mark.parametrize("number", [301, 410, 500])
-async def test_a_response_other_than_2xx_exits_with_1(relay: Relay, configured: Path, number: int) -> None:
+async def test_ping_exits_with_1_for_a_non_2xx_response(relay: Relay, configured: Path, number: int) -> None:
     async with Receiver(status(number, Location="http://elsewhere.test/x")) as receiver:
         point_at(configured, receiver.url())
         result = await relay("ping", "billing", "--json")
@@ -84,7 +86,7 @@ async def test_a_response_other_than_2xx_exits_with_1(relay: Relay, configured: 
     assert len(receiver.arrivals) == 1
 
 
-async def test_the_response_and_what_it_means_are_printed(relay: Relay, configured: Path) -> None:
+async def test_ping_prints_the_redacted_response_body_and_an_explanation(relay: Relay, configured: Path) -> None:
     async def refuse(arrival: Arrival) -> web.Response:
         return web.Response(status=401, text=f"no secret\x1b matches {arrival.headers['Authorization']}")
 
@@ -97,14 +99,16 @@ async def test_the_response_and_what_it_means_are_printed(relay: Relay, configur
     assert response == r"response: no secret\x1b matches Bearer [withheld]"
 
 
-async def test_a_410_does_not_pause_the_destination(relay: Relay, configured: Path, connection: Connection) -> None:
+async def test_ping_response_410_does_not_pause_the_destination(
+    relay: Relay, configured: Path, connection: Connection
+) -> None:
     async with Receiver(status(410)) as receiver:
         point_at(configured, receiver.url())
         assert (await relay("ping", "billing")).code == 1
     assert await rows(connection, "SELECT FROM outbox.destination") == []
 
 
-async def test_a_failed_connection_exits_with_1(relay: Relay, configured: Path) -> None:
+async def test_ping_exits_with_1_if_the_connection_fails(relay: Relay, configured: Path) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
@@ -116,7 +120,7 @@ async def test_a_failed_connection_exits_with_1(relay: Relay, configured: Path) 
     assert (pinged["status"], pinged["error_class"]) == (None, "connect")
 
 
-async def test_a_ping_without_a_response_ends_at_the_deadline(relay: Relay, configured: Path) -> None:
+async def test_ping_without_a_response_times_out_at_the_deadline(relay: Relay, configured: Path) -> None:
     async def never(_: Arrival) -> web.StreamResponse:
         await forever.wait()
         return web.Response()
@@ -129,7 +133,7 @@ async def test_a_ping_without_a_response_ends_at_the_deadline(relay: Relay, conf
     assert (pinged["delivered"], pinged["error_class"]) == (False, "deadline")
 
 
-async def test_a_ping_needs_no_database(run_relay: Relay, configured: Path) -> None:
+async def test_ping_needs_no_database(run_relay: Relay, configured: Path) -> None:
     async with Receiver() as receiver:
         point_at(configured, receiver.url())
         result = await run_relay(
@@ -143,13 +147,15 @@ async def test_a_ping_needs_no_database(run_relay: Relay, configured: Path) -> N
     assert result.code == 0
 
 
-async def test_an_unknown_destination_exits_with_2_and_a_suggestion(relay: Relay) -> None:
+async def test_ping_of_an_unknown_destination_exits_with_2_and_suggests_a_name(relay: Relay) -> None:
     result = await relay("ping", "biling")
     assert (result.code, result.out) == (2, "")
     assert result.err == "relay: there is no destination biling; did you mean billing?\n"
 
 
-async def test_a_login_form_is_neither_advised_nor_taken_for_a_receiver(relay: Relay, configured: Path) -> None:
+async def test_ping_recognizes_a_login_redirect_and_warns_about_an_html_response(
+    relay: Relay, configured: Path
+) -> None:
     async def guard(arrival: Arrival) -> web.Response:
         if arrival.path == "/login":
             return web.Response(text="<!doctype html><form></form>", content_type="text/html")
@@ -172,7 +178,7 @@ async def test_a_login_form_is_neither_advised_nor_taken_for_a_receiver(relay: R
         (429, "A second request with a wrong signature failed (429 Too Many Requests), so it is unknown"),
     ],
 )
-async def test_a_second_request_shows_whether_the_signature_is_checked(
+async def test_second_ping_request_shows_whether_the_receiver_verifies_signatures(
     relay: Relay, configured: Path, refusal: int, said: str
 ) -> None:
     verified = []
@@ -193,7 +199,7 @@ async def test_a_second_request_shows_whether_the_signature_is_checked(
     assert (list(second.headers), second.headers["Authorization"]) == (list(first.headers), SECRETS["BEARER"])
 
 
-async def test_other_signatures_are_wrong_in_the_second_request_too(
+async def test_second_ping_request_also_alters_provider_style_signatures(
     relay: Relay, configured: Path, receiver: Receiver
 ) -> None:
     signatures = "[{preset: github, secret: {env: SIGNING}}]"
@@ -211,25 +217,25 @@ async def test_other_signatures_are_wrong_in_the_second_request_too(
         ("signed: false", [], 0),
         ("secrets: [{env: SIGNING}], requests: {relay.ping: {}}", [], 0),
         ("secrets: [{env: SIGNING}], success_statuses: [200]", [], 1),
-        # The setting is about jobs, and not about OPTIONS.
+        # `success_statuses` applies to jobs, not to an OPTIONS request.
         ("secrets: [{env: SIGNING}], success_statuses: [200], requests: {'*': {method: PUT}}", [], 0),
     ],
 )
-async def test_only_a_signed_post_that_is_delivered_gets_a_second_request(
+async def test_ping_sends_a_second_request_only_after_a_successful_signed_post(
     relay: Relay, configured: Path, receiver: Receiver, settings: str, options: list[str], code: int
 ) -> None:
     configure(configured, more=f"  shop: {{url: '{receiver.url()}', {settings}}}\n")
     assert ((await relay("ping", "shop", *options)).code, len(receiver.arrivals)) == (code, 1)
 
 
-async def test_a_firewalls_challenge_is_no_success(relay: Relay, configured: Path) -> None:
+async def test_ping_treats_a_firewall_challenge_as_a_failure(relay: Relay, configured: Path) -> None:
     async with Receiver(status(202, x_amzn_waf_action="challenge")) as receiver:
         point_at(configured, receiver.url())
         result = await relay("ping", "billing")
     assert (result.code, "AWS WAF" in result.out, "A firewall responded" in result.out) == (1, True, True)
 
 
-async def test_a_challenge_does_not_prove_that_signatures_are_verified(relay: Relay, configured: Path) -> None:
+async def test_firewall_challenge_does_not_prove_that_signatures_are_verified(relay: Relay, configured: Path) -> None:
     answers = iter([status(204), status(403, cf_mitigated="challenge")])
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
@@ -258,7 +264,7 @@ async def test_a_challenge_does_not_prove_that_signatures_are_verified(relay: Re
         ),
     ],
 )
-async def test_a_ping_applies_success_when_unless_it_is_an_options_request(
+async def test_ping_applies_success_when_unless_it_sends_an_options_request(
     relay: Relay, configured: Path, settings: str, code: int, sentence: str
 ) -> None:
     async def answer(_arrival: Arrival) -> web.Response:

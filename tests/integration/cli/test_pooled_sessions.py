@@ -1,4 +1,4 @@
-"""No command and no replica leaves anything on a session that a pooler lends to the application next."""
+"""Commands and replicas leak no session state into connections that a pooler later gives to the application."""
 
 import signal
 from collections.abc import AsyncIterator, Iterable
@@ -31,18 +31,19 @@ pytestmark = pytest.mark.needs("pgbouncer")
 
 OF_ENDPOINTS = tuple(f"endpoint {each}" for each in endpoints.COMMANDS)
 ALONE = ("disarm-copy {database} --despite-sessions", "sync", "run --until-idle --time-limit 1m")
-# The tests start these one by one, since they do not end by themselves.
-LASTING = ("run", "tail", "portal")
-# These never connect to the user's database.
+# These commands run until they are stopped, so the tests start each one separately.
+LONG_RUNNING = ("run", "tail", "portal")
+# These commands never connect to the user's database.
 WITHOUT_DATABASE = ("demo", "listen")
-# Of a wrong call, an unusable database and an unusable schema. Such a command has hardly begun its work.
-NOT_BEGUN = (2, 3, 4)
+# The exit codes for a usage error, an unavailable database and a schema error. A command that exits with one of them
+# has done too little work to test anything.
+EARLY_EXIT_CODES = (2, 3, 4)
 WAITING = "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 
 
 @pytest.fixture
 async def outbox(sandbox: Sandbox, new_database: str, tmp_path: Path, receiver: Receiver) -> AsyncIterator[Outbox]:
-    """An empty database, which the relay reaches only through the pooler, with the default settings for it."""
+    """An empty database that the relay reaches only through PgBouncer, using the default pooler-related settings."""
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         installation = Installation(sandbox, tmp_path, pooled)
         async with await Connection.connect(new_database, autocommit=True) as connection:
@@ -62,13 +63,13 @@ async def run_each(outbox: Outbox, lines: Iterable[str]) -> None:
     for line in lines:
         filled = await endpoints.fill_placeholders(line, outbox.connection, outbox.receiver) if "<" in line else line
         code, _, error = await outbox.relay(*filled.format_map(values).split())
-        assert code not in NOT_BEGUN, f"{line}: {error}"
+        assert code not in EARLY_EXIT_CODES, f"{line}: {error}"
         await assert_clean(outbox, line)
 
 
-def test_every_command_is_tried() -> None:
+def test_every_command_is_covered_by_the_session_state_tests() -> None:
     lines = (*commands.BEFORE_SYNC, *commands.READS, *commands.CHANGES, *commands.LAST, *OF_ENDPOINTS, *ALONE)
-    tried = [f"relay {line} " for line in (*lines, *LASTING, *WITHOUT_DATABASE)]
+    tried = [f"relay {line} " for line in (*lines, *LONG_RUNNING, *WITHOUT_DATABASE)]
     names = [name for name, command in declared.commands() if not isinstance(command, click.Group)]
     assert "relay job show" in names
     assert [name for name in names if not any(line.startswith(f"{name} ") for line in tried)] == []
@@ -87,7 +88,7 @@ def test_every_command_is_tried() -> None:
         ("DECLARE held CURSOR WITH HOLD FOR SELECT", "cursor held"),
     ],
 )
-async def test_the_comparison_sees_each_kind_of_state(
+async def test_leak_detector_finds_each_kind_of_session_state(
     sandbox: Sandbox, migrated: str, statement: str, found: str
 ) -> None:
     with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
@@ -96,7 +97,7 @@ async def test_the_comparison_sees_each_kind_of_state(
         assert await leaked_session_state(pooled) == [[], [found]]
 
 
-async def test_commands_and_a_replica_leave_nothing(outbox: Outbox) -> None:
+async def test_commands_and_a_replica_leak_no_session_state(outbox: Outbox) -> None:
     await assert_clean(outbox, "nothing")
     await run_each(outbox, ["migrate", *commands.BEFORE_SYNC])
     await outbox.fill()
@@ -115,7 +116,7 @@ async def test_commands_and_a_replica_leave_nothing(outbox: Outbox) -> None:
     await assert_clean(outbox, "run")
 
 
-async def test_the_commands_for_endpoints_and_the_portal_leave_nothing(outbox: Outbox) -> None:
+async def test_endpoint_commands_and_the_portal_leak_no_session_state(outbox: Outbox) -> None:
     port = free_port()
     await enable(outbox.installation, portal={"url": ORIGIN + BASE, "port": port})
     await run_each(outbox, OF_ENDPOINTS)
@@ -129,11 +130,11 @@ async def test_the_commands_for_endpoints_and_the_portal_leave_nothing(outbox: O
     await assert_clean(outbox, "portal")
 
 
-async def test_the_commands_for_a_database_without_replicas_leave_nothing(outbox: Outbox) -> None:
+async def test_commands_that_run_without_replicas_leak_no_session_state(outbox: Outbox) -> None:
     await run_each(outbox, ["migrate", *ALONE])
 
 
-async def test_a_failed_migration_leaves_nothing(outbox: Outbox, new_database: str) -> None:
+async def test_failed_migration_leaks_no_session_state(outbox: Outbox, new_database: str) -> None:
     await migrate(new_database, load_migrations()[:-2])
     await outbox.connection.execute(f"ALTER TABLE outbox.migration ADD CHECK (version < {len(load_migrations())})")
     code, _, error = await outbox.relay("migrate")
@@ -141,7 +142,7 @@ async def test_a_failed_migration_leaves_nothing(outbox: Outbox, new_database: s
     await assert_clean(outbox, "migrate")
 
 
-async def test_a_migration_that_is_killed_while_it_waits_for_another_leaves_nothing(outbox: Outbox) -> None:
+async def test_migration_killed_while_waiting_for_the_lock_leaks_no_session_state(outbox: Outbox) -> None:
     async with outbox.connection.transaction():
         await outbox.connection.execute(SQL["migration_lock"])
         started = await start_relay(["migrate"], outbox.installation.environment, outbox.folder)
@@ -153,7 +154,7 @@ async def test_a_migration_that_is_killed_while_it_waits_for_another_leaves_noth
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, pytest.param(signal.SIGINT, marks=pytest.mark.long)])
 @pytest.mark.parametrize("line", long_except(["migrate", "sync", "run"], "run"))
-async def test_a_command_that_is_ended_within_a_transaction_leaves_nothing(
+async def test_command_terminated_inside_a_transaction_leaks_no_session_state(
     outbox: Outbox, new_database: str, line: str, number: signal.Signals
 ) -> None:
     await migrate(new_database, load_migrations()[:9] if line == "migrate" else None)

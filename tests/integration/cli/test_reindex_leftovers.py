@@ -1,4 +1,4 @@
-"""`relay check` names all that an interrupted REINDEX leaves behind, with statements that lock nobody out."""
+"""`relay check` lists the invalid indexes left by an interrupted REINDEX, with non-blocking SQL to drop them."""
 
 import asyncio
 import re
@@ -13,7 +13,7 @@ INVALID = "SELECT indexrelid::regclass::text FROM pg_index WHERE NOT indisvalid 
 WAITS = "SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted AND pid = {pid}"
 
 
-async def test_the_leftovers_of_a_reindex_are_named_once_it_has_ended(
+async def test_check_lists_invalid_indexes_only_after_the_reindex_has_stopped(
     relay: Relay, database: str, connection: Connection
 ) -> None:
     async with (

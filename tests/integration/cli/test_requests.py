@@ -1,4 +1,4 @@
-"""What the commands say about a destination with the setting `requests`."""
+"""Command output for a destination that has the `requests` setting."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def configured(tmp_path, receiver):
 
 
 @pytest.mark.parametrize(("answer", "code"), [(204, 0), (405, 0), (404, 1), (401, 1)])
-async def test_a_ping_without_an_entry_is_an_options_request(relay, receiver, answer, code):
+async def test_ping_sends_options_if_requests_has_no_relay_ping_entry(relay, receiver, answer, code):
     receiver.answer = status(answer)
     pinged = await relay("ping", "search")
     assert [(each.method, each.target, each.body) for each in receiver.arrivals] == [
@@ -30,14 +30,14 @@ async def test_a_ping_without_an_entry_is_an_options_request(relay, receiver, an
 
 
 @pytest.mark.parametrize("answer", [400, 403], ids=["as S3", "as API Gateway"])
-async def test_a_refused_options_request_is_explained_and_no_write_follows(relay, receiver, answer):
+async def test_rejected_options_ping_is_explained_and_no_other_request_is_sent(relay, receiver, answer):
     receiver.answer = status(answer)
     pinged = (await relay("ping", "search", "--json")).json
     assert (pinged["delivered"], [each.method for each in receiver.arrivals]) == (False, ["OPTIONS"])
     assert "may reject OPTIONS but still accept jobs" in pinged["advice"]
 
 
-async def test_a_ping_shows_the_method_and_the_path_of_its_entry(relay, receiver, configured):
+async def test_ping_uses_the_method_and_path_of_the_relay_ping_entry(relay, receiver, configured):
     entry = "relay.ping: {method: PUT, path: /ping}"
     configured.write_text(configured.read_text().replace(ENTRIES, f"{ENTRIES}, {entry}"))
     assert (await relay("ping", "search", "--dry-run")).out.startswith(f"PUT {receiver.url('/docs/ping')}?…\n")
@@ -47,7 +47,7 @@ async def test_a_ping_shows_the_method_and_the_path_of_its_entry(relay, receiver
     assert "does not allow PUT at this path" in pinged["advice"]
 
 
-async def test_a_job_shows_its_method_and_path(relay, insert):
+async def test_job_show_includes_the_request_method_and_path(relay, insert):
     waiting, dead = await insert("search", "order:a/b"), await insert("search", "order:..", **DEAD)
     shown = await relay("job", "show", str(waiting))
     assert ["request", "DELETE", "/a%2Fb"] in [line.split() for line in shown.out.splitlines()]
@@ -57,14 +57,14 @@ async def test_a_job_shows_its_method_and_path(relay, insert):
     assert (await relay("job", "show", str(await insert("other")), "--json")).json["request"] is None
 
 
-async def test_the_status_of_a_destination_lists_its_entries(relay):
+async def test_destination_status_lists_the_requests_entries(relay):
     await relay("sync")
     shown = " ".join((await relay("status", "search")).out.split())
     assert "request for * DELETE /{entity_id}; also delivered: 404" in shown
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_sync_refuses_requests_while_a_replica_of_an_earlier_release_runs(relay, connection):
+async def test_sync_rejects_the_requests_setting_while_an_earlier_release_runs(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"
         " SELECT name, version, now(), '{}', now(), true"
@@ -80,7 +80,7 @@ async def test_sync_refuses_requests_while_a_replica_of_an_earlier_release_runs(
     assert (await relay("sync")).code == 0
 
 
-async def test_sync_refuses_requests_while_an_earlier_release_visits_a_sleeping_database(relay, connection):
+async def test_sync_rejects_the_requests_setting_while_an_earlier_release_visits_the_database(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
         " VALUES (now(), 'visitor', '1.1.0', 600, '{}', false)"
@@ -89,7 +89,7 @@ async def test_sync_refuses_requests_while_an_earlier_release_visits_a_sleeping_
 
 
 @pytest.mark.parametrize("answer", [204, 405])
-async def test_an_options_request_is_not_reported_as_a_delivery(relay, receiver, answer):
+async def test_options_ping_is_not_reported_as_a_delivery(relay, receiver, answer):
     receiver.answer = status(answer)
     pinged = await relay("ping", "search")
     assert "delivered" not in pinged.out

@@ -1,4 +1,4 @@
-"""A replica deletes finished jobs as its retention is configured."""
+"""A replica deletes finished jobs according to its retention settings."""
 
 from aiohttp import web
 
@@ -11,14 +11,14 @@ INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUE
 
 
 async def empty(connection: Connection) -> bool:
-    """Whether the table has no jobs."""
+    """Returns whether the job table is empty."""
     return not await rows(connection, "SELECT FROM outbox.job")
 
 
-async def test_without_retention_jobs_are_deleted_on_delivery(
+async def test_jobs_are_deleted_on_delivery_when_retention_done_s_is_zero(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    # No sweep runs during this test, so the settle must delete the jobs.
+    # No retention sweep runs during this test, so the jobs must be deleted when they are settled.
     installation.configure({"shop": {"url": receiver.url("/")}}, retention={"done_s": 0, "sweep_s": 3600})
     await installation.start()
     for number in range(30):
@@ -51,5 +51,5 @@ async def test_deleting_old_dead_letters_unblocks_their_entities(
 
 
 async def delivered(connection: Connection) -> bool:
-    """Whether the two other jobs are done and the dead letter is deleted."""
+    """Returns whether the dead letter is deleted and the two remaining jobs are done."""
     return await rows(connection, "SELECT status, count(*) FROM outbox.job GROUP BY 1") == [("done", 2)]

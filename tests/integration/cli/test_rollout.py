@@ -18,22 +18,22 @@ LEFT = "SELECT destination, count(*) FROM outbox.job WHERE status <> 'done' GROU
 def configure(installation: Installation, receiver: Receiver, generation: int, *names: str) -> None:
     """Configures destinations that subscribe to every event, each with its own path."""
     each = {name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in names}
-    # A new file, because running replicas reload theirs when it changes.
+    # Write a new file, because running replicas would reload the existing file if it changed.
     file = Path(installation.environment["RELAY_CONFIG"]).with_name(f"{'-'.join(names)}.yaml")
     installation.environment["RELAY_CONFIG"] = str(file)
     installation.configure(each, registry={"generation": generation})
 
 
 async def publish(connection: Connection, count: int) -> None:
-    """Inserts this many events, each of another entity."""
+    """Inserts `count` events, each with a different entity key."""
     for n in range(count):
         await connection.execute(EVENT, [f"order-{n}"])
 
 
-async def test_a_rename_of_a_destination_loses_nothing(
+async def test_renaming_a_destination_loses_no_jobs(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    """`legacy` is renamed to `fresh`: both names are delivered for a while, then the old one is retired."""
+    """Renames `legacy` to `fresh`. Both destinations receive jobs for a while, and then `legacy` is retired."""
     configure(installation, receiver, 1, "shop", "legacy")
     assert (await installation.command("sync")).code == 0
     old = await installation.start("old")
@@ -46,7 +46,7 @@ async def test_a_rename_of_a_destination_loses_nothing(
     await eventually(lambda: all_delivered(connection))
     assert Counter(arrival.path for arrival in receiver.arrivals) == {"/shop": 10, "/legacy": 10, "/fresh": 10}
 
-    # No replica has the old name any more: jobs routed to it before it was retired wait, and the status lists them.
+    # Once no replica serves `legacy`, jobs routed to it before its retirement wait, and `relay status` lists them.
     assert await old.stop() == 0
     await publish(connection, 2)
     await receiver.wait_for(34)
@@ -58,7 +58,7 @@ async def test_a_rename_of_a_destination_loses_nothing(
     [listed] = [each for each in status["destinations"] if each["name"] == "legacy"]
     assert (listed["retired"], listed["due"]) == (True, 2)
 
-    # A replica that has the old name delivers them, although it is retired, and does not register it again.
+    # A replica that still configures `legacy` delivers those jobs, but does not register the destination again.
     assert await new.stop() == 0
     configure(installation, receiver, 1, "shop", "legacy")
     await installation.start("old")
@@ -73,12 +73,12 @@ async def test_a_rename_of_a_destination_loses_nothing(
 
 
 async def all_delivered(connection: Connection) -> bool:
-    """Whether every job is delivered."""
+    """Returns whether every job is delivered."""
     return await undelivered_are(connection, [])
 
 
 async def undelivered_are(connection: Connection, left: list[tuple[str, int]]) -> bool:
-    """Whether these are the destinations with undelivered jobs, and their numbers."""
+    """Returns whether `left` equals the (destination, count) pairs of the undelivered jobs."""
     return await rows(connection, LEFT) == left
 
 
@@ -87,9 +87,7 @@ def write(file: Path, destinations: str) -> None:
     file.write_text(f"destinations:\n{destinations}")
 
 
-async def test_a_thousand_destinations_are_registered_at_once(
-    relay: Relay, connection: Connection, configured: Path
-) -> None:
+async def test_single_sync_registers_1000_destinations(relay: Relay, connection: Connection, configured: Path) -> None:
     webhook = "  d{n}: {{url: 'http://127.0.0.1:9/', topics: [only.{n}, every.one], signed: false}}\n"
     many = "".join(webhook.format(n=n) for n in range(1000))
     write(configured, many)

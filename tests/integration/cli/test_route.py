@@ -18,7 +18,7 @@ LANES = (
 )
 
 
-async def test_the_first_subscriber_gets_the_row_and_the_others_copies(
+async def test_route_assigns_the_job_to_the_first_subscriber_and_copies_it_for_the_rest(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(None, "order-1", topic="order.paid", key="event-7", payload=' {"total": 1.10}', priority="2")
@@ -48,7 +48,7 @@ async def test_the_first_subscriber_gets_the_row_and_the_others_copies(
     ) == [("ada", "route", job, "billing", {"destinations": ["billing", "search"]})]
 
 
-async def test_a_schedule_is_kept(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_route_preserves_the_scheduled_time(relay: Relay, insert: Insert, connection: Connection) -> None:
     await insert(None, run_at="'2222-02-02'", scheduled_at="'2222-02-02'")
     await relay("sync")
     assert (await relay("route")).code == 0
@@ -56,7 +56,9 @@ async def test_a_schedule_is_kept(relay: Relay, insert: Insert, connection: Conn
     assert found == [(True, True), (True, True)]
 
 
-async def test_a_dry_run_reports_what_a_route_then_does(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_route_dry_run_reports_the_same_result_as_the_real_run(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     for topic in ("order.paid", "order.paid", "order.sent", "invoice.sent"):
         await insert(None, topic=topic)
     await relay("sync")
@@ -76,7 +78,7 @@ async def test_a_dry_run_reports_what_a_route_then_does(relay: Relay, insert: In
     assert statuses == [("invoice.sent", 1)]
 
 
-async def test_a_dry_run_counts_the_jobs_of_each_topic(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_route_dry_run_counts_the_jobs_per_topic(relay: Relay, insert: Insert, connection: Connection) -> None:
     for topic, jobs in (("order.paid", 2), ("invoice.sent", 3), ("stock.low", 1)):
         for _ in range(jobs):
             await insert(None, topic=topic)
@@ -93,20 +95,22 @@ async def test_a_dry_run_counts_the_jobs_of_each_topic(relay: Relay, insert: Ins
     ]
 
 
-async def test_a_route_without_unrouted_jobs_is_a_success(relay: Relay) -> None:
+async def test_route_succeeds_when_there_are_no_unrouted_jobs(relay: Relay) -> None:
     result = await relay("route")
     assert (result.code, result.out) == (0, "0 routed, 0 without a subscriber\n")
 
 
-async def test_a_retired_destination_gets_no_jobs(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_route_sends_no_jobs_to_a_retired_destination(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     await insert(None)
     await connection.execute("INSERT INTO outbox.destination (name, topics, retired_at) VALUES ('old', '{*}', now())")
     assert (await relay("route")).out == "0 routed, 1 without a subscriber\n"
 
 
 @pytest.mark.parametrize("at_once", [1, 3])
-async def test_concurrent_routes_keep_the_order_of_inserts(connection: Connection, database: str, at_once: int) -> None:
-    """The jobs need several transactions, and have jobs without a subscriber between them."""
+async def test_concurrent_routes_preserve_the_insert_order(connection: Connection, database: str, at_once: int) -> None:
+    """Routing these jobs takes several transactions, and jobs without a subscriber are mixed in."""
     await connection.execute(
         "INSERT INTO outbox.job (topic, entity_key, payload) "
         "SELECT CASE n % 5 WHEN 0 THEN 'x' ELSE 'a' END, 'order-' || n % 3, to_json(n) "
@@ -122,10 +126,10 @@ async def test_concurrent_routes_keep_the_order_of_inserts(connection: Connectio
     assert all(numbers == sorted(numbers) for numbers in lanes)
 
 
-async def test_a_locked_job_delays_only_its_entity(
+async def test_locked_job_delays_routing_only_for_its_own_entity(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
-    """An entity's later jobs wait, because copies get their ids, and so their order, when they are routed."""
+    """The entity's later jobs must wait, because routing assigns the ids that determine the order of the copies."""
     jobs = [await insert(None, entity) for entity in ("order-1", "order-2", "order-1", None, "order-2", None)]
     await relay("sync")
     async with await psycopg.AsyncConnection.connect(database) as other:

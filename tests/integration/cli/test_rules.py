@@ -1,4 +1,4 @@
-"""Operators see which rule has discarded a job, can send it after all, and can try a filter."""
+"""Operators can see which rule discarded a job, redrive a discarded job and test a filter."""
 
 from pathlib import Path
 
@@ -17,7 +17,9 @@ SUPERSEDED = {**ENDED, "discard_reason": "'superseded'", "superseded_by": "7"}
 BILLING = "topics: [order.paid]"
 
 
-async def test_show_and_list_name_the_rule_and_the_successor(relay: Relay, insert: Insert) -> None:
+async def test_job_show_and_job_list_include_the_discard_reason_and_superseding_job(
+    relay: Relay, insert: Insert
+) -> None:
     for columns in (EXPIRED, SUPERSEDED, FILTERED, {**EXPIRED, "expires_at": "NULL"}):
         await insert(key="k", **columns)
     shown = (await relay("job", "show", "k", "--json")).lines
@@ -32,14 +34,16 @@ async def test_show_and_list_name_the_rule_and_the_successor(relay: Relay, inser
     assert line.startswith("2   discarded: superseded by job 7  billing")
 
 
-async def test_the_command_that_show_names_sends_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_command_suggested_by_job_show_requeues_a_discarded_job(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     for job_id in (await insert(**FILTERED), await insert(entity_key="e", **SUPERSEDED)):
         _, command, _ = (await relay("job", "show", str(job_id), "--json")).json["why"].split("`")
         assert (await relay(*command.split()[1:], "--yes")).code == 0
         assert await job_statuses(connection, job_id) == ["pending"]
 
 
-async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
+async def test_tail_shows_a_discard_separately_from_the_last_attempt_of_the_job(
     database: str, insert: Insert, connection: Connection
 ) -> None:
     await record_failure(connection, await insert(claims="1", attempts="1", **SUPERSEDED), "answered 503")
@@ -53,7 +57,7 @@ async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
     assert "discarded as superseded by job 7" in attempt_text(discarded)
 
 
-async def test_a_discarded_job_is_sent_after_all_and_out_of_order_only_by_force(
+async def test_discarded_job_can_be_redriven_but_needs_force_if_out_of_order(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     ids = [await insert(**FILTERED), await insert(entity_key="e", **FILTERED)]
@@ -68,7 +72,9 @@ async def test_a_discarded_job_is_sent_after_all_and_out_of_order_only_by_force(
     assert await job_statuses(connection, *others) == ["pending", "discarded", "discarded"]
 
 
-async def test_an_erased_job_is_not_sent_after_all(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_discarded_job_cannot_be_redriven_after_erasure(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     erased, by_an_earlier_release = await insert(**FILTERED), await insert(**FILTERED)
     assert (await relay("job", "erase", "1", "2", "--yes", "--why", "asked")).code == 0
     await connection.execute("UPDATE outbox.job SET discard_reason = 'filtered' WHERE id = %s", [by_an_earlier_release])
@@ -76,7 +82,9 @@ async def test_an_erased_job_is_not_sent_after_all(relay: Relay, insert: Insert,
     assert await job_statuses(connection, erased, by_an_earlier_release) == ["discarded", "discarded"]
 
 
-async def test_dry_runs_say_how_many_jobs_are_past_their_expiry(relay: Relay, insert: Insert, configured: Path) -> None:
+async def test_redrive_and_replay_dry_runs_count_jobs_past_their_expiry(
+    relay: Relay, insert: Insert, configured: Path
+) -> None:
     configure(configured, BILLING, f"{BILLING}\n    max_age_s: 1h")
     for status in ({**DEAD, "holds_lane": "false"}, {**DONE, "finished_at": "now()"}):
         for columns in (
@@ -92,7 +100,7 @@ async def test_dry_runs_say_how_many_jobs_are_past_their_expiry(relay: Relay, in
     assert "2 jobs past their expiry would be sent too" in replay.err
 
 
-async def test_a_backfill_warns_of_the_jobs_that_it_lacks(relay: Relay, insert: Insert) -> None:
+async def test_backfill_warns_about_jobs_that_a_rule_discarded_at_the_source(relay: Relay, insert: Insert) -> None:
     await insert(**FILTERED)
     await insert()
     await relay("sync")
@@ -103,7 +111,7 @@ async def test_a_backfill_warns_of_the_jobs_that_it_lacks(relay: Relay, insert: 
     )
 
 
-async def test_a_filter_is_tried_on_recent_jobs_and_changes_nothing(
+async def test_try_filter_evaluates_recent_jobs_and_changes_nothing(
     relay: Relay, insert: Insert, connection: Connection, configured: Path
 ) -> None:
     for total in (500, 5, 100, 7):
@@ -125,7 +133,7 @@ async def test_a_filter_is_tried_on_recent_jobs_and_changes_nothing(
     assert set(await job_statuses(connection, *range(1, 7))) == {"pending"}
 
 
-async def test_a_bad_filter_is_refused_with_its_line(relay: Relay, configured: Path) -> None:
+async def test_invalid_filter_is_rejected_with_its_line_number(relay: Relay, configured: Path) -> None:
     tried = await relay("try-filter", "billing", "--filter", "any:\n  - {path: total, gte: 100}")
     assert (tried.code, tried.err.partition("; ")[0].partition(" such as")[0]) == (
         2,
@@ -137,7 +145,7 @@ async def test_a_bad_filter_is_refused_with_its_line(relay: Relay, configured: P
     assert "relay.yaml:8: destinations.billing.filter.above: unknown key" in checked.out
 
 
-async def test_sync_switches_no_rule_on_while_a_replica_of_an_earlier_release_lives(
+async def test_sync_rejects_discard_rules_while_a_replica_of_an_earlier_release_runs(
     relay: Relay, connection: Connection, configured: Path, replica: str
 ) -> None:
     await connection.execute(

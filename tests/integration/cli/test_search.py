@@ -1,4 +1,4 @@
-"""A search goes on to its end, and finds what exists."""
+"""A job search continues across batches until it has found every match."""
 
 from collections.abc import AsyncIterator
 
@@ -25,7 +25,7 @@ async def pool(database: str) -> AsyncIterator[Database]:
 
 @pytest.fixture
 async def order(insert: Insert, connection: Connection, monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The jobs of one entity in each state, newest first, behind several pages of others."""
+    """Inserts four jobs of one entity, then six batches of other jobs. Returns the entity's job ids, newest first."""
     monkeypatch.setattr(listing, "BATCH_SIZE", 100)
     ids = [
         await insert("billing", "order-42", key="first", **DONE),
@@ -44,7 +44,7 @@ def ids_of(page: JobPage) -> list[int]:
     return [each.id for each in page.jobs]
 
 
-async def test_a_search_reaches_the_oldest_job_and_tells_its_progress(pool: Database, order: list[int]) -> None:
+async def test_search_reaches_the_oldest_job_and_reports_its_progress(pool: Database, order: list[int]) -> None:
     examined: list[int] = []
     page = await list_jobs(
         pool, JobQuery(ORDER), limit=9, max_batches=None, progress=lambda _, n, __: examined.append(n)
@@ -53,7 +53,7 @@ async def test_a_search_reaches_the_oldest_job_and_tells_its_progress(pool: Data
     assert examined == [100, 200, 300, 400, 500, 600]
 
 
-async def test_a_search_can_be_continued_from_its_result_so_far(pool: Database, order: list[int]) -> None:
+async def test_search_can_be_resumed_from_the_cursor_of_a_partial_result(pool: Database, order: list[int]) -> None:
     results: list[JobPage] = []
     await list_jobs(pool, JobQuery(ORDER), limit=9, max_batches=None, on_partial_page=results.append)
     page = results[1]
@@ -62,19 +62,19 @@ async def test_a_search_can_be_continued_from_its_result_so_far(pool: Database, 
     assert ids_of(rest) == order
 
 
-async def test_a_key_is_found_beyond_the_newest_jobs(pool: Database, order: list[int]) -> None:
+async def test_idempotency_key_is_found_beyond_the_first_batch(pool: Database, order: list[int]) -> None:
     page = await list_jobs(pool, JobQuery(Selection(idempotency_key="first")), limit=9, max_batches=None)
     assert ids_of(page) == order[-1:]
 
 
 @pytest.mark.usefixtures("order")
-async def test_the_open_jobs_of_an_entity_are_counted_among_any_number_of_others(pool: Database) -> None:
+async def test_unfinished_jobs_of_an_entity_are_counted_exactly_among_many_other_jobs(pool: Database) -> None:
     counts = await count_jobs(pool, ORDER)
     assert [(counts[each].jobs, counts[each].more) for each in ("waiting", "dead", "unrouted")] == [(1, False)] * 3
 
 
 @pytest.mark.parametrize("sort", ["newest", "oldest"])
-async def test_with_the_documented_index_each_page_has_a_job_of_the_entity(
+async def test_entity_index_finds_the_jobs_of_an_entity_without_empty_pages(
     pool: Database, order: list[int], connection: Connection, sort: str
 ) -> None:
     await connection.execute(ENTITY_INDEX.encode())
@@ -85,7 +85,7 @@ async def test_with_the_documented_index_each_page_has_a_job_of_the_entity(
 
 @pytest.mark.parametrize("sort", ["newest", "oldest"])
 @pytest.mark.parametrize("status", ["waiting", "pending", "blocked", "running", "dead", "unrouted"])
-async def test_the_history_fills_no_page_of_open_jobs_in_the_order_of_their_ids(
+async def test_sorted_list_of_unfinished_jobs_does_not_scan_finished_jobs(
     pool: Database, insert: Insert, monkeypatch: pytest.MonkeyPatch, status: str, sort: str
 ) -> None:
     monkeypatch.setattr(listing, "BATCH_SIZE", 2)
@@ -100,7 +100,7 @@ async def test_the_history_fills_no_page_of_open_jobs_in_the_order_of_their_ids(
     assert (ids_of(first) + ids_of(rest), rest.cursor) == (sorted(ids, reverse=sort == "newest"), None)
 
 
-async def test_a_running_job_is_found_behind_more_than_a_page_of_others(
+async def test_running_job_is_found_beyond_the_first_batch(
     pool: Database, insert: Insert, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "BATCH_SIZE", 2)
@@ -109,7 +109,7 @@ async def test_a_running_job_is_found_behind_more_than_a_page_of_others(
     assert ids_of(page) == [last]
 
 
-async def test_the_check_accepts_the_documented_index(relay: Relay, connection: Connection) -> None:
+async def test_schema_check_accepts_the_documented_entity_indexes(relay: Relay, connection: Connection) -> None:
     await connection.execute(ENTITY_INDEX.encode())
     await connection.execute(DEAD_ENTITY_INDEX.encode())
     checked = await relay("check", "--schema")

@@ -1,4 +1,4 @@
-"""The relay works whatever defaults a role has for PostgreSQL's settings."""
+"""The relay works regardless of the PostgreSQL settings that its role has as defaults."""
 
 import contextlib
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 
-# Settings whose values are names, lists or formats.
+# Unusual values for the settings of type string.
 TEXTS = {
     "DateStyle": "SQL, DMY",
     "TimeZone": "Pacific/Chatham",
@@ -31,7 +31,7 @@ TEXTS = {
     "restrict_nonsystem_relation_kind": "view, foreign-table",
     "createrole_self_grant": "set, inherit",
 }
-# Settings that are not tried, and why.
+# Settings that are not tested, with the reason.
 EXCLUDED = {
     "zero_damaged_pages": "loses rows",
     "session_replication_role": "disables triggers, as replication does",
@@ -60,7 +60,7 @@ def cluster() -> Iterator[Postgres]:
 
 
 def odd(row: TupleRow, end: int) -> str | None:
-    """Returns an unusual valid value from this end of the setting's range, or None if there is none."""
+    """Returns an unusual but valid value from the given end of the setting's range, or None if there is none."""
     name, kind, setting, least, most, words = row
     if name in EXCLUDED:
         return None
@@ -70,14 +70,14 @@ def odd(row: TupleRow, end: int) -> str | None:
         return "off" if setting == "on" else "on"
     if kind == "enum":
         return str(([word for word in words if word != setting] or words)[end])
-    # A shorter timeout would end the relay's first statement, which sets its own timeouts.
+    # A shorter timeout would cancel the relay's first statement, which is the one that overrides the timeouts.
     shortest = "1000" if name.endswith("timeout") else (str(max(int(least), 1)) if kind == "integer" else str(least))
     return shortest if end == LOWEST else str(most)
 
 
 @pytest.fixture(params=ODD)
 def odd_user(request: pytest.FixtureRequest, cluster: Postgres) -> str:
-    """The DSN of a new database, for an owner with an unusual value of every setting."""
+    """The DSN of a new database whose owner has an unusual default for nearly every setting."""
     end = ODD[request.param]
     name = f"odd_{request.param}"
     dsn = cluster.create_database(name)
@@ -92,7 +92,7 @@ def odd_user(request: pytest.FixtureRequest, cluster: Postgres) -> str:
             if value is None:
                 continue
             statement = sql.SQL("ALTER ROLE {} SET {} = {}")
-            # Some limits depend on the machine.
+            # The valid range of some settings depends on the machine.
             with contextlib.suppress(psycopg.errors.InvalidParameterValue):
                 connection.execute(statement.format(identifier, sql.Identifier(*row[0].split(".")), sql.Literal(value)))
                 tried += 1
@@ -101,7 +101,9 @@ def odd_user(request: pytest.FixtureRequest, cluster: Postgres) -> str:
 
 
 @pytest.mark.long
-async def test_every_command_works_with_extreme_settings(run_relay: Relay, configured: Path, odd_user: str) -> None:
+async def test_commands_and_job_store_work_with_extreme_role_settings(
+    run_relay: Relay, configured: Path, odd_user: str
+) -> None:
     async def run(*arguments: str) -> Result:
         result = await run_relay(*arguments, RELAY_DATABASE_DSN=odd_user, RELAY_CONFIG=str(configured), **SECRETS)
         assert result.code == 0, result.out + result.err
@@ -145,7 +147,7 @@ async def test_every_command_works_with_extreme_settings(run_relay: Relay, confi
     assert "redrive" in (await run("operations")).out
 
 
-# Creates functions and operators that raise an error, with the names and types of PostgreSQL's own where SQL allows it.
+# Shadows PostgreSQL's built-in functions and operators, where possible, with versions that raise an error.
 SHADOWS = r"""
 CREATE SCHEMA evil;
 DO $do$

@@ -1,4 +1,4 @@
-"""Full and closed streams, closed pipes, encodings, and the environment variables of libpq."""
+"""Commands with full or closed streams, broken pipes, unusual encodings and libpq environment variables."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ ODD = b"r\xe9lay-\xff.yaml"
 
 @pytest.fixture
 def shell(database: str, configured: Path) -> Shell:
-    """Runs `relay` with these arguments and redirections in bash, with these environment variables."""
+    """Runs `relay` in bash, so that the command line can contain redirections."""
 
     async def run(command: str, *, before: str = "", **variables: str) -> Result:
         kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
@@ -44,7 +44,7 @@ def shell(database: str, configured: Path) -> Shell:
 
 @pytest.fixture
 def redirected(database: str, configured: Path) -> Shell:
-    """Runs `relay` with these arguments and an open file as its standard output. It starts sooner than in `shell`."""
+    """Runs `relay` with an open file as its standard output. This starts faster than the `shell` fixture."""
 
     async def run(command: str, output: BinaryIO) -> Result:
         variables = {"RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured), **SECRETS}
@@ -63,7 +63,9 @@ PRINTING = [
 
 @pytest.mark.parametrize("verb", PRINTING)
 @pytest.mark.linux
-async def test_a_full_disk_exits_with_6(redirected: Shell, insert: Insert, connection: Connection, verb: str) -> None:
+async def test_writing_output_to_a_full_disk_exits_with_6(
+    redirected: Shell, insert: Insert, connection: Connection, verb: str
+) -> None:
     await insert()
     await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'sync')")
     with os.fdopen(os.open("/dev/full", os.O_WRONLY), "wb") as full:
@@ -72,7 +74,7 @@ async def test_a_full_disk_exits_with_6(redirected: Shell, insert: Insert, conne
 
 
 @pytest.mark.linux
-async def test_a_change_is_kept_if_its_output_cannot_be_written(
+async def test_change_is_committed_even_if_the_output_cannot_be_written(
     shell: Shell, insert: Insert, connection: Connection
 ) -> None:
     job = await insert()
@@ -82,13 +84,13 @@ async def test_a_change_is_kept_if_its_output_cannot_be_written(
 
 
 @pytest.mark.parametrize("verb", ["--help", "status", "check --json"])
-async def test_a_closed_standard_output_exits_with_6(shell: Shell, verb: str) -> None:
+async def test_closed_stdout_exits_with_6(shell: Shell, verb: str) -> None:
     result = await shell(f"{verb} >&-")
     assert (result.code, result.err) == (6, "relay: cannot write to standard output: Bad file descriptor\n")
 
 
 @pytest.mark.parametrize("verb", ["--help", "status", "check --json", "migrate --sql"])
-async def test_a_closed_pipe_ends_the_command_silently(redirected: Shell, verb: str) -> None:
+async def test_broken_pipe_ends_the_command_silently_with_141(redirected: Shell, verb: str) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer, "wb") as pipe:
@@ -106,24 +108,24 @@ async def test_a_closed_pipe_ends_the_command_silently(redirected: Shell, verb: 
     ],
 )
 @pytest.mark.linux
-async def test_an_unwritable_standard_error_keeps_the_exit_code(shell: Shell, verb: str, code: int, to: str) -> None:
+async def test_unwritable_stderr_does_not_change_the_exit_code(shell: Shell, verb: str, code: int, to: str) -> None:
     assert (await shell(f"{verb} {to}")).code == code
 
 
-async def test_a_closed_standard_input_cannot_confirm(shell: Shell) -> None:
+async def test_confirmation_with_closed_stdin_is_a_usage_error(shell: Shell) -> None:
     result = await shell("dead redrive --all <&-")
     assert result.code == 2
     assert "cannot ask for confirmation without a terminal" in result.err
 
 
-async def test_a_command_runs_with_all_streams_closed(shell: Shell) -> None:
+async def test_command_runs_with_its_standard_streams_closed(shell: Shell) -> None:
     assert (await shell("pause billing <&- >&- 2>&-")).code == 6
     assert (await shell("dead redrive --all --yes <&- 2>&-")).code == 0
 
 
 @pytest.mark.parametrize("verb", ["check", "check --json", "status", "run"])
 @pytest.mark.parametrize("content", [None, "destinations: {billing: {url: ftp://x}}"], ids=["absent", "wrong"])
-async def test_a_configuration_path_that_is_not_utf_8_is_printed(
+async def test_error_message_escapes_a_configuration_path_that_is_not_utf_8(
     relay: Relay, tmp_path: Path, verb: str, content: str | None
 ) -> None:
     file = tmp_path / os.fsdecode(ODD)
@@ -141,7 +143,9 @@ async def test_a_configuration_path_that_is_not_utf_8_is_printed(
     {"PYTHONIOENCODING": "latin-1"},
 ], ids=["C", "C without Python's help", "ascii", "latin-1"])  # fmt: skip
 @pytest.mark.long
-async def test_every_encoding_can_show_every_character(shell: Shell, insert: Insert, variables: dict[str, str]) -> None:
+async def test_non_ascii_text_can_be_printed_in_any_output_encoding(
+    shell: Shell, insert: Insert, variables: dict[str, str]
+) -> None:
     job = await insert(entity_key="Zoë – ☃ 𝄞")
     shown = await shell(f"job show {job} --json", **variables)
     assert (shown.code, shown.err) == (0, "")
@@ -171,7 +175,7 @@ SERVICES = "[shop]\nhost=/service.example\nport=5999\n"
         ("dbname=x", {"PGSERVICE": "none"}, "service none"),
     ],
 )
-async def test_errors_name_the_address_that_libpq_uses(
+async def test_connection_error_reports_the_address_that_libpq_uses(
     relay: Relay, tmp_path: Path, dsn: str, variables: dict[str, str], address: str
 ) -> None:
     (tmp_path / "services").write_text(SERVICES)
@@ -180,13 +184,13 @@ async def test_errors_name_the_address_that_libpq_uses(
     assert result.err.startswith(f"relay: the database at {address} cannot be reached: ")
 
 
-async def test_too_low_a_limit_of_open_files_is_named(shell: Shell) -> None:
+async def test_open_file_limit_that_is_too_low_is_reported(shell: Shell) -> None:
     result = await shell("status", before="ulimit -n 10; ")
     assert (result.code, "may open only 10 files" in result.err) == (5, True)
 
 
-def test_a_slow_reader_gets_the_whole_output_through_a_pipe_that_does_not_block() -> None:
-    """A parent such as Node.js can leave a pipe in that mode."""
+def test_slow_reader_gets_the_complete_output_through_a_nonblocking_pipe() -> None:
+    """A parent process such as Node.js can leave a pipe in non-blocking mode."""
     argv = [sys.executable, "-m", "relay", "migrate", "--sql"]
     whole = subprocess.run(argv, capture_output=True, check=True).stdout
     read, write = os.pipe()

@@ -1,4 +1,4 @@
-"""A command that only reads ends at a signal, even while the database keeps it waiting."""
+"""A read-only command exits on a signal, even while it is waiting for the database."""
 
 import asyncio
 import os
@@ -21,7 +21,9 @@ async def start(configured: Path, *arguments: str, **variables: str) -> RunningC
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["SIGINT", "SIGTERM"])
-async def test_a_list_ends_while_its_database_does_not_answer(configured: Path, number: signal.Signals) -> None:
+async def test_job_list_exits_on_a_signal_while_the_database_is_unresponsive(
+    configured: Path, number: signal.Signals
+) -> None:
     accepted = asyncio.Queue[asyncio.StreamWriter]()
     async with await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0) as silent:
         dsn = f"host=127.0.0.1 port={silent.sockets[0].getsockname()[1]}"
@@ -37,12 +39,12 @@ async def test_a_list_ends_while_its_database_does_not_answer(configured: Path, 
     ("table", "command", "expected"),
     [
         ("job", "job list", (130, "", "relay: interrupted\n")),
-        # The search has its result before the command asks whether the destination exists.
+        # The search finishes before the command checks whether the destination exists.
         ("destination", "job list --destination other", (130, "no match so far\n", "relay: interrupted\n")),
         ("job", "tail", (0, "", "")),
     ],
 )
-async def test_a_command_ends_while_it_waits_for_a_lock(
+async def test_command_exits_on_sigint_while_waiting_for_a_lock(
     configured: Path, database: str, connection: Connection, table: str, command: str, expected: tuple[int, str, str]
 ) -> None:
     async with await psycopg.AsyncConnection.connect(database) as other:

@@ -1,4 +1,4 @@
-"""Commands wait for a server that takes long to start, as a paused Aurora does, for `database.connect_timeout_s`."""
+"""Commands wait up to `database.connect_timeout_s` for a slow server, such as a paused Aurora cluster."""
 
 import asyncio
 
@@ -8,13 +8,13 @@ from psycopg.conninfo import conninfo_to_dict
 from tests.support.proxies.counting import CountingProxy
 
 COMMANDS = [("status",), ("check",), ("migrate",), ("migrate", "--check")]
-# Longer than the limit of a whole comparison of the schema with the default timeout.
+# This exceeds the time limit for the whole schema comparison under the default timeout.
 RESUME_S = 11
 
 
 @pytest.fixture
 async def paused(database):
-    """A proxy that forwards nothing until its event is set."""
+    """Yields a proxy and an event. The proxy forwards nothing until the event is set."""
     resumed = asyncio.Event()
 
     async def hold(*_):
@@ -31,13 +31,13 @@ def run_all(relay, dsn, timeout_s):
     return asyncio.gather(*(relay(*command, **variables) for command in COMMANDS))
 
 
-async def test_a_command_that_gives_up_names_the_setting(relay, database, paused):
+async def test_connection_timeout_suggests_raising_connect_timeout_s(relay, database, paused):
     results = await run_all(relay, paused[0].dsn(database), 2)
     assert ["raise database.connect_timeout_s" in each.out + each.err for each in results] == [True] * len(COMMANDS)
 
 
 @pytest.mark.long
-async def test_commands_wait_for_as_long_as_the_setting_says(relay, database, paused):
+async def test_commands_wait_for_a_slow_server_within_connect_timeout_s(relay, database, paused):
     proxy, resumed = paused
 
     async def resume_late(*_):

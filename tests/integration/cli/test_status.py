@@ -1,4 +1,4 @@
-"""`relay status` counts the jobs of a known table."""
+"""The job counts, findings and lanes that `relay status` reports for a known set of jobs."""
 
 import time
 
@@ -27,13 +27,14 @@ NORMAL = {
 
 @pytest.fixture
 async def table(insert: Insert, connection: Connection) -> None:
-    """Fills the table: registered, paused, retired and unregistered destinations, with jobs in every state."""
+    """Inserts jobs in every state, and active, paused, retired and unregistered destinations."""
     await connection.execute(
         "INSERT INTO outbox.destination (name, topics, paused_at, paused_why, retired_at) VALUES "
         "('billing', '{order.paid}', NULL, NULL, NULL), ('search', '{order.*}', now(), 'reindexing', NULL), "
         "('attic', '{}', NULL, NULL, now())"
     )
-    # billing: 3 due (the oldest 90 s, one of them a retry), 2 later, 1 running, 3 blocked, 2 dead, 1 blocking its lane.
+    # billing: 3 due (the oldest is a 90 s old retry), 2 due later, 1 running, 3 blocked, and 2 dead letters, of which 1
+    # blocks its lane.
     await insert(created_at="now() - interval '30 s'", run_at="now() - interval '30 s'")
     await insert(created_at="now() - interval '90 s'", run_at="now() - interval '1 s'", attempts="2", claims="2")
     await insert(priority="3")
@@ -44,7 +45,7 @@ async def table(insert: Insert, connection: Connection) -> None:
         await insert(entity_key=entity, status="'blocked'")
     await insert(entity_key="blocked", **DEAD, holds_lane="true")
     await insert(**DEAD, holds_lane="false")
-    # search: paused, 1 due, and 30 done within the last minute, 2 before it; 5 were discarded.
+    # search is paused: 1 due, 30 delivered within the last minute, 2 delivered earlier and 5 discarded.
     await insert("search", created_at="now() - interval '5 s'", run_at="now()")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
@@ -52,7 +53,7 @@ async def table(insert: Insert, connection: Connection) -> None:
         "now() - CASE WHEN n > 30 AND n <= 32 THEN interval '2 min' ELSE interval '10 s' END, false "
         "FROM generate_series(1, 37) AS n"
     )
-    # nobody: never registered, 1 running.
+    # The destination `nobody` was never registered and has 1 running job.
     await insert("nobody", **RUNNING)
     # 2 unrouted jobs.
     for _ in range(2):
@@ -60,7 +61,7 @@ async def table(insert: Insert, connection: Connection) -> None:
 
 
 @pytest.mark.usefixtures("table")
-async def test_as_json(relay: Relay, replica: str) -> None:
+async def test_status_json_reports_the_counts_per_destination(relay: Relay, replica: str) -> None:
     status = (await relay("status", "--json")).json
     by_name = {each.pop("name"): each for each in status["destinations"]}
     assert list(by_name) == ["attic", "billing", "nobody", "search"]
@@ -90,7 +91,7 @@ async def test_as_json(relay: Relay, replica: str) -> None:
 
 
 @pytest.mark.usefixtures("table", "replica")
-async def test_as_text(relay: Relay) -> None:
+async def test_status_text_shows_findings_destinations_and_replicas(relay: Relay) -> None:
     result = await relay("status")
     assert (result.code, result.err) == (0, "")
     lines = result.out.splitlines()
@@ -107,7 +108,9 @@ async def test_as_text(relay: Relay) -> None:
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_status_and_job_show_both_explain_a_retry_after_hold(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, state) "
@@ -127,7 +130,9 @@ async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Inser
 
 @pytest.mark.usefixtures("replica")
 @pytest.mark.parametrize(("ago", "code"), [("1 s", "jobs_failing"), ("2 min", "destination_failing")])
-async def test_older_bad_jobs_do_not_make_a_new_failure_critical_at_once(relay, insert, connection, ago, code):
+async def test_old_poison_jobs_do_not_make_a_new_failure_count_as_destination_failing(
+    relay, insert, connection, ago, code
+):
     await relay("sync")
     for _ in range(3):
         await insert(attempts="5", claims="5", created_at="now() - interval '10 min'", run_at="now() + interval '1 h'")
@@ -138,7 +143,7 @@ async def test_older_bad_jobs_do_not_make_a_new_failure_critical_at_once(relay, 
 
 @pytest.mark.usefixtures("replica")
 @pytest.mark.parametrize(("failing_for", "code"), [("2 min", "destination_failing"), (None, "jobs_failing")])
-async def test_the_stored_verdict_tells_a_failing_job_from_a_failing_destination(
+async def test_failing_since_distinguishes_a_failing_destination_from_failing_jobs(
     relay: Relay, insert: Insert, connection: Connection, failing_for: str | None, code: str
 ) -> None:
     await relay("sync")
@@ -150,7 +155,7 @@ async def test_the_stored_verdict_tells_a_failing_job_from_a_failing_destination
 
 
 @pytest.mark.usefixtures("replica")
-async def test_an_entity_that_falls_behind_is_overdue_although_no_job_is_due(relay: Relay, insert: Insert) -> None:
+async def test_lagging_entity_is_reported_as_overdue_even_though_no_job_is_due(relay: Relay, insert: Insert) -> None:
     await relay("sync")
     await insert(entity_key="busy", created_at="now() - interval '1 h'", **RUNNING)
     await insert(entity_key="busy", status="'blocked'")
@@ -158,7 +163,7 @@ async def test_an_entity_that_falls_behind_is_overdue_although_no_job_is_due(rel
     assert (finding["code"], "one at a time" in finding["cause"]) == ("jobs_overdue", True)
 
 
-async def test_one_destination_is_shown_with_its_configuration(relay: Relay, connection: Connection) -> None:
+async def test_status_of_a_single_destination_includes_its_configuration(relay: Relay, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination, delivered, failed, durations)"
@@ -203,7 +208,7 @@ async def test_waiting_lanes_are_shown_oldest_first(relay: Relay, insert: Insert
     assert (dead["WHY"], dead["BEHIND"]) == ("dead", "2")
 
 
-async def test_a_lane_of_a_retired_destination_is_shown_as_retired(
+async def test_lane_of_a_retired_destination_is_shown_as_retired(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await connection.execute(
@@ -243,7 +248,7 @@ async def test_busy_lanes_do_not_hide_lanes_blocked_by_a_dead_job(
     }  # fmt: skip
 
 
-async def test_an_empty_outbox(relay: Relay) -> None:
+async def test_status_of_an_empty_outbox_suggests_sync(relay: Relay) -> None:
     advice = "no destination is registered: run `relay sync` to register the configured destinations"
     assert (await relay("status", "--details")).out.split("\n\n")[1:] == [advice, "replicas: none connected\n"]
     assert (await relay("job", "list")).out == "no job matches\n"
@@ -258,7 +263,7 @@ async def test_an_empty_outbox(relay: Relay) -> None:
     }  # fmt: skip
 
 
-async def test_the_command_counts_beyond_the_cap_that_destinations_share(relay: Relay, connection: Connection) -> None:
+async def test_status_counts_beyond_the_per_destination_cap(relay: Relay, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2001)"
     )
@@ -270,10 +275,10 @@ async def test_the_command_counts_beyond_the_cap_that_destinations_share(relay: 
         assert cells((await relay("status")).out, "billing")["WAITING"] == "2,001"
 
 
-async def test_a_capped_status_has_the_oldest_job_and_blocked_lanes(
+async def test_status_finds_the_oldest_job_and_blocked_lanes_beyond_the_cap(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
-    """These jobs lie beyond the first 2,000 rows of their index ranges."""
+    """The oldest job and the blocking dead letter lie beyond the first 2,000 rows of their index ranges."""
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2000)"
     )
@@ -299,7 +304,7 @@ async def test_blocked_jobs_beyond_the_cap_are_counted(relay: Relay, insert: Ins
     assert (billing["blocked"], billing["blocked_more"]) == (1, False)
 
 
-async def test_with_a_thousand_destinations_a_count_is_true(relay: Relay, connection: Connection) -> None:
+async def test_status_count_is_exact_with_1000_destinations(relay: Relay, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, 1000) AS n")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'd77', 'a', '{}' FROM generate_series(1, 21)"
@@ -307,8 +312,8 @@ async def test_with_a_thousand_destinations_a_count_is_true(relay: Relay, connec
     assert cells((await relay("status")).out, "d77")["WAITING"] == "21"
 
 
-async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:
-    """The newest 2,000 finished jobs of two destinations span half a minute, over which the rate is measured."""
+async def test_delivery_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:
+    """The rate is measured over the newest 2,000 finished jobs, which span about 30 s and two destinations."""
     began_s = time.monotonic()
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
@@ -316,12 +321,12 @@ async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, 
         "now() - n / 4000.0 * interval '58 s', false FROM generate_series(1, 4000) AS n"
     )
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing'), ('search')")
-    # 1,000 jobs of each in that half minute, and in the time since the insert.
+    # Each destination delivered 1,000 jobs in that period, which grows by the time elapsed since the insert.
     for each in (await relay("status", "--json")).json["destinations"]:
         assert 1_000 / (30 + time.monotonic() - began_s) < each["done_per_s"] <= 1_000 / 29
 
 
-async def test_the_reader_role_may_see_the_status(relay: Relay, connection: Connection, database: str) -> None:
+async def test_reader_role_can_run_status(relay: Relay, connection: Connection, database: str) -> None:
     await connection.execute("DROP ROLE IF EXISTS viewer")
     await connection.execute("CREATE ROLE viewer LOGIN IN ROLE outbox_reader")
     result = await relay("status", "--json", RELAY_DATABASE_DSN=database.replace("postgres@", "viewer@"))

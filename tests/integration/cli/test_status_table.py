@@ -1,4 +1,4 @@
-"""The table of destinations answers an operator's questions, also where the engine's states would mislead."""
+"""The destination table of `relay status`, including cases where the raw job statuses would be misleading."""
 
 from pathlib import Path
 
@@ -30,14 +30,14 @@ async def billing(relay: Relay) -> dict[str, str]:
     return cells((await relay("status")).out, "billing")
 
 
-async def test_a_job_for_tomorrow_is_no_backlog(relay: Relay, insert: Insert) -> None:
+async def test_job_scheduled_for_tomorrow_is_not_counted_as_backlog(relay: Relay, insert: Insert) -> None:
     await insert(**TOMORROW)
     row = await billing(relay)
     assert (row["WAITING"], row["OLDEST"], row["BACKLOG ENDS"]) == ("0", "-", "no backlog, only scheduled jobs")
 
 
 @pytest.mark.parametrize("attempts", [FAILED, {}], ids=["charged", "not charged"])
-async def test_no_end_is_promised_before_a_retry(
+async def test_backlog_estimate_shows_the_time_of_a_pending_retry(
     relay: Relay, insert: Insert, connection: Connection, attempts: dict[str, str]
 ) -> None:
     await insert(**attempts)
@@ -46,7 +46,7 @@ async def test_no_end_is_promised_before_a_retry(
     assert (row["WAITING"], row["BACKLOG ENDS"]) == ("1", "with a retry in 2 d, or sooner")
 
 
-async def test_a_failing_destination_says_when_it_is_next_tried(
+async def test_failing_destination_shows_the_time_of_its_next_attempt(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await relay("sync")
@@ -56,7 +56,7 @@ async def test_a_failing_destination_says_when_it_is_next_tried(
     assert (await billing(relay))["BACKLOG ENDS"] == "stalled while failing; next try within 2 d"
 
 
-async def test_jobs_behind_a_dead_letter_wait_without_an_end(relay: Relay, insert: Insert) -> None:
+async def test_backlog_estimate_reports_jobs_blocked_by_dead_letters(relay: Relay, insert: Insert) -> None:
     await insert(entity_key="order", **DEAD)
     await insert(entity_key="order", **LATE)
     row = await billing(relay)
@@ -65,7 +65,7 @@ async def test_jobs_behind_a_dead_letter_wait_without_an_end(relay: Relay, inser
     ]  # fmt: skip
 
 
-async def test_due_jobs_are_split_by_what_they_wait_for(relay: Relay, insert: Insert) -> None:
+async def test_status_details_split_unfinished_jobs_by_waiting_reason(relay: Relay, insert: Insert) -> None:
     for entity, how in (("a", FAILED), ("a", {}), ("a", {}), ("a", TOMORROW), ("b", {}), ("b", {}), (None, {})):
         await insert(entity_key=entity, **how)
     assert cells((await relay("status", "--details")).out, "billing", "JOBS") == {
@@ -74,7 +74,7 @@ async def test_due_jobs_are_split_by_what_they_wait_for(relay: Relay, insert: In
     }  # fmt: skip
 
 
-async def test_the_last_delivery_is_that_of_the_newest_delivered_job(relay: Relay, insert: Insert) -> None:
+async def test_last_delivery_time_comes_from_the_newest_delivered_job(relay: Relay, insert: Insert) -> None:
     assert (await billing(relay))["LAST DELIVERY"] == "none in 7 d"
     for status, ago in (("done", "100 min"), ("done", "1 h"), ("discarded", "1 s")):
         await insert(**{**DONE, "status": f"'{status}'", "finished_at": f"now() - interval '{ago}'"})
@@ -83,14 +83,14 @@ async def test_the_last_delivery_is_that_of_the_newest_delivered_job(relay: Rela
 
 
 @pytest.mark.parametrize(("step", "ago", "shown"), [("minute", "30 min", "about 3"), ("hour", "330 min", "about 5 h")])
-async def test_the_traffic_knows_a_delivery_whose_job_is_gone(
+async def test_last_delivery_falls_back_to_traffic_statistics_after_the_job_is_deleted(
     relay: Relay, connection: Connection, step: str, ago: str, shown: str
 ) -> None:
     await connection.execute(_TRAFFIC, {"step": step, "ago": ago})
     assert (await billing(relay))["LAST DELIVERY"].startswith(shown)
 
 
-async def test_a_long_key_does_not_widen_the_table(relay: Relay, insert: Insert) -> None:
+async def test_long_entity_key_does_not_widen_the_table(relay: Relay, insert: Insert) -> None:
     for _ in range(2):
         await insert(entity_key=f"first-{'x' * 200}-last", **LATE)
     [line] = [each for each in (await relay("status")).out.splitlines() if "first-" in each]
@@ -98,7 +98,7 @@ async def test_a_long_key_does_not_widen_the_table(relay: Relay, insert: Insert)
 
 
 @pytest.mark.parametrize("reported", [True, False], ids=["as the replica reports", "as the rate shows"])
-async def test_the_remedy_names_the_rate_limit(
+async def test_remedy_for_a_rate_limited_backlog_quotes_rate_per_s(
     relay: Relay, insert: Insert, connection: Connection, configured: Path, *, reported: bool
 ) -> None:
     configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false, rate_per_s: 0.02}\n")
@@ -114,7 +114,7 @@ async def test_the_remedy_names_the_rate_limit(
 @pytest.mark.parametrize(
     ("replica_section", "value"), [("", ""), ("replica: {payload_budget_bytes: 268435456}\n", ": 268435456")]
 )
-async def test_the_remedy_quotes_the_payload_budget_only_if_it_is_set(
+async def test_remedy_quotes_the_payload_budget_only_if_it_is_set(
     relay: Relay, insert: Insert, connection: Connection, configured: Path, *, replica_section: str, value: str
 ) -> None:
     configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false}\n" + replica_section)
@@ -126,7 +126,7 @@ async def test_the_remedy_quotes_the_payload_budget_only_if_it_is_set(
     assert remedy in " ".join((await relay("status")).out.split())
 
 
-async def test_colour_marks_findings_and_states_and_moves_no_column(
+async def test_color_highlights_findings_and_states_without_shifting_columns(
     relay: Relay, insert: Insert, database: str
 ) -> None:
     await relay("sync")

@@ -1,4 +1,4 @@
-"""`relay sync` registers the configured destinations, and does not undo a newer deploy."""
+"""`relay sync` registers the configured destinations, and does not undo a newer deployment."""
 
 import re
 import shlex
@@ -14,7 +14,7 @@ from tests.support.queries import Connection, rows
 REGISTRY = "SELECT name, topics, on_dead, generation, retired_at IS NOT NULL FROM outbox.destination ORDER BY name"
 
 
-async def test_the_configured_destinations_are_registered_once(relay: Relay, connection: Connection) -> None:
+async def test_configured_destinations_are_registered_once(relay: Relay, connection: Connection) -> None:
     first = await relay("sync")
     assert (first.code, first.out) == (0, "registered: billing, search\nretired: no change\n")
     assert await rows(connection, REGISTRY) == [
@@ -42,7 +42,7 @@ async def test_new_jobs_are_routed_to_registered_destinations(relay: Relay, conn
     assert found == [("billing",), ("search",)]
 
 
-async def test_a_lower_generation_is_refused_and_changes_nothing(
+async def test_sync_with_a_lower_generation_is_rejected_and_changes_nothing(
     relay: Relay, connection: Connection, configured: Path
 ) -> None:
     assert (await relay("sync", RELAY_REGISTRY_GENERATION="7")).code == 0
@@ -56,7 +56,7 @@ async def test_a_lower_generation_is_refused_and_changes_nothing(
     assert (await rows(connection, REGISTRY))[0] == ("billing", ["order.shipped"], "block", 8, False)
 
 
-async def test_the_same_generation_may_change_the_registry(
+async def test_sync_with_the_same_generation_can_change_the_registry(
     relay: Relay, connection: Connection, configured: Path
 ) -> None:
     await relay("sync")
@@ -65,7 +65,7 @@ async def test_the_same_generation_may_change_the_registry(
     assert (await rows(connection, REGISTRY))[0][1] == ["order.shipped"]
 
 
-async def test_a_removed_destination_stays_until_it_is_retired(
+async def test_removed_destination_stays_registered_until_it_is_retired(
     relay: Relay, connection: Connection, configured: Path
 ) -> None:
     await relay("sync")
@@ -117,7 +117,7 @@ async def test_retiring_a_destination_reports_its_remaining_jobs(
     assert (await relay("sync", "--retire", "search", "--json")).json["left"] == [left]
 
 
-async def test_a_retired_destination_can_be_registered_again(
+async def test_retired_destination_can_be_registered_again(
     relay: Relay, connection: Connection, configured: Path
 ) -> None:
     await relay("sync")
@@ -128,7 +128,7 @@ async def test_a_retired_destination_can_be_registered_again(
     assert not (await rows(connection, REGISTRY))[-1][4]
 
 
-async def test_a_reused_name_is_told_its_jobs_and_the_commands_for_only_these(
+async def test_sync_reports_inherited_jobs_and_suggests_commands_that_affect_only_those_jobs(
     relay: Relay, connection: Connection, insert: Insert
 ) -> None:
     await connection.execute(
@@ -145,7 +145,9 @@ async def test_a_reused_name_is_told_its_jobs_and_the_commands_for_only_these(
     assert await rows(connection, "SELECT id FROM outbox.job WHERE status <> 'discarded'") == [(new,)]
 
 
-async def test_jobs_are_inherited_only_by_the_sync_that_registers_their_name(relay: Relay, insert: Insert) -> None:
+async def test_inherited_jobs_are_reported_only_by_the_sync_that_registers_the_destination(
+    relay: Relay, insert: Insert
+) -> None:
     await insert("billing")
     await insert("search")
     await relay("pause", "search")
@@ -154,7 +156,7 @@ async def test_jobs_are_inherited_only_by_the_sync_that_registers_their_name(rel
     assert (await relay("sync", "--json", RELAY_REGISTRY_GENERATION="1")).json["inherited"] == []
 
 
-async def test_only_a_removed_destination_can_be_retired(relay: Relay, connection: Connection) -> None:
+async def test_retire_rejects_a_configured_or_unregistered_destination(relay: Relay, connection: Connection) -> None:
     configured = await relay("sync", "--retire", "search")
     assert (configured.code, configured.out) == (5, "")
     assert "search: still configured" in configured.err
@@ -165,7 +167,7 @@ async def test_only_a_removed_destination_can_be_retired(relay: Relay, connectio
 
 
 @pytest.mark.parametrize("locked", ["billing", "old"])
-async def test_a_locked_destination_does_not_stop_the_others(
+async def test_sync_skips_a_locked_destination_and_updates_the_rest(
     relay: Relay, connection: Connection, configured: Path, database: str, locked: str
 ) -> None:
     for name in ("old", "older"):
@@ -195,7 +197,7 @@ async def test_a_locked_destination_does_not_stop_the_others(
         ("[order.paid, order.item.*]", "[order.*]", []),
     ],
 )
-async def test_each_dropped_topic_is_named(
+async def test_sync_reports_each_dropped_topic_subscription(
     relay: Relay, configured: Path, old: str, new: str, dropped: list[str]
 ) -> None:
     configure(configured, "[order.paid]", old)
@@ -205,13 +207,13 @@ async def test_each_dropped_topic_is_named(
     assert named == ([", ".join(dropped)] if dropped else [])
 
 
-async def test_a_change_of_on_dead_is_named(relay: Relay, connection: Connection) -> None:
+async def test_sync_reports_a_changed_on_dead_setting(relay: Relay, connection: Connection) -> None:
     await relay("sync")
     await connection.execute("UPDATE outbox.destination SET on_dead = 'block'")
     assert (await relay("sync", "--json")).json["on_dead"] == {"search": "skip"}
 
 
-async def test_check_names_the_generation_that_a_sync_needs(relay: Relay, configured: Path) -> None:
+async def test_check_reports_the_generation_that_sync_requires(relay: Relay, configured: Path) -> None:
     await relay("sync", RELAY_REGISTRY_GENERATION="7")
     configure(configured, "[order.paid]", "[invoice.sent]")
     [generation] = re.findall(r"registry.generation of at least (\d+)", (await relay("check")).out)
@@ -219,7 +221,7 @@ async def test_check_names_the_generation_that_a_sync_needs(relay: Relay, config
 
 
 @pytest.mark.parametrize("command", ["sync", "check"])
-async def test_retention_of_another_services_destination_causes_a_warning(
+async def test_warning_is_printed_if_retention_affects_another_services_destination(
     relay: Relay, connection: Connection, command: str
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('chat', '{chat.*}')")

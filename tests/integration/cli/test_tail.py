@@ -1,4 +1,4 @@
-"""`relay tail` follows attempts as they end."""
+"""`relay tail` prints attempts as they finish."""
 
 import asyncio
 import os
@@ -14,11 +14,11 @@ from tests.integration.cli.jobs import DONE, Insert, record_failure
 from tests.integration.cli.running import SECRETS
 from tests.support.queries import Connection
 
-# The first read finds these, whenever it comes.
+# A finish time in the future ensures that the first poll finds the job, however late that poll runs.
 SOON = "now() + interval '1 min'"
 
 
-async def test_each_attempt_is_printed_once_until_ctrl_c(
+async def test_tail_prints_each_attempt_once_until_interrupted(
     database: str, configured: Path, insert: Insert, connection: Connection
 ) -> None:
     await insert(**{**DONE, "finished_at": "now() - interval '1 s'"})
@@ -47,7 +47,7 @@ async def test_each_attempt_is_printed_once_until_ctrl_c(
 
 
 @pytest.mark.parametrize(("finished", "warnings"), [(2, 0), (3, 1)])
-async def test_it_warns_if_more_jobs_finish_than_a_poll_reads(
+async def test_tail_warns_if_more_jobs_finish_than_one_poll_reads(
     database: str, insert: Insert, monkeypatch: pytest.MonkeyPatch, finished: int, warnings: int
 ) -> None:
     monkeypatch.setattr(tail, "BATCH_SIZE", 2)

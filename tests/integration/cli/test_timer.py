@@ -1,4 +1,4 @@
-"""`relay timer` lists and cancels timers, and `relay job erase` deletes those of a person."""
+"""`relay timer` lists and cancels timers, and `relay job erase` deletes the timers of an entity."""
 
 import pytest
 
@@ -30,7 +30,7 @@ async def _timers(connection):
 pytestmark = pytest.mark.usefixtures("_timers")
 
 
-async def test_those_set_aside_come_first_and_then_those_that_fire_next(relay):
+async def test_timer_list_shows_set_aside_timers_first_and_the_rest_by_due_time(relay):
     result = await relay("timer", "list", "--limit", "3")
     assert [line.split()[2:] for line in result.out.splitlines()[1:]] == [
         ["trial.ended", "d", "acme", "-", "set", "aside:", r"no\x1b[2J"],
@@ -51,14 +51,14 @@ async def test_those_set_aside_come_first_and_then_those_that_fire_next(relay):
         ("--set-aside", "d"),
     ],
 )
-async def test_a_filter_selects_the_same_timers_for_both_commands(relay, connection, filters, names):
+async def test_filter_selects_the_same_timers_for_list_and_cancel(relay, connection, filters, names):
     assert [each["name"] for each in (await relay("timer", "list", "--json", *filters.split())).lines] == list(names)
     cancelled = await relay("timer", "cancel", "--yes", *filters.split())
     assert (cancelled.code, cancelled.out) == (0, f"{len(names)} matched: {len(names)} cancelled\n")
     assert await column(connection, NAMES) == sorted(set("abcd") - set(names))
 
 
-async def test_a_search_goes_on_beyond_its_first_step(relay, connection):
+async def test_timer_list_and_cancel_continue_beyond_the_first_batch(relay, connection):
     many = (
         "SELECT outbox.schedule('a', n::text, now() + '9 d' - n * interval '1 s', '{}') FROM generate_series(1, %s) n"
     )
@@ -69,7 +69,7 @@ async def test_a_search_goes_on_beyond_its_first_step(relay, connection):
     assert await column(connection, NAMES) == list("abcd")
 
 
-async def test_the_audit_log_says_which_timer_was_cancelled(relay):
+async def test_audit_log_records_which_timer_was_canceled(relay):
     await relay("timer", "cancel", "--name", "b", "--yes", "--why", "paid")
     operation = (await relay("operations", "--json")).json
     assert operation["detail"].pop("run_at")
@@ -79,7 +79,7 @@ async def test_the_audit_log_says_which_timer_was_cancelled(relay):
     )
 
 
-async def test_nothing_is_cancelled_without_a_filter_and_a_confirmation(relay, connection, database, configured):
+async def test_timer_cancel_requires_a_filter_and_a_confirmation(relay, connection, database, configured):
     cancel = ("timer", "cancel", "--tenant", "acme")
     assert [(await relay(*each)).code for each in (("timer", "cancel", "--yes"), cancel)] == [2, 2]
     assert (await relay(*cancel, "--dry-run")).out == "2 matched: 2 would be cancelled\n"
@@ -88,7 +88,7 @@ async def test_nothing_is_cancelled_without_a_filter_and_a_confirmation(relay, c
     assert await column(connection, NAMES) == list("abcd")
 
 
-async def test_a_timer_that_a_producer_has_locked_is_skipped(relay, connection, database):
+async def test_timer_cancel_skips_a_timer_locked_by_a_producer(relay, connection, database):
     async with connected(database) as producer, producer.transaction():
         await producer.execute(SCHEDULE, ("order.reminder", "b", 9, None, "acme"))
         result = await relay("timer", "cancel", "--tenant", "acme", "--yes")
@@ -97,7 +97,7 @@ async def test_a_timer_that_a_producer_has_locked_is_skipped(relay, connection, 
     assert await column(connection, NAMES) == list("abc")
 
 
-async def test_the_list_covers_several_databases(dsns, shards, connection):
+async def test_timer_list_covers_every_database(dsns, shards, connection):
     await connection.execute("DELETE FROM outbox.timer WHERE name <> 'a'")
     shards.configure(dsns)
     query(dsns["south"], "SELECT outbox.schedule('a', 'z', now(), '{}')")
@@ -106,14 +106,14 @@ async def test_the_list_covers_several_databases(dsns, shards, connection):
     assert "the next timer is due at" in (await shards("status")).out
 
 
-async def test_an_erasure_without_discard_refuses_a_timer(relay, connection):
+async def test_erase_without_discard_does_not_delete_a_timer(relay, connection):
     refused = await relay(*ERASE, "--yes")
     assert (refused.code, refused.out) == (5, "1 matched: 0 erased, 1 refused\n")
     assert "1 timer not fired: pass --discard to delete timers too" in refused.err
     assert await column(connection, NAMES) == list("abcd")
 
 
-async def test_an_erasure_asks_before_it_deletes_a_timer_and_records_no_name(connection, database, configured):
+async def test_erase_confirms_deleting_a_timer_and_omits_its_name_from_the_audit_log(connection, database, configured):
     code, out, asked = await run_and_answer("y", *ERASE, "--discard", database=database, configured=configured)
     assert (code, "Erase 0 jobs and 1 timer?" in asked) == (0, True)
     assert out.endswith("1 matched: 0 erased, 1 timer deleted\n")
@@ -123,13 +123,13 @@ async def test_an_erasure_asks_before_it_deletes_a_timer_and_records_no_name(con
     ]
 
 
-async def test_an_erasure_by_key_deletes_that_timer_and_one_by_id_none(relay, connection, insert):
+async def test_erase_by_idempotency_key_deletes_the_timer_but_erase_by_job_id_does_not(relay, connection, insert):
     [key] = await column(connection, "SELECT idempotency_key FROM outbox.timer WHERE name = 'b'")
     for selection in (["--idempotency-key", key], [str(await insert(entity_key="ada"))]):
         assert (await relay("job", "erase", *selection, "--discard", "--yes", "--why", "request 17")).code == 0
     assert await column(connection, NAMES) == list("acd")
 
 
-async def test_status_and_the_jobs_of_an_entity_point_to_the_timers(relay):
+async def test_status_and_job_list_for_an_entity_mention_timers(relay):
     assert "the next timer is due at" in (await relay("status")).out
     assert "`relay timer list --entity 'a b'`" in (await relay("job", "list", "--entity", "a b")).err

@@ -1,4 +1,4 @@
-"""`relay check` and `relay sync` name a registered destination that no running replica has."""
+"""`relay check` and `relay sync` report a registered destination that no running replica serves."""
 
 from pathlib import Path
 
@@ -17,7 +17,9 @@ def unserved(result: Result) -> list[tuple[str, str]]:
     return [(each["level"], each["sentence"]) for each in result.lines if each["subject"] == "served"]
 
 
-async def test_a_destination_left_by_a_rollback_is_a_fault_until_it_is_retired(relay: Relay, connection: Connection):
+async def test_check_fails_for_a_destination_left_by_a_rollback_until_it_is_retired(
+    relay: Relay, connection: Connection
+):
     await connection.execute(REGISTER, ["audit"])
     result = await relay("check", "--json")
     [(level, sentence)] = unserved(result)
@@ -27,7 +29,7 @@ async def test_a_destination_left_by_a_rollback_is_a_fault_until_it_is_retired(r
     assert (result.code, unserved(result)) == (0, [])
 
 
-async def test_a_destination_that_is_being_deployed_is_named_and_stops_nothing(relay: Relay, configured: Path):
+async def test_destination_that_is_still_being_deployed_causes_only_a_warning(relay: Relay, configured: Path):
     configure(configured, more=AUDIT)
     synced = await relay("sync")
     [remark] = synced.err.splitlines()
@@ -38,21 +40,21 @@ async def test_a_destination_that_is_being_deployed_is_named_and_stops_nothing(r
     assert (result.code, level, sentence.split()[0]) == (0, "warning", "audit")
 
 
-async def test_a_destination_that_only_other_replicas_have_is_served(relay: Relay, connection: Connection):
+async def test_destination_configured_only_on_other_replicas_counts_as_served(relay: Relay, connection: Connection):
     await connection.execute(REGISTER, ["audit"])
     await connection.execute("UPDATE outbox.replica SET destinations = '{audit}'")
     result = await relay("check", "--json")
     assert (result.code, unserved(result)) == (0, [])
 
 
-async def test_a_paused_destination_without_a_replica_is_a_warning(relay: Relay, connection: Connection):
+async def test_paused_destination_without_a_replica_causes_only_a_warning(relay: Relay, connection: Connection):
     await connection.execute(REGISTER, ["audit"])
     await relay("pause", "audit")
     result = await relay("check", "--json")
     assert (result.code, [level for level, _ in unserved(result)]) == (0, ["warning"])
 
 
-async def test_it_is_a_warning_that_no_replica_runs(relay: Relay, connection: Connection):
+async def test_check_warns_if_no_replica_is_running(relay: Relay, connection: Connection):
     await connection.execute(REGISTER, ["audit"])
     await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '1 min'")
     result = await relay("check", "--json")

@@ -1,22 +1,22 @@
-"""Text of producers, receivers and operators cannot steer a terminal, in text or in JSON."""
+"""Text from producers, receivers and operators cannot inject terminal control sequences into text or JSON output."""
 
 from tests.integration.cli.jobs import DEAD, Insert, record_failure
 from tests.integration.cli.running import Relay
 from tests.support.queries import Connection
 
-# A control sequence introducer, a right-to-left override, a line separator, and a delete.
-STEERING = "\x9b\u202e\u2028\x7f"
-TEXT = f"Grüße{STEERING}"
+# A control sequence introducer (CSI), a right-to-left override, a line separator and DEL.
+CONTROL_CHARACTERS = "\x9b\u202e\u2028\x7f"
+TEXT = f"Grüße{CONTROL_CHARACTERS}"
 
 
-async def test_json_has_the_same_text_without_raw_controls(relay: Relay, insert: Insert) -> None:
+async def test_json_output_escapes_control_characters_and_preserves_the_text(relay: Relay, insert: Insert) -> None:
     await insert(entity_key=TEXT)
     listed = await relay("job", "list", "--json")
     assert r"Grüße\u009b\u202e\u2028\u007f" in listed.out
     assert listed.json["entity_key"] == TEXT
 
 
-async def test_no_command_prints_raw_controls(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_commands_print_no_raw_control_characters(relay: Relay, insert: Insert, connection: Connection) -> None:
     job_id = await insert(entity_key=TEXT, payload=f'"{TEXT}"', **DEAD)
     await record_failure(connection, job_id, TEXT, response=TEXT.encode())
     await relay("pause", "billing", "--why", TEXT, "--by", TEXT)
@@ -33,4 +33,4 @@ async def test_no_command_prints_raw_controls(relay: Relay, insert: Insert, conn
     ):
         result = await relay(*command)
         assert "Grüße" in result.out + result.err, command
-        assert not set(STEERING) & set(result.out + result.err), command
+        assert not set(CONTROL_CHARACTERS) & set(result.out + result.err), command

@@ -20,7 +20,7 @@ from tests.support.schema.captured import Shop, shop, shop_dsn
 
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 
-# `run_relay` fails if a command prints it.
+# The `run_relay` fixture fails if a command prints this token, because it contains "hunter2".
 TOKEN = "hunter2-the-token-that-only-wakes"
 CHANGES = [
     "dead redrive --all --yes",
@@ -45,7 +45,7 @@ async def replicas() -> AsyncIterator[Receiver]:
 
 
 @pytest.mark.parametrize("command", long_except(CHANGES, "dead redrive --all --yes", "resume billing --now"))
-async def test_a_change_sends_the_request_and_its_dry_run_does_not(
+async def test_changing_command_sends_a_wake_request_but_its_dry_run_does_not(
     relay: Relay, insert: Insert, replicas: Receiver, command: str
 ):
     await relay("sync")
@@ -58,18 +58,20 @@ async def test_a_change_sends_the_request_and_its_dry_run_does_not(
     assert sent == {("POST", "/wake", f"Bearer {TOKEN}")}
 
 
-async def test_a_command_that_reads_sends_none(relay: Relay, replicas: Receiver):
+async def test_read_only_command_sends_no_wake_request(relay: Relay, replicas: Receiver):
     assert ((await relay("dead", "list", **sending_to(replicas.url("")))).code, replicas.arrivals) == (0, [])
 
 
-async def test_each_of_several_databases_gets_its_request(shards: Shards, dsns: dict[str, str], replicas: Receiver):
+async def test_each_changed_database_gets_its_own_wake_request(
+    shards: Shards, dsns: dict[str, str], replicas: Receiver
+):
     shards.configure(dsns)
     shards.variables |= sending_to(replicas.url(""))
     assert (await shards("sync")).code == 0
     assert {each.path for each in replicas.arrivals} == {f"/wake/{name}" for name in dsns}
 
 
-async def test_a_change_of_an_endpoint_sends_the_request_and_showing_it_does_not(
+async def test_endpoint_pause_sends_a_wake_request_but_endpoint_show_does_not(
     shards: Shards, dsns: dict[str, str], replicas: Receiver
 ):
     shards.configure_endpoints({"north": dsns["north"]})
@@ -82,7 +84,7 @@ async def test_a_change_of_an_endpoint_sends_the_request_and_showing_it_does_not
         assert {each.path for each in replicas.arrivals} == paths
 
 
-async def test_a_snapshot_wakes_the_database_while_it_waits_for_deliveries(
+async def test_snapshot_wakes_the_database_while_waiting_for_deliveries(
     run_relay: Relay, shop: Shop, replicas: Receiver
 ):
     async def deliver(_arrival):
@@ -114,7 +116,7 @@ FAILURES = {
 
 
 @pytest.mark.parametrize("why", long_except(FAILURES, "returned 307"))
-async def test_a_failed_request_is_one_remark_without_the_token_and_changes_no_exit_code(
+async def test_failed_wake_request_prints_one_warning_and_does_not_change_the_exit_code(
     shards: Shards, dsns: dict[str, str], replicas: Receiver, why: str
 ):
     replicas.answer = FAILURES[why]
@@ -126,12 +128,12 @@ async def test_a_failed_request_is_one_remark_without_the_token_and_changes_no_e
     assert "/elsewhere" not in {each.path for each in replicas.arrivals}
 
 
-async def test_a_token_that_cannot_be_used_does_not_prevent_the_change(relay: Relay, replicas: Receiver):
+async def test_invalid_wake_token_does_not_prevent_the_change(relay: Relay, replicas: Receiver):
     done = await relay("pause", "billing", **sending_to(replicas.url(""), "short"))
     assert (done.code, "expected at least 20" in done.err, replicas.arrivals) == (0, True, [])
 
 
-async def test_the_request_of_a_command_uses_no_proxy(relay: Relay, replicas: Receiver):
+async def test_wake_request_ignores_proxy_environment_variables(relay: Relay, replicas: Receiver):
     async with Receiver() as proxy:
         proxies = dict.fromkeys(("http_proxy", "HTTP_PROXY", "ALL_PROXY"), proxy.url(""))
         await relay("pause", "billing", **sending_to(replicas.url("")), **proxies)
@@ -141,13 +143,13 @@ async def test_the_request_of_a_command_uses_no_proxy(relay: Relay, replicas: Re
 @pytest.mark.parametrize(
     ("token", "level", "says"), [(TOKEN, "ok", "accepts"), (f"{TOKEN}s", "warning", "a different web.wake_token")]
 )
-async def test_check_tries_the_address_and_the_token(relay: Relay, token: str, level: str, says: str):
+async def test_check_verifies_the_wake_url_and_token(relay: Relay, token: str, level: str, says: str):
     async with server.serve(wake.routes(TOKEN, lambda name: not name), host="127.0.0.1", port=0) as port:
         result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{port}", token))
     [(found_level, sentence)] = check_results(result, "wake")
     assert (result.code, found_level, says in sentence) == (0, level, True)
 
 
-async def test_check_only_warns_if_no_replica_listens(relay: Relay):
+async def test_check_only_warns_if_the_wake_url_is_unreachable(relay: Relay):
     result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{free_port()}"))
     assert (result.code, [level for level, _ in check_results(result, "wake")]) == (0, ["warning"])

@@ -1,4 +1,4 @@
-"""A verb that does not fit a job names the command that does, and that command works."""
+"""When a command is unknown or does not apply to a job, the error suggests the right command."""
 
 import re
 import shlex
@@ -20,7 +20,7 @@ RETRYING = {"claims": "1", "attempts": "1", "run_at": "now() + interval '1 h'"}
         ("dead discard", RETRYING, "job cancel"),
     ],
 )
-async def test_a_refusal_names_the_command_that_works(
+async def test_command_rejected_for_a_job_status_suggests_a_command_that_works(
     relay: Relay, insert: Insert, typed: str, state: dict[str, str], meant: str
 ) -> None:
     job = await insert(**state)
@@ -40,7 +40,7 @@ async def test_a_refusal_names_the_command_that_works(
         ("dead frobnicate", "Available `relay dead` commands: discard, groups, list, redrive, show."),
     ],
 )
-async def test_an_unknown_verb_names_a_known_one(run_relay: Relay, typed: str, advice: str) -> None:
+async def test_unknown_subcommand_suggests_valid_commands(run_relay: Relay, typed: str, advice: str) -> None:
     result = await run_relay(*typed.split(), "2")
     assert (result.code, advice in result.err) == (2, True), result.err
 
@@ -48,12 +48,12 @@ async def test_an_unknown_verb_names_a_known_one(run_relay: Relay, typed: str, a
 @pytest.mark.parametrize(
     ("typed", "suggests"), [("unpause", False), ("job cancel --no-dry-run", False), ("status --jsn", True)]
 )
-async def test_a_similar_name_is_suggested_only_for_a_typo(run_relay: Relay, typed: str, *, suggests: bool) -> None:
+async def test_similar_name_is_suggested_only_for_a_typo(run_relay: Relay, typed: str, *, suggests: bool) -> None:
     result = await run_relay(*typed.split())
     assert (result.code, "Did you mean" in result.err) == (2, suggests)
 
 
 @pytest.mark.parametrize(("option", "error"), [("--rate=5", "--rate: not an option"), ("--json", "put --json after")])
-async def test_a_misplaced_replay_option_is_named_by_its_flag(run_relay: Relay, option: str, error: str) -> None:
+async def test_misplaced_replay_option_is_reported_by_its_flag_name(run_relay: Relay, option: str, error: str) -> None:
     result = await run_relay("replay", option, "list")
     assert (result.code, error in result.err) == (2, True)
