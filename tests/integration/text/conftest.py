@@ -1,4 +1,4 @@
-"""The dashboard, the API and the portal over a database in LATIN1, which cannot store most characters."""
+"""Serves the dashboard, API and portal on a LATIN1 database, which cannot store most Unicode characters."""
 
 import socket
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ from tests.support.web.seed import seed
 
 @pytest.fixture(scope="session")
 async def world(postgres: Postgres) -> AsyncIterator[TextEnvironment]:
-    """Nothing is emptied between the tests, so later pages show what earlier requests have stored."""
+    """The shared test environment. It is never reset, so later pages render the text that earlier requests stored."""
     with psycopg.connect(postgres.dsn(), autocommit=True) as server:
         server.execute("CREATE DATABASE of_text TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
     dsn = postgres.dsn("of_text")

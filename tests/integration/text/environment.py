@@ -1,4 +1,4 @@
-"""What the tests of text share: a database in LATIN1, and the sites that serve it."""
+"""The shared environment of the text tests: a LATIN1 database, and the dashboard and portal that serve it."""
 
 from dataclasses import dataclass
 
@@ -14,7 +14,10 @@ POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000
 
 @dataclass(frozen=True)
 class TextEnvironment:
-    """`admin` has a session and the bearer token. `url` leads to a port of this process that refuses connections."""
+    """The database, sites and clients of the text tests.
+
+    `admin` has both a login session and the bearer token. `url` points to a local port that refuses connections.
+    """
 
     dsn: str
     connection: Connection

@@ -1,4 +1,4 @@
-"""Text that the database cannot store is refused with the name of its field, and nothing is changed."""
+"""Text that the database cannot store is rejected with the name of its field, and nothing is changed."""
 
 import base64
 import json
@@ -31,7 +31,7 @@ async def installation(sandbox: Sandbox, tmp_path: Path, world: TextEnvironment)
     await installation.close()
 
 
-async def test_the_portal_marks_the_field_and_keeps_the_form(world: TextEnvironment) -> None:
+async def test_portal_marks_an_unencodable_field_as_invalid_and_keeps_the_input(world: TextEnvironment) -> None:
     customer = await world.portal.enter("marked")
     answer = await customer.post("/endpoints/new", {"url": world.url, "topics": "*", "description": "Ada’s shop"})
     assert answer.status_code == 400
@@ -40,33 +40,33 @@ async def test_the_portal_marks_the_field_and_keeps_the_form(world: TextEnvironm
 
 
 @pytest.mark.parametrize("field", ["description", "idempotency_key", "why", "by"])
-async def test_the_api_names_the_field_and_adds_nothing(world: TextEnvironment, field: str) -> None:
+async def test_api_reports_the_unencodable_field_and_creates_no_endpoint(world: TextEnvironment, field: str) -> None:
     answer = await world.admin.post("/admin/api/v1/tenants/named/endpoints", json={"url": world.url, field: "Ada’s"})
     assert (answer.status_code, answer.json()) == (400, {"error": f"{field}: {REFUSAL}", "field": field})
     assert await rows(world.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'named'") == []
 
 
 @pytest.mark.parametrize("path", ["$.a == $x", "$" + ".a" * 20_000], ids=["variable", "deep"])
-async def test_a_path_that_cannot_be_evaluated_is_refused(world: TextEnvironment, path: str) -> None:
+async def test_api_rejects_a_json_path_that_cannot_be_evaluated(world: TextEnvironment, path: str) -> None:
     answer = await world.admin.get("/admin/api/v1/jobs", params={"since": "1d", "payload": path})
     assert answer.status_code == 400
     assert answer.json()["error"].startswith("payload: ")
 
 
 @pytest.mark.parametrize(("name", "time"), [("’", "2021-02-01 00:00:00"), ("a", "2021-02-29 00:00:00")])
-async def test_a_cursor_that_was_edited_is_refused(world: TextEnvironment, name: str, time: str) -> None:
+async def test_api_rejects_a_tampered_cursor(world: TextEnvironment, name: str, time: str) -> None:
     cursor = base64.urlsafe_b64encode(json.dumps([1, name, "", 1, False, time]).encode()).decode()
     answer = await world.admin.get("/admin/api/v1/jobs", params={"status": "pending", "cursor": cursor})
     assert (answer.status_code, answer.json()) == (400, {"error": "cursor: invalid pagination cursor"})
 
 
-async def test_text_that_the_encoding_has_is_stored(world: TextEnvironment) -> None:
+async def test_non_ascii_text_within_the_database_encoding_is_stored(world: TextEnvironment) -> None:
     fields = {"url": world.url, "description": "Größe"}
     answer = await world.admin.post("/admin/api/v1/tenants/café/endpoints", json=fields)
     assert answer.json()["endpoint"]["description"] == "Größe"
 
 
-async def test_the_dashboard_names_the_name_of_the_login(world: TextEnvironment) -> None:
+async def test_dashboard_reports_an_unencodable_login_name(world: TextEnvironment) -> None:
     async with world.dashboard.browser() as browser:
         await log_in(browser, TOKENS["admin"], name="O’Neil")
         fields = {FORM_TOKEN: form_token(await browser.get("/admin/operations"))}
@@ -75,7 +75,7 @@ async def test_the_dashboard_names_the_name_of_the_login(world: TextEnvironment)
     assert f"the name given at the login: {REFUSAL}" in text(answer)
 
 
-async def test_a_ping_that_cannot_be_recorded_is_not_sent(world, receiver, monkeypatch):
+async def test_ping_is_not_sent_if_its_audit_record_cannot_be_stored(world, receiver, monkeypatch):
     destinations = world.dashboard.destinations
     monkeypatch.setitem(destinations, "billing", replace(destinations["billing"], url=receiver.url()))
     for why, code, requests in (("Ada’s wish", 400, 0), ("Ada's wish", 200, 1)):
@@ -83,7 +83,7 @@ async def test_a_ping_that_cannot_be_recorded_is_not_sent(world, receiver, monke
         assert (answer.status_code, len(receiver.arrivals)) == (code, requests)
 
 
-async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: TextEnvironment) -> None:
+async def test_filter_with_unicode_escapes_is_displayed_and_can_be_saved_again(world: TextEnvironment) -> None:
     written = r'{"path": "$.a", "in": ["\u2019", "\ud800", "\u0000"]}'
     shown = written.replace(r"\u2019", "’")
     name = await create_endpoint(replace(world.scope, tenant="escapes"), world.url, filter=written)
@@ -102,18 +102,18 @@ async def test_a_filter_with_escapes_is_shown_and_can_be_saved_again(world: Text
         (("job", "list", "--topic", "Ada’s"), f"topic: {REFUSAL}"),
     ],
 )
-async def test_a_command_names_the_field(
+async def test_cli_error_identifies_the_invalid_field(
     world: TextEnvironment, installation: Installation, arguments: tuple[str, ...], error: str
 ) -> None:
     done = await installation.command(*(world.url if each == "URL" else each for each in arguments))
     assert (done.code, done.error) == (5, f"relay: {error}\n")
 
 
-async def test_a_number_of_thousands_of_digits_is_no_job(installation: Installation) -> None:
+async def test_job_show_reports_a_5000_digit_number_as_not_found(installation: Installation) -> None:
     done = await installation.command("job", "show", "9" * 5_000)
     assert done.code == 5
     assert "Traceback" not in done.error
 
 
-def test_every_statement_is_ascii_so_that_any_encoding_takes_it():
+def test_every_sql_statement_is_ascii_so_that_it_works_in_any_encoding():
     assert [name for name, statement in SQL.items() if not statement.isascii()] == []

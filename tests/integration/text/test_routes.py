@@ -1,4 +1,4 @@
-"""Every route gets awkward text in each part of its path and in each field, one at a time."""
+"""Sends problematic text to every route, in one path parameter or field at a time."""
 
 import json
 import re
@@ -25,15 +25,16 @@ from tests.support.web.dashboard import TOKENS
 from tests.support.web.routes import all_routes
 
 TEXTS = ("Ada’s 🛒", "a\0b")
-# The routes share their readers of fields, so these texts go only to routes that together have every kind of field.
+# Routes share their field parsers, so these texts are sent only to the THOROUGH routes, which together cover every kind
+# of field.
 MORE_TEXTS = ("a\ud800", "9" * 5_000, "//[é\n%", "9999-W52")
 THOROUGH = re.compile(
     r"GET (/admin/(login|static/{name}|dead|api/v1/(jobs|endpoints|tenants/{tenant}/jobs))|.*/events)"
     r"|POST (/admin/(login|api/v1/(replays|dead/redrive|tenants/{tenant}/endpoints))|.*/(rotate|pause|new))"
 )
-# JSON that `json.dumps` would not write.
+# Raw JSON values that `json.dumps` would not produce.
 VALUES = ("9" * 5_000, "1e999", "[" * 900 + "]" * 900, '{"not": ' * 5_000 + "1" + "}" * 5_000)
-PYTHONS_WORDS = re.compile(
+LEAKED_PYTHON_ERROR = re.compile(
     r"Traceback|[a-z]Error\b|Expecting |recursion|codec can|set_int_max|invalid literal|out of range|Invalid IPv6"
     r"|object has no|could not convert|NFKC|label empty|cast to integer|only ASCII|padding"
 )
@@ -46,7 +47,7 @@ class _Unused:
 
 ADMIN = sorted(all_routes([mount(cast("AdminService", _Unused()), TOKENS, ProxyAuth())]))
 PORTAL = [(each.method, each.path) for each in Portal(cast("Any", None), portal.policy(), POLICY).pages]
-# The fields of the pages, by the end of their path. The API's are in its OpenAPI document.
+# The fields of each dashboard page, by path suffix. The API's fields come from its OpenAPI document.
 CHANGE = {"GET": ("id", "destination"), "POST": ("ids", "destination", "why")}
 ADMIN_FIELDS: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "/login": {"GET": ("next",), "POST": ("next", "name")},
@@ -74,7 +75,7 @@ PORTAL_FIELDS: Mapping[str, Mapping[str, tuple[str, ...]]] = {
 
 @dataclass(frozen=True)
 class Asked:
-    """A request that would succeed. The values of `fields` are JSON text if `as_json`."""
+    """A valid request from which the tests derive variants. If `as_json` is set, the `fields` values are JSON text."""
 
     method: str
     path: str
@@ -84,7 +85,10 @@ class Asked:
     headers: Mapping[str, str] = field(default_factory=dict)
 
     def variants(self, kinds: Mapping[str, str], *, quick: bool) -> Iterator[tuple[str, "Asked"]]:
-        """Yields each part and each field with each text. `kinds` has a format for the JSON of each field."""
+        """Yields a labeled copy of the request for each test text in each path parameter and field.
+
+        `kinds` maps each field to a JSON template, in which TEXT is replaced.
+        """
         is_thorough = not quick and THOROUGH.fullmatch(f"{self.method} {self.path}")
         for text in TEXTS + (MORE_TEXTS if is_thorough else ()):
             for name in re.findall(r"{(\w+)}", self.path):
@@ -97,7 +101,7 @@ class Asked:
                 yield f"{name}={value[:20]}", replace(self, fields={**self.fields, name: value})
 
     async def send(self, client: httpx.AsyncClient) -> httpx.Response:
-        """Sends it. A lone surrogate becomes bytes that are not UTF-8."""
+        """Sends the request. A lone surrogate is encoded as invalid UTF-8."""
         parts = {name: quote(text, safe="", errors="surrogatepass") for name, text in self.parts.items()}
         path, content = self.path.format_map(parts), urlencode(self.fields, errors="surrogatepass")
         if self.method == "GET":
@@ -127,26 +131,28 @@ async def check(client: httpx.AsyncClient, asked: Asked, kinds: Mapping[str, str
     found = []
     for what, variant in asked.variants(kinds, quick=quick):
         answer = await variant.send(client)
-        if answer.status_code >= 500 or (answer.status_code >= 400 and PYTHONS_WORDS.search(answer.text)):
+        if answer.status_code >= 500 or (answer.status_code >= 400 and LEAKED_PYTHON_ERROR.search(answer.text)):
             found.append(f"{what}: {answer.status_code} {portal.text(answer)[-200:]}")
     if found:
         pytest.fail("\n".join(found))
 
 
 async def owned(world: TextEnvironment, tenant: str) -> tuple[str, int]:
-    """Returns a new endpoint of a new tenant, and its dead job."""
+    """Creates an endpoint with a dead letter for `tenant`. Returns the endpoint's name and the job's id."""
     name = await create_endpoint(replace(world.scope, tenant=tenant), world.url)
     return name, await job(world.connection, tenant, BLOCKING, entity_key="order-1")
 
 
 @pytest.mark.parametrize(("method", "path"), ADMIN)
-async def test_no_text_fails_the_dashboard_or_the_api(world: TextEnvironment, method: str, path: str) -> None:
+async def test_unusual_text_causes_no_internal_error_in_the_dashboard_or_api(
+    world: TextEnvironment, method: str, path: str
+) -> None:
     await check_admin_route(world, method, path, quick=True)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("method", "path"), [route for route in ADMIN if THOROUGH.fullmatch(" ".join(route))])
-async def test_no_oversized_or_malformed_value_fails_the_dashboard_or_the_api(
+async def test_oversized_or_malformed_value_causes_no_internal_error_in_the_dashboard_or_api(
     world: TextEnvironment, method: str, path: str
 ) -> None:
     await check_admin_route(world, method, path, quick=False)
@@ -169,7 +175,7 @@ async def check_admin_route(world: TextEnvironment, method: str, path: str, *, q
         as_json,
     )
     async with world.dashboard.api_client(TOKENS["admin"]) as client:
-        # The cookie is a header, so that a login or a logout does not change it.
+        # Send the cookie as a fixed header, so that requests to the login and logout routes do not change it.
         client.headers.update({"Origin": world.dashboard.origin, "Cookie": world.cookie})
         await check(client, asked, kinds, quick=quick)
         of_tenant = f"api/v1/tenants/{quote(tenant, safe='')}/endpoints"
@@ -178,7 +184,9 @@ async def check_admin_route(world: TextEnvironment, method: str, path: str, *, q
 
 
 @pytest.mark.parametrize(("method", "path"), PORTAL)
-async def test_no_text_fails_the_portal(world: TextEnvironment, method: str, path: str) -> None:
+async def test_unusual_text_causes_no_internal_error_in_the_portal(
+    world: TextEnvironment, method: str, path: str
+) -> None:
     tenant = f"{method} {path}"
     name, job_id = await owned(world, tenant)
     customer = await world.portal.enter(tenant)
@@ -198,7 +206,7 @@ async def test_no_text_fails_the_portal(world: TextEnvironment, method: str, pat
 @pytest.mark.parametrize(
     "value", [b"http://[", b"[", b"Bearer \xff\xfe", b"relay_session=\xe9.\xe9; portal_session=\xe9"]
 )
-async def test_no_header_fails_a_request(world: TextEnvironment, header: str, value: bytes) -> None:
+async def test_malformed_header_causes_no_server_error(world: TextEnvironment, header: str, value: bytes) -> None:
     home = (await world.portal.enter()).home
     async with world.dashboard.browser() as browser:
         for client, method, path in (
