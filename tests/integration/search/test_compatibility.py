@@ -1,4 +1,4 @@
-"""Result orders and cursors that scripts depend on."""
+"""Job search result orders and cursors that existing scripts depend on."""
 
 import base64
 import json
@@ -19,7 +19,8 @@ from relay.operator.jobs.selection import Selection
 from tests.support.queries import column
 
 RUN_AT = "2200-01-01 00:00:00+00"
-# Jobs 1 to 4 belong to the entity `e`. Even ids go to the destination `a`, and odd ids to `b`. Job 4 is urgent.
+# Jobs 1 to 4 belong to the entity `e`. Even ids go to destination `a` and odd ids to `b`. Job 4 has the highest
+# priority.
 JOBS = """
 INSERT INTO outbox.job (destination, tenant, topic, entity_key, idempotency_key, payload, priority, attempts, claims,
                         run_at)
@@ -43,12 +44,12 @@ def cursor_of_1_13(job_id, destination="a", entity_key="e", *boundary):
 
 
 @pytest.mark.parametrize("sort_size", [2, 100], ids=["too many to sort", "sorted"])
-async def test_an_entitys_pending_jobs_are_listed_in_claim_order(pool, monkeypatch, sort_size):
+async def test_pending_jobs_of_an_entity_are_listed_in_claim_order(pool, monkeypatch, sort_size):
     monkeypatch.setattr(executor, "BATCH_SIZE", sort_size)
     assert [job.id for job in (await list_jobs(pool, ENTITY_PENDING, limit=9)).jobs] == [4, 2, 1, 3]
 
 
-async def test_a_limited_change_of_a_tenants_entity_takes_the_lowest_ids(pool, database, connection):
+async def test_limited_retry_or_cancel_for_a_tenant_entity_selects_the_lowest_ids(pool, database, connection):
     await migrate(database, endpoints=True)
     selection = Selection(tenant="acme", entity_key="e", limit=2)
     await Retries(pool, actor="Ada").retry(selection)
@@ -82,12 +83,12 @@ async def test_job_show_prints_json_in_id_order_across_batches(installation, con
         (JobQuery(Selection(entity_key="e"), "waiting"), (2,), [4, 1, 3]),
     ],
 )
-async def test_a_cursor_from_1_13_continues(pool, query, position, expected):
+async def test_cursor_from_release_1_13_resumes_a_job_list(pool, query, position, expected):
     page = await list_jobs(pool, query, limit=9, cursor=cursor_of_1_13(*position))
     assert [job.id for job in page.jobs] == expected
 
 
-async def test_a_cursor_from_1_13_continues_through_the_history_of_a_key(pool, connection):
+async def test_cursor_from_release_1_13_resumes_a_key_lookup_in_finished_jobs(pool, connection):
     await connection.execute(
         "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE id <> 2"
     )
@@ -96,12 +97,12 @@ async def test_a_cursor_from_1_13_continues_through_the_history_of_a_key(pool, c
     assert [job.id for job in page.jobs] == [3, 1]
 
 
-async def test_a_cursor_from_1_13_is_rejected_if_that_release_used_another_order(pool):
+async def test_cursor_from_release_1_13_is_rejected_if_the_sort_order_has_changed(pool):
     with pytest.raises(CursorMismatchError):
         await list_jobs(pool, ENTITY_PENDING, limit=9, cursor=cursor_of_1_13(2))
 
 
-async def test_the_cli_explains_a_cursor_from_another_list(pool, installation):
+async def test_job_list_rejects_a_cursor_from_a_different_sort_order(pool, installation):
     page = await list_jobs(pool, ENTITY_PENDING, limit=2)
     installation.configure({})
     done = await installation.command("job", "list", "--cursor", page.cursor)

@@ -17,7 +17,7 @@ async def pool(database, connection):
         yield pool
 
 
-async def test_a_payload_search_scans_each_job_once(pool, monkeypatch):
+async def test_payload_search_scans_each_job_once(pool, monkeypatch):
     fetch, batch_sizes = pool.fetch, []
 
     async def record(name, parameters):
@@ -38,7 +38,7 @@ async def test_a_payload_search_scans_each_job_once(pool, monkeypatch):
         "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE id <= 2",
     ],
 )
-async def test_a_list_continues_past_jobs_that_change_after_the_scan(pool, connection, monkeypatch, change):
+async def test_job_list_continues_past_jobs_that_change_after_the_scan(pool, connection, monkeypatch, change):
     fetch = pool.fetch
 
     async def change_before_loading(name, parameters):

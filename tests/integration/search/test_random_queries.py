@@ -36,7 +36,7 @@ SETUPS = [
     pytest.param(Setup("en-u-ka-shifted", (ENTITY_INDEX,)), id="shifted, job_entity", marks=pytest.mark.long),
     pytest.param(Setup(None, has_tenant_index=False), id="byte order, no job_tenant", marks=pytest.mark.long),
 ]
-# The collations disagree about the order of these names.
+# These names sort differently in the different collations.
 ENDPOINTS = {f"ep.{'00' * 10}": "acme", f"ep.{'aa' * 10}": "acme", f"ep.{'ff' * 10}": "globex"}
 CONFIGURED = ["aarhus", "epay", "shop"]
 ENTITIES = ["aa-1", "B-2", "b.1"]
@@ -174,7 +174,7 @@ async def database(server, setup, pytestconfig):
         )
         jobs = [random_job(rng, number) for number in range(JOBS)]
         names, values = ", ".join(jobs[0]), ", ".join(f"%({name})s" for name in jobs[0])
-        # A second running job in the same lane is a conflict.
+        # A second running job in the same lane would violate a unique index, so skip it.
         insert = f"INSERT INTO outbox.job ({names}) VALUES ({values}) ON CONFLICT DO NOTHING"  # noqa: S608
         await connection.cursor().executemany(insert, jobs)
         await connection.execute(
@@ -190,7 +190,10 @@ async def database(server, setup, pytestconfig):
 
 @pytest.fixture
 async def list_all(database, rng, monkeypatch):
-    """Returns the ids on all pages of an API route. Batch sizes vary, so a cursor must work for any access path."""
+    """Yields a function that collects job ids from every page of an API route.
+
+    The batch size varies between pages, so a cursor must work with any access path.
+    """
     transact, batch_size = Database.transact, BATCH_SIZE
 
     async def in_small_batches(self, *statements):
@@ -218,7 +221,7 @@ async def list_all(database, rng, monkeypatch):
         yield list_all
 
 
-async def test_the_api_lists_jobs(list_all, connection, setup, rng):
+async def test_api_job_list_matches_a_plain_select(list_all, connection, setup, rng):
     for query in random_queries(rng, 60):
         found, expected = await list_all("jobs", query), await select(connection, query, documented_order(query, setup))
         if "idempotency_key" in query:  # recent and unfinished jobs come first
@@ -226,7 +229,7 @@ async def test_the_api_lists_jobs(list_all, connection, setup, rng):
         assert found == expected, query
 
 
-async def test_the_api_lists_the_jobs_of_a_tenant(list_all, connection, rng):
+async def test_api_tenant_job_list_matches_a_plain_select(list_all, connection, rng):
     for query in random_queries(rng, 20, without=("tenant", "error", "discard_reason", "payload", "due", "sort")):
         if query.get("status") in {"waiting", "unrouted"}:
             del query["status"]
@@ -237,7 +240,7 @@ async def test_the_api_lists_the_jobs_of_a_tenant(list_all, connection, rng):
         assert await list_all("tenants/acme/jobs", query | endpoint) == expected, query | endpoint
 
 
-async def test_the_cli_lists_jobs(installation, connection, setup, rng):
+async def test_cli_job_list_matches_a_plain_select(installation, connection, setup, rng):
     installation.configure({name: {"url": "http://127.0.0.1:9/"} for name in CONFIGURED})
     for query in random_queries(rng, 3, without=("due",)):
         expected = await select(connection, query, documented_order(query, setup))
