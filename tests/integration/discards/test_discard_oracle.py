@@ -1,4 +1,4 @@
-"""The oracle of the chaos run and the forced histories finds a job that was discarded although no rule applied."""
+"""The checker used by the chaos and interleaving tests detects jobs that were discarded although no rule applied."""
 
 import psycopg
 
@@ -20,12 +20,12 @@ UPDATE outbox.job
    SET status = 'discarded', holds_lane = false, finished_at = now(), discard_reason = %s, superseded_by = %s
  WHERE id = %s
 """
-# The reason, the successor, and the job.
+# Each tuple is (discard reason, id of the superseding job, job id).
 WRONG = [("expired", None, 1), ("filtered", None, 2), ("superseded", 5, 3)]
 RIGHT = [("superseded", 6, 5), ("filtered", None, 7), ("expired", None, 8)]
 
 
-async def test_exactly_the_wrong_discards_are_found(postgres, template):
+async def test_oracle_reports_exactly_the_wrongly_discarded_jobs(postgres, template):
     dsn = postgres.create_database("discard_oracle", template=template)
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
         await connection.execute(INSTALL_HISTORY)

@@ -1,4 +1,4 @@
-"""Rules discard claimed jobs by a fenced settle, and waiting jobs under the lock of their lane."""
+"""Discard rules: a claimed job is discarded by a fenced settle, and a waiting job under its lane's lock."""
 
 import math
 import time
@@ -41,7 +41,7 @@ SELECT jsonb_object_agg(id, coalesce(superseded_by::text, discard_reason)) FROM 
 
 
 class Rules:
-    """The store of the rules, and the jobs that it has reported."""
+    """Wraps a `DiscardStore` and records the jobs that it reports as discarded."""
 
     def __init__(self, database: Database, jobs: Jobs) -> None:
         self.database, self._jobs = database, jobs
@@ -49,26 +49,26 @@ class Rules:
         self.discards = DiscardStore(database, on_discarded=self.reported.extend)
 
     async def scan(self, destination: Destination, *, width: int = 3) -> None:
-        """Scans all waiting jobs, in steps that end inside of lanes."""
+        """Scans all waiting jobs, in batches that are small enough to end in the middle of a lane."""
         async for _ in self.discards.scan(destination, batch_size=width):
             pass
 
     async def look(self, job: Job, *, width: int = 3) -> Discard | None:
-        """Looks ahead until the claimed job is decided."""
+        """Reads the lane's later jobs in batches. Returns the claimed job's discard, or None if it should be sent."""
         from_id = job.id + 1
         while from_id is not None:
             [(discard, from_id)] = await self.discards.look_ahead(LATEST, [LaneRead(job, from_id)], batch_size=width)
         return discard
 
     async def ended(self) -> dict[int, object]:
-        """Returns for each discarded job its successor, or else its reason."""
+        """Maps each discarded job's id to the id of the job that superseded it, or otherwise to its discard reason."""
         found = await self._jobs.value(REASONS) or {}
         return {int(id_): int(why) if why and why.isdecimal() else why for id_, why in found.items()}
 
 
 @pytest.fixture
 async def rules(open_database: Callable[..., Awaitable[Database]], jobs: Jobs) -> Rules:
-    """Applies rules as the relay's role."""
+    """Applies discard rules using the relay's database role."""
     return Rules(await open_database("rules"), jobs)
 
 
@@ -78,7 +78,9 @@ def discarded(job: Job, reason: DiscardReason, by: int | None = None, *, chain: 
     return Settlement(job, "discarded", counts_as_attempt=False, chain=chain, discard=discard)
 
 
-async def test_a_claimed_job_is_discarded_without_an_attempt_and_its_lane_goes_on(store: Store, jobs: Jobs) -> None:
+async def test_discarding_a_claimed_job_records_no_attempt_and_starts_the_next_job_in_the_lane(
+    store: Store, jobs: Jobs
+) -> None:
     first, second = await jobs.add_many(2, "e")
     [job] = await claim(store)
     settled = await store.settle([discarded(job, "filtered", chain=True)])
@@ -94,7 +96,7 @@ async def test_a_claimed_job_is_discarded_without_an_attempt_and_its_lane_goes_o
     assert [each.id for each in settled.started] == [second]
 
 
-async def test_a_settler_writes_discards_beside_other_outcomes(store: Store, jobs: Jobs) -> None:
+async def test_settler_writes_discards_queued_together_with_other_outcomes(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(3)
     first, second, third = await claim(store)
     settler = Settler(store, on_settled=lambda *_: None)
@@ -104,7 +106,7 @@ async def test_a_settler_writes_discards_beside_other_outcomes(store: Store, job
     assert await jobs.statuses() == ["done", "discarded", "pending"]
 
 
-async def test_the_discard_of_a_lost_claim_changes_nothing(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_discard_with_a_lost_lease_changes_nothing(store: Store, other: Store, jobs: Jobs) -> None:
     id_ = await jobs.add("e")
     [lost] = await claim(store)
     await jobs.forget(id_)
@@ -113,7 +115,7 @@ async def test_the_discard_of_a_lost_claim_changes_nothing(store: Store, other: 
     assert (settled.tokens, settled.discarded, await jobs.replica(id_)) == (frozenset(), [], "second")
 
 
-async def test_the_databases_clock_decides_whether_a_claimed_job_has_expired(store: Store, jobs: Jobs) -> None:
+async def test_database_clock_decides_whether_a_claimed_job_has_expired(store: Store, jobs: Jobs) -> None:
     await jobs.add(expires_at=PAST)
     await jobs.add(created_at=OLD)
     early = await jobs.add(expires_at=LATER)
@@ -122,7 +124,9 @@ async def test_the_databases_clock_decides_whether_a_claimed_job_has_expired(sto
     assert (settled.due, (await jobs.row(early))["attempts"]) == (["a"], 0)
 
 
-async def test_a_claimed_job_is_released_if_its_successor_was_cancelled(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_claimed_job_is_released_if_its_superseding_job_was_canceled(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
     first, second = await jobs.add_many(2, "e")
     [job] = await claim(store)
     await SingleJobs(rules.database, actor="ada").cancel(second, None)
@@ -130,7 +134,7 @@ async def test_a_claimed_job_is_released_if_its_successor_was_cancelled(store: S
     assert await claim_ids(store) == [first]
 
 
-async def test_every_way_to_start_a_job_returns_it_with_its_expiry(store: Store, jobs: Jobs) -> None:
+async def test_fast_claim_batch_claim_and_chaining_all_return_the_job_expiry(store: Store, jobs: Jobs) -> None:
     for expires_at in (PAST, "-infinity", LATER, "infinity", None):
         await jobs.add("e", expires_at=expires_at)
     started, _ = await store.claim_fast("a", batch_size=4)
@@ -142,9 +146,7 @@ async def test_every_way_to_start_a_job_returns_it_with_its_expiry(store: Store,
     assert [job.expires_s for job in started[3:]] == [math.inf, math.inf]
 
 
-async def test_an_expired_job_that_waits_is_discarded_and_its_lane_goes_on(
-    store: Store, jobs: Jobs, rules: Rules
-) -> None:
+async def test_expired_waiting_job_is_discarded_and_its_lane_advances(store: Store, jobs: Jobs, rules: Rules) -> None:
     in_backoff, behind_it = await jobs.add("backoff", expires_at=PAST), await jobs.add("backoff")
     await jobs.add("dead", expires_at=PAST)
     blocked = await jobs.add("dead", expires_at=PAST)
@@ -161,7 +163,7 @@ async def test_an_expired_job_that_waits_is_discarded_and_its_lane_goes_on(
     assert await claim_ids(store) == [behind_it]
 
 
-async def test_a_job_that_ran_when_it_expired_is_checked_again(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_job_that_expired_while_running_is_checked_again_later(store: Store, jobs: Jobs, rules: Rules) -> None:
     id_ = await jobs.add(expires_at=PAST)
     [job] = await claim(store)
     await rules.discards.check_expiry(batch_size=100)
@@ -171,9 +173,7 @@ async def test_a_job_that_ran_when_it_expired_is_checked_again(store: Store, job
     assert await rules.ended() == {id_: "expired"}
 
 
-async def test_a_distant_expiry_is_forgotten_within_an_hour_of_the_delivery(
-    store: Store, jobs: Jobs, rules: Rules
-) -> None:
+async def test_expiry_row_of_a_delivered_job_is_deleted_within_an_hour(store: Store, jobs: Jobs, rules: Rules) -> None:
     await jobs.add(expires_at="infinity")
     await store.settle([done(job) for job in await claim(store)])
     waiting = await jobs.add(expires_at=LATER)
@@ -183,7 +183,9 @@ async def test_a_distant_expiry_is_forgotten_within_an_hour_of_the_delivery(
     assert await rules.ended() == {}
 
 
-async def test_max_age_discards_every_waiting_job_of_its_destination(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_max_age_discards_waiting_jobs_of_its_destination_that_are_too_old(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
     in_backoff, behind_it = await jobs.add("e", created_at=OLD), await jobs.add("e")
     await store.settle([retry(job) for job in await claim(store)])
     old = [*await jobs.add_many(4, "f", created_at=OLD), *await jobs.add_many(4, created_at=OLD, priority=2)]
@@ -196,7 +198,9 @@ async def test_max_age_discards_every_waiting_job_of_its_destination(store: Stor
 
 
 @pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
-async def test_a_look_ahead_leaves_one_version_however_long_the_lane(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_look_ahead_supersedes_outdated_jobs_across_several_batches(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
     *outdated, newest = await jobs.add_many(20, "e")
     after = [await jobs.add("e", topic="note"), await jobs.add("e")]
     [job] = await claim(store)
@@ -205,7 +209,9 @@ async def test_a_look_ahead_leaves_one_version_however_long_the_lane(store: Stor
     assert await jobs.statuses(job.id, newest, *after) == ["running", "blocked", "blocked", "blocked"]
 
 
-async def test_a_version_that_fails_the_filter_supersedes_none(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_job_that_fails_the_filter_does_not_supersede_earlier_jobs(
+    store: Store, jobs: Jobs, rules: Rules
+) -> None:
     await jobs.add("e")
     wanted = await jobs.add("e")
     unwanted = await jobs.add_many(7, "e", payload=UNWANTED)
@@ -215,7 +221,7 @@ async def test_a_version_that_fails_the_filter_supersedes_none(store: Store, job
 
 
 @pytest.mark.parametrize("successor", [{"run_at": LATER}, {"expires_at": LATER}, {"topic": "note"}], ids=list)
-async def test_a_claimed_job_is_sent_if_the_next_cannot_stand_for_it(
+async def test_claimed_job_is_not_superseded_by_a_scheduled_expiring_or_other_topic_job(
     store: Store, jobs: Jobs, rules: Rules, successor: dict[str, object]
 ) -> None:
     await jobs.add("e")
@@ -224,7 +230,7 @@ async def test_a_claimed_job_is_sent_if_the_next_cannot_stand_for_it(
     assert await rules.look(job) is None
 
 
-async def test_a_scan_supersedes_waiting_jobs_but_none_that_runs_or_has_no_entity(
+async def test_scan_supersedes_waiting_jobs_but_not_running_or_unordered_jobs(
     store: Store, jobs: Jobs, rules: Rules
 ) -> None:
     in_backoff, newer = await jobs.add_many(2, "backoff")
@@ -236,7 +242,7 @@ async def test_a_scan_supersedes_waiting_jobs_but_none_that_runs_or_has_no_entit
     assert await claim_ids(store) == [newer]
 
 
-async def test_a_scan_leaves_a_lane_its_place_among_the_due_jobs(jobs: Jobs, rules: Rules) -> None:
+async def test_scan_supersedes_a_due_lane_holder_only_while_the_destination_is_paused(jobs: Jobs, rules: Rules) -> None:
     first, second, third = await jobs.add_many(3, "e")
     await rules.scan(LATEST, width=100)
     assert await rules.ended() == {second: third}
@@ -245,7 +251,7 @@ async def test_a_scan_leaves_a_lane_its_place_among_the_due_jobs(jobs: Jobs, rul
     assert await rules.ended() == {first: third, second: third}
 
 
-async def test_a_locked_job_keeps_no_other_from_expiring(database: str, jobs: Jobs, rules: Rules) -> None:
+async def test_locked_job_does_not_prevent_other_jobs_from_expiring(database: str, jobs: Jobs, rules: Rules) -> None:
     locked, free = await jobs.add("e", expires_at=PAST), await jobs.add("f", expires_at=PAST)
     async with await psycopg.AsyncConnection.connect(database) as person:
         await person.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
@@ -254,7 +260,7 @@ async def test_a_locked_job_keeps_no_other_from_expiring(database: str, jobs: Jo
     assert await jobs.value("SELECT count(*) FROM outbox.expiry WHERE job_id = %s", locked) == 1
 
 
-async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Store, jobs: Jobs, rules: Rules) -> None:
+async def test_discard_rules_do_not_apply_to_redriven_or_replayed_jobs(store: Store, jobs: Jobs, rules: Rules) -> None:
     both = replace(LATEST, max_age_s=AGED.max_age_s)
     ids = [await jobs.add(key, expires_at=PAST, created_at=OLD, payload=UNWANTED) for key in ("dead", "done")]
     dying, delivered = await claim(store)
@@ -279,13 +285,15 @@ async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Sto
     assert not any(check_expiry(j, both, 1e18) or check_filter(j, both) or may_be_superseded(j, both) for j in claimed)
 
 
-async def test_payloads_are_read_a_few_at_a_time(jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_filter_evaluation_returns_a_result_per_job_with_a_tiny_batch_byte_limit(
+    jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("relay.discards.filtering._MAX_BATCH_BYTES", 1)
     ids = [await jobs.add(), 404, await jobs.add(payload=UNWANTED), await jobs.add(body=b"x", content_type="a/b")]
     assert list((await evaluate_filter(rules.database, LATEST.filter, ids)).values()) == [True, None, False, None]
 
 
-async def test_routed_copies_keep_the_expiry_and_expire(jobs: Jobs, rules: Rules) -> None:
+async def test_routed_copies_inherit_expires_at_and_expire(jobs: Jobs, rules: Rules) -> None:
     await jobs.add(None, None, expires_at=PAST)
     await rules.discards.check_expiry(batch_size=100)
     assert await jobs.statuses() == ["unrouted"]
@@ -298,7 +306,7 @@ async def test_routed_copies_keep_the_expiry_and_expire(jobs: Jobs, rules: Rules
 
 
 @pytest.mark.parametrize("registered", [False, True], ids=["a new destination", "a merge"])
-async def test_a_backfill_keeps_the_expiry_and_counts_what_a_rule_had_discarded(
+async def test_backfill_preserves_expires_at_and_counts_jobs_discarded_by_a_rule(
     jobs: Jobs, rules: Rules, *, registered: bool
 ) -> None:
     registry, new = Destinations(rules.database), Destination("new", "", topics=("t",))
@@ -316,7 +324,7 @@ async def test_a_backfill_keeps_the_expiry_and_counts_what_a_rule_had_discarded(
     assert await jobs.value("SELECT expires_at = '2222-02-02Z' FROM outbox.job WHERE destination = 'new'")
 
 
-async def test_the_jobs_of_a_destination_stay_while_it_is_backfilled(jobs: Jobs, rules: Rules) -> None:
+async def test_scan_discards_no_jobs_of_a_destination_during_its_backfill(jobs: Jobs, rules: Rules) -> None:
     id_ = await jobs.add("e", created_at=OLD)
     await jobs.connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('a', 'm', 0, 0)"
@@ -328,7 +336,7 @@ async def test_the_jobs_of_a_destination_stay_while_it_is_backfilled(jobs: Jobs,
     assert await rules.ended() == {id_: "expired"}
 
 
-async def test_a_settle_of_discards_beside_other_outcomes_writes_nothing(store: Store, jobs: Jobs) -> None:
+async def test_settle_rejects_discards_mixed_with_other_outcomes_and_writes_nothing(store: Store, jobs: Jobs) -> None:
     await jobs.connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) VALUES ('a', 't', '1'), ('a', 't', '2')"
     )
@@ -339,9 +347,7 @@ async def test_a_settle_of_discards_beside_other_outcomes_writes_nothing(store: 
     assert await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'") == 2
 
 
-async def test_a_look_ahead_does_not_wait_for_versions_that_are_locked(
-    store: Store, jobs: Jobs, rules: Rules, database: str
-) -> None:
+async def test_look_ahead_does_not_wait_for_locked_jobs(store: Store, jobs: Jobs, rules: Rules, database: str) -> None:
     first, *later = await jobs.add_many(6, "e")
     [job] = await claim(store)
     async with await psycopg.AsyncConnection.connect(database) as locker:
@@ -351,7 +357,7 @@ async def test_a_look_ahead_does_not_wait_for_versions_that_are_locked(
     assert (discard.id, discard.reason) == (first, "superseded")
 
 
-async def test_the_lanes_that_do_not_fit_into_one_look_get_the_next(
+async def test_lanes_beyond_the_look_ahead_batch_limit_are_checked_in_the_next_batch(
     store: Store, jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.discards.supersede._LANES_PER_BATCH", 2)

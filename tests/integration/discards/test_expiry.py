@@ -1,4 +1,4 @@
-"""The scan applies a destination's rules to its waiting jobs, step by step."""
+"""The background scan applies a destination's discard rules to its waiting jobs in batches."""
 
 import random
 from dataclasses import replace
@@ -20,7 +20,7 @@ AGED = Destination("a", "http://127.0.0.1/", max_age_s=3_600)
 OLD = sql.SQL("now() - interval '2 h'")
 
 
-async def test_a_scan_discards_no_more_once_its_rule_is_taken_back(
+async def test_scan_stops_discarding_after_its_rule_is_removed(
     connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(discarding, "_BATCH_SIZE", 2)
