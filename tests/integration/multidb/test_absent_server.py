@@ -1,4 +1,4 @@
-"""A pool whose server refuses connections, or is silent."""
+"""Connecting to a database server that refuses connections or does not respond."""
 
 import asyncio
 import contextlib
@@ -24,9 +24,9 @@ from tests.support.waiting import eventually
 
 names, skip_time = resolving.names, clock.skip_time
 
-# No test lasts so long, so a timeout cannot be what ends a wait.
+# This is longer than any test runs, so a wait cannot end because of this timeout.
 NEVER_S = 3_600
-# Of this limit, the tests skip the share of the host that does not answer.
+# The total connect timeout. The tests advance the clock past the unresponsive host's share of it.
 LIMIT_S = 60
 
 
@@ -41,7 +41,7 @@ def port() -> Iterator[socket.socket]:
 
 @pytest.fixture(autouse=True)
 def _no_collection() -> Iterator[None]:
-    """A socket must not wait for the garbage collector."""
+    """Disables the garbage collector, so that tests fail if a socket is not closed explicitly."""
     gc.disable()
     yield
     gc.enable()
@@ -58,7 +58,7 @@ def dsn_of(port: socket.socket) -> str:
     return f"host=127.0.0.1 port={port.getsockname()[1]} user=relay dbname=absent"
 
 
-async def test_borrowers_get_the_cause_of_a_refusal_and_leave_nothing_in_the_log_or_the_queue(
+async def test_refused_connection_error_reaches_callers_without_log_noise_or_leftover_waiters(
     port: socket.socket, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with Database(dsn_of(port), name="absent", connect_timeout_s=0.2) as pool:
@@ -71,7 +71,7 @@ async def test_borrowers_get_the_cause_of_a_refusal_and_leave_nothing_in_the_log
     assert not [each for each in caplog.records if each.name.startswith("psycopg")]
 
 
-async def test_closing_ends_an_attempt_to_connect_to_a_silent_server(port: socket.socket) -> None:
+async def test_closing_the_pool_aborts_a_connection_attempt_to_an_unresponsive_server(port: socket.socket) -> None:
     loop, before = asyncio.get_running_loop(), asyncio.all_tasks()
     port.listen()
     async with asyncio.timeout(30):
@@ -84,14 +84,14 @@ async def test_closing_ends_an_attempt_to_connect_to_a_silent_server(port: socke
         await closed_by_client(accepted)
 
 
-async def test_an_attempt_to_connect_that_times_out_closes_its_socket(port: socket.socket) -> None:
+async def test_timed_out_connection_attempt_closes_its_socket(port: socket.socket) -> None:
     port.listen()
     async with asyncio.timeout(20), Database(dsn_of(port), name="absent", connect_timeout_s=2):
         accepted, _ = await asyncio.get_running_loop().sock_accept(port)
         await closed_by_client(accepted)
 
 
-async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(database: str) -> None:
+async def test_closing_the_pool_aborts_a_statement_on_an_unresponsive_server(database: str) -> None:
     async with SilencingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy, asyncio.timeout(30):
         lent = asyncio.Event()
 
@@ -111,7 +111,7 @@ async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(dat
 
 
 def behind(port: socket.socket, database: str) -> str:
-    """Returns a connection string with two hosts: `port`, and then the server."""
+    """Returns a connection string with two hosts: first `port`, then the real server."""
     ports = f"{port.getsockname()[1]},{conninfo_to_dict(database)['port']}"
     return make_conninfo(database, host="127.0.0.1,127.0.0.1", port=ports, target_session_attrs="read-write")
 
@@ -130,7 +130,9 @@ async def through_pool(dsn: str) -> None:
     ],
     ids=["pool", "probe", "list"],
 )
-async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socket, database: str, use, skip_time):
+async def test_unresponsive_first_host_leaves_time_to_connect_to_the_second(
+    port: socket.socket, database: str, use, skip_time
+):
     port.listen()
     using = asyncio.create_task(use(behind(port, database)))
     accepted, _ = await asyncio.get_running_loop().sock_accept(port)
@@ -141,7 +143,7 @@ async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socke
 
 
 @pytest.mark.linux
-async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(database: str, names, skip_time):
+async def test_unresponsive_first_dns_address_leaves_time_to_connect_to_the_second(database: str, names, skip_time):
     names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
     with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))) as silent:
         silent.setblocking(False)  # noqa: FBT003 - it takes no keyword
@@ -153,7 +155,10 @@ async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(datab
 
 @pytest.fixture
 def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """The look-ups of `hanging.test` so far, which last until the test ends. `second.test` is this machine."""
+    """Makes DNS lookups of `hanging.test` block until the test ends, and yields the list of blocked threads.
+
+    `second.test` resolves to 127.0.0.1.
+    """
     names["second.test"] = ["127.0.0.1"]
     asked, ended, resolve = [], threading.Event(), socket.getaddrinfo
 
@@ -170,23 +175,25 @@ def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
         each.join(1)
 
 
-async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database, hanging, skip_time):
+async def test_hanging_dns_lookup_uses_one_thread_and_leaves_time_for_the_second_host(database, hanging, skip_time):
     dsn = make_conninfo(database, host="hanging.test,second.test")
     probes = asyncio.gather(*(probe_database(dsn, timeout_s=LIMIT_S) for _ in range(8)))
     await eventually(lambda: hanging)
     skip_time(LIMIT_S / 2)
     assert all(await probes)
-    # The process can end while a daemon hangs.
+    # The lookup must run in a daemon thread, so that it cannot prevent the process from exiting.
     assert [each.daemon for each in hanging] == [True]
 
 
-async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(database: str, hanging) -> None:
+async def test_hanging_dns_lookup_of_the_second_host_does_not_delay_the_first(database: str, hanging) -> None:
     async with asyncio.timeout(20):
         assert await probe_database(make_conninfo(database, host="second.test,hanging.test"), timeout_s=NEVER_S)
     assert hanging == []
 
 
-async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket, hanging, skip_time) -> None:
+async def test_connection_attempt_fails_at_its_timeout_despite_a_hanging_dns_lookup(
+    port: socket.socket, hanging, skip_time
+) -> None:
     login = Login(make_conninfo(dsn_of(port), host="hanging.test,127.0.0.1"))
     attempt = asyncio.create_task(Connection.connect(login=login, timeout_s=LIMIT_S))
     await eventually(lambda: hanging)
@@ -198,12 +205,12 @@ async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.
 
 @pytest.mark.usefixtures("names")
 @pytest.mark.parametrize("wanted", ["read-write", "prefer-standby"])
-async def test_a_first_host_that_does_not_exist_is_passed_over(database: str, wanted: str) -> None:
+async def test_unresolvable_first_host_is_skipped(database: str, wanted: str) -> None:
     assert await probe_database(
         make_conninfo(database, host="absent.test,127.0.0.1", target_session_attrs=wanted), timeout_s=20
     )
 
 
-async def test_the_error_names_each_host_that_has_failed(port: socket.socket, database: str) -> None:
+async def test_connection_error_includes_the_failure_of_each_host(port: socket.socket, database: str) -> None:
     with pytest.raises(DatabaseUnavailableError, match=r"Connection refused.*absent.* does not exist"):
         await probe_database(make_conninfo(behind(port, database), dbname="absent"), timeout_s=NEVER_S)

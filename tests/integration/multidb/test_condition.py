@@ -1,4 +1,4 @@
-"""`relay status` reads the replicas and their conditions with two statements, between which a replica may leave."""
+"""`relay status` reads replicas and destination health in two statements, and a replica may disconnect in between."""
 
 import pytest
 
@@ -8,7 +8,7 @@ JOIN = "INSERT INTO outbox.replica (name, version, started_at, destinations) VAL
 
 
 @pytest.mark.parametrize(("destination", "served_by"), [("shop", 1), ("mail", 0)])
-async def test_a_replica_that_has_just_left_still_counts_for_its_destinations(
+async def test_replica_that_just_disconnected_still_counts_for_its_destinations(
     connection, open_database, destination, served_by
 ):
     await connection.execute(JOIN)

@@ -1,4 +1,4 @@
-"""How the claims of several databases share one dispatcher."""
+"""How jobs claimed from several databases share one dispatcher."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
 
 
 class Scheduling:
-    """A junction whose attempts end when the test says so."""
+    """A `DatabaseScheduler` for the databases a, b and c. Each attempt runs until the test sets its event."""
 
     def __init__(self, group, payload_bytes):
         self.running, self.settled, self.woken = {}, [], asyncio.Queue()
@@ -76,7 +76,7 @@ def jobs(database, *ids, **fields):
     return [replace(job(each), database_name=database, **fields) for each in ids]
 
 
-async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to_its_own():
+async def test_jobs_with_the_same_id_in_two_databases_are_settled_separately():
     async with scheduling() as it:
         it.a.accept(jobs("a", 1))
         it.b.accept(jobs("b", 1))
@@ -86,19 +86,19 @@ async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to
         assert it.settled == [("b", 1, "done")]
 
 
-async def test_a_claim_that_does_not_return_keeps_no_capacity_from_another():
+async def test_unfinished_claim_does_not_reduce_the_capacity_offered_to_another_database():
     async with scheduling() as it:
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [2, 2]
 
 
-async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
+async def test_connection_slots_reserved_by_an_unfinished_claim_expire():
     async with scheduling() as it:
         it.a.capacity("shop")
         assert it.slots.allocator.taken == 2
         await eventually(lambda: it.slots.allocator.taken == 0, every_s=0)
 
 
-async def test_a_slot_for_which_a_destination_has_waited_comes_to_outlast_its_slow_claims(skip_time):
+async def test_slot_reservation_timeout_doubles_until_it_outlasts_a_slow_claim(skip_time):
     async def passes(seconds):
         skip_time(seconds)
         asyncio.get_running_loop().call_later(0, (timers_ran := asyncio.Event()).set)
@@ -113,7 +113,7 @@ async def test_a_slot_for_which_a_destination_has_waited_comes_to_outlast_its_sl
     assert kept == [0] * 6 + [1]
 
 
-async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
+async def test_concurrent_claims_keep_one_batch_beyond_capacity_and_release_the_rest():
     async with scheduling() as it:
         inlets = {"a": it.a, "b": it.b, "c": it.c}
         for intake in inlets.values():
@@ -130,7 +130,7 @@ async def test_jobs_beyond_the_payload_budget_are_released():
         assert it.settled == [("b", 1, "pending")]
 
 
-async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
+async def test_next_database_is_woken_if_the_first_waiting_database_does_not_claim():
     async with scheduling() as it:
         it.c.accept(jobs("c", 1, 2))
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
@@ -139,7 +139,7 @@ async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
         assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
 
 
-async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
+async def test_removing_a_database_releases_only_its_own_jobs():
     async with scheduling() as it:
         it.a.accept(jobs("a", 1))
         it.b.accept(jobs("b", 1, 2))
@@ -151,20 +151,20 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
         assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
 
 
-async def test_a_database_that_stops_may_claim_nothing():
+async def test_stopping_database_gets_no_claim_capacity():
     async with scheduling() as it:
         it.a.stop()
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
 
 
-async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
+async def test_stored_outage_of_a_removed_destination_does_not_affect_restoring_the_rest():
     async with scheduling() as it:
         it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
         it.scheduler.apply_holds([StoredHold(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
         assert it.scheduler.blocked_destinations("a", retry=False) == ["shop"]
 
 
-def test_each_of_two_databases_probes_with_its_newest_and_its_oldest_job_in_turn():
+def test_each_database_alternates_probes_between_its_newest_and_oldest_job():
     queue, now_s, newest = SharedQueue(SHOP), 0.0, []
     for number, database in enumerate("ab" * 7):
         now_s += queue.flow.wait_s(now_s)
@@ -174,7 +174,7 @@ def test_each_of_two_databases_probes_with_its_newest_and_its_oldest_job_in_turn
     assert newest[FAILURES_TO_OPEN:] == [True, True, False, False]
 
 
-def test_a_database_sees_the_breaker_open_while_the_probe_of_another_is_in_flight():
+def test_breaker_appears_open_to_a_database_while_another_database_is_probing():
     queue = SharedQueue(SHOP)
     for each in jobs("a", *range(FAILURES_TO_OPEN)):
         queue.finish(queue.start(each, 0.0), AttemptResult(Settlement(each, "pending"), "timeout"), 0.0, 0.0)
@@ -182,7 +182,7 @@ def test_a_database_sees_the_breaker_open_while_the_probe_of_another_is_in_fligh
     assert [build_state(queue, database, 2.0, 2.0).breaker for database in "ab"] == ["half_open", "open"]
 
 
-def test_jobs_that_go_ahead_get_every_second_place():
+def test_prioritized_jobs_alternate_with_already_waiting_jobs():
     queue = DestinationQueue(SHOP)
     for each in jobs("busy", 1, 2, 3, 4):
         queue.put(each)

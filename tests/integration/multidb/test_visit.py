@@ -1,4 +1,4 @@
-"""When a short visit may reuse the last answer, and which breakers a visit records."""
+"""When a visit to a sleeping database can reuse the last work check, and which circuit breakers a visit records."""
 
 import json
 import re
@@ -26,52 +26,54 @@ PAUSE = """INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES (
 FAIL_ROUTING = "INSERT INTO outbox.routing_failure (job_id) VALUES (1)"
 
 
-async def calm(connection, **other):
+async def read_change_token(connection, **other):
     [(text, *_)] = await (await connection.execute(SQL["visit"], VISIT | other)).fetchall()
     return text
 
 
-async def test_a_visit_does_not_count_as_a_change(connection):
-    first = await calm(connection)
+async def test_visit_itself_does_not_alter_the_change_token(connection):
+    first = await read_change_token(connection)
 
     assert first is not None
-    assert await calm(connection, name="another") == first
+    assert await read_change_token(connection, name="another") == first
 
 
 @pytest.mark.parametrize("work", [[JOB], [JOB, RUN], [FAIL_ROUTING]], ids=["pending", "running", "routing"])
-async def test_a_database_with_work_is_not_calm(connection, work):
+async def test_change_token_is_null_while_the_database_has_work(connection, work):
     for statement in work:
         await connection.execute(statement)
 
-    assert await calm(connection) is None
+    assert await read_change_token(connection) is None
 
 
-async def test_a_job_that_another_replica_has_finished_is_a_change(connection):
-    before = await calm(connection)
+async def test_job_finished_by_another_replica_alters_the_change_token(connection):
+    before = await read_change_token(connection)
     await connection.execute(JOB)
     await connection.execute(FINISH)
 
-    assert await calm(connection) not in {before, None}
+    assert await read_change_token(connection) not in {before, None}
 
 
-async def test_a_new_timer_is_a_change(connection):
-    before = await calm(connection)
+async def test_new_timer_alters_the_change_token(connection):
+    before = await read_change_token(connection)
     await connection.execute("SELECT outbox.schedule('t', 'n', now() + interval '1 day', '{}')")
 
-    assert await calm(connection) != before
+    assert await read_change_token(connection) != before
 
 
-async def test_a_sample_that_becomes_old_is_a_change(connection):
+async def test_outdated_gauge_sample_alters_the_change_token(connection):
     await connection.execute(SQL["sample_write"], {"locked_by": "r", "gauges": "[]", "mark": None})
 
-    assert await calm(connection, maintenance_every_s=3_600.0) != await calm(connection, maintenance_every_s=0.0)
+    assert await read_change_token(connection, maintenance_every_s=3_600.0) != await read_change_token(
+        connection, maintenance_every_s=0.0
+    )
 
 
-def test_a_short_visit_reads_every_table_whose_rows_are_work_at_once():
+def test_change_token_reads_the_same_immediate_work_tables_as_the_full_work_check():
     def tables(text):
         return set(re.findall(r"FROM outbox\.(\w+)", text))
 
-    # The replays are read in a query of their own.
+    # visit_work.sql reads outbox.replay in a separate subquery.
     at_once = tables(SQL["visit_work"].decode().partition("\ndue AS")[2].partition("THEN now()")[0]) | {"replay"}
 
     assert at_once == tables(SQL["visit"].decode().partition("THEN ROW")[0])
@@ -88,10 +90,10 @@ def test_a_short_visit_reads_every_table_whose_rows_are_work_at_once():
     ],
     ids=["a due retry", "due soon", "due later", "paused", "finished"],
 )
-async def test_a_visit_records_only_a_breaker_whose_end_will_wake_the_database(connection, change, recorded):
+async def test_visit_records_a_breaker_only_if_its_destination_has_jobs_due_soon(connection, change, recorded):
     await connection.execute(JOB)
     await connection.execute(change)
-    await calm(connection)
+    await read_change_token(connection)
 
     breakers = json.dumps({"shop": ["open", 30], "mail": ["held", 30]})
     await connection.execute(SQL["visit_breakers"], {"breakers": breakers, "soon_s": 120.0})
