@@ -1,4 +1,4 @@
-"""The dashboard over a seeded outbox, and browsers with each role."""
+"""Fixtures for a dashboard server, a seeded outbox, and a browser for each role."""
 
 from collections.abc import AsyncIterator
 
@@ -12,7 +12,7 @@ from tests.support.web.seed import Seeded, seed
 
 @pytest.fixture
 async def seeded(connection: Connection, _beats: None) -> Seeded:
-    """An outbox with many problems."""
+    """An outbox seeded with jobs and destinations in many failure states."""
     return await seed(connection)
 
 

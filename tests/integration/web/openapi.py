@@ -1,4 +1,4 @@
-"""The OpenAPI document in a strict form, which finds a key or a code that the document does not name."""
+"""Validates responses against a strict copy of the OpenAPI document, to detect undocumented keys and codes."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from relay.web.admin.openapi import document
 
 
 def make_strict(node: Any) -> Any:
-    """Returns a part of the document in which objects allow only their properties, and codes only their examples."""
+    """Returns a copy of a schema that forbids additional properties and treats each `examples` list as an enum."""
     if isinstance(node, list):
         return [make_strict(each) for each in node]
     if not isinstance(node, dict):

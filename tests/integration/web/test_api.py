@@ -17,7 +17,7 @@ from tests.support.web.seed import MARKUP, Seeded, record_traffic
 
 @pytest.fixture
 async def program(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
-    """A client with the admin token that validates every response against the document."""
+    """An API client with the admin token that validates every response against the OpenAPI document."""
 
     async def validate(answer: httpx.Response) -> None:
         await answer.aread()
@@ -29,16 +29,16 @@ async def program(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient
         yield program
 
 
-def test_the_document_is_openapi_3_1() -> None:
+def test_openapi_document_is_valid_openapi_3_1() -> None:
     OpenAPIV31SpecValidator(DOCUMENT).validate()
 
 
-def test_the_document_describes_exactly_the_existing_routes() -> None:
+def test_openapi_document_describes_exactly_the_existing_routes() -> None:
     documented = {(method.upper(), f"/admin/api{path}") for path, item in DOCUMENT["paths"].items() for method in item}
     assert {each for each in documented if not is_for_endpoints(each[1])} == {(each.method, each.path) for each in API}
 
 
-async def test_every_response_matches_the_document(
+async def test_every_response_matches_the_openapi_document(
     program: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     await record_traffic(connection)
@@ -131,7 +131,7 @@ REFUSED: list[tuple[str, str, Any, int]] = [
 ]
 
 
-async def test_an_invalid_request_is_refused_with_a_message(program: httpx.AsyncClient) -> None:
+async def test_invalid_request_is_rejected_with_an_error_message(program: httpx.AsyncClient) -> None:
     for method, path, body, status in REFUSED:
         # json.dumps escapes the lone surrogate, which UTF-8 cannot encode.
         answer = await program.request(method, f"/admin/api/{path}", content=json.dumps(body))
@@ -139,7 +139,7 @@ async def test_an_invalid_request_is_refused_with_a_message(program: httpx.Async
         assert answer.json()["error"]
 
 
-async def test_a_number_as_text_and_a_field_of_another_change_are_accepted(
+async def test_numeric_strings_and_fields_of_other_operations_are_accepted(
     program: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     body = {"ids": [f"0{seeded.loose[0]}"], "destination": "", "dry_run": True, "rate": None, "topic": "", "now": 1}
@@ -148,7 +148,7 @@ async def test_a_number_as_text_and_a_field_of_another_change_are_accepted(
     assert (await program.post("/admin/api/v1/replays", json=body)).json()["replay"]["rate_per_s"] == 7
 
 
-async def test_an_invalid_field_is_named_in_a_sentence(program: httpx.AsyncClient) -> None:
+async def test_validation_error_states_the_field_and_the_expected_value(program: httpx.AsyncClient) -> None:
     for path, body, says in (
         ("dead/discard", {"ids": 1}, "ids: expected a list"),
         ("dead/discard", {"ids": [1, 0]}, "ids: expected at least 1 in each item"),
@@ -161,7 +161,7 @@ async def test_an_invalid_field_is_named_in_a_sentence(program: httpx.AsyncClien
 
 
 @pytest.mark.parametrize("body", [b"[" * 50_000, b'{"ids": ' + b"9" * 5_000 + b"}", b"\xff", b"[]"], ids=len)
-async def test_a_body_that_is_not_a_json_object_is_refused(program: httpx.AsyncClient, body: bytes) -> None:
+async def test_body_that_is_not_a_json_object_is_rejected(program: httpx.AsyncClient, body: bytes) -> None:
     answer = await program.post("/admin/api/v1/dead/redrive", content=body)
     assert (answer.status_code, answer.json()) == (400, {"error": "the body is not a JSON object"})
 
@@ -187,7 +187,7 @@ async def test_paging_returns_every_job_once(program: httpx.AsyncClient, seeded:
     assert found == list(range(seeded.backoff, 0, -1))
 
 
-async def test_the_filters_work_like_those_of_relay_dead_list(program: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_dead_letter_list_applies_each_query_filter(program: httpx.AsyncClient, seeded: Seeded) -> None:
     for query, wanted in {
         "destination=search": [seeded.overtaken],
         "topic=order.*&destination=billing": seeded.heads,
@@ -201,16 +201,14 @@ async def test_the_filters_work_like_those_of_relay_dead_list(program: httpx.Asy
         assert (query, [letter["id"] for letter in page["letters"]]) == (query, wanted)
 
 
-async def test_a_payload_that_is_not_text_is_returned_in_base64(program: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_binary_payload_is_returned_in_base64(program: httpx.AsyncClient, seeded: Seeded) -> None:
     text = (await program.get(f"/admin/api/v1/jobs/{seeded.loose[0]}")).json()["shown"]["content"]
     assert (text["text"], text["base64"]) == (MARKUP, None)
     binary = (await program.get(f"/admin/api/v1/jobs/{seeded.binary}")).json()["shown"]["content"]
     assert (binary["text"], binary["base64"], binary["headers"]) == (None, "AP8Q", {"X-Label": "<b>bold</b>"})
 
 
-async def test_a_response_has_no_character_that_a_terminal_interprets(
-    program: httpx.AsyncClient, connection: Connection
-) -> None:
+async def test_json_responses_escape_control_characters(program: httpx.AsyncClient, connection: Connection) -> None:
     text = "a\x7f\x9b31m\u202e\u2066\u2028\U000e0041z"
     [job] = await one(
         connection,
@@ -225,7 +223,9 @@ async def test_a_response_has_no_character_that_a_terminal_interprets(
     assert (shown.text + refused.text).isprintable()
 
 
-async def test_a_run_at_beyond_pythons_range_is_returned(program: httpx.AsyncClient, connection: Connection) -> None:
+async def test_run_at_beyond_pythons_datetime_range_is_clamped(
+    program: httpx.AsyncClient, connection: Connection
+) -> None:
     cursor = await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload, run_at)"
         " VALUES ('t', 'billing', '{}', '9999-12-31 23:59:59-05') RETURNING id"
@@ -236,7 +236,7 @@ async def test_a_run_at_beyond_pythons_range_is_returned(program: httpx.AsyncCli
     assert answer.json()["shown"]["job"]["run_at"] == "9999-12-31T23:59:59.999999+00:00"
 
 
-async def test_a_change_is_recorded_with_its_actor(
+async def test_discard_is_recorded_in_the_audit_log_with_its_actor(
     program: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     for by, actor in (("", "admin token"), ("cron", "cron (admin token)")):
@@ -245,7 +245,7 @@ async def test_a_change_is_recorded_with_its_actor(
         assert await one(connection, last) == (actor, "discard", "x")
 
 
-async def test_a_delivered_job_is_redriven_only_if_requested(
+async def test_delivered_job_is_redriven_only_if_delivered_is_true(
     program: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     for delivered, status in ((False, "done"), (True, "pending")):
@@ -255,7 +255,7 @@ async def test_a_delivered_job_is_redriven_only_if_requested(
         assert await one(connection, "SELECT status FROM outbox.job WHERE id = %s", seeded.done) == (status,)
 
 
-async def test_a_report_that_has_stopped_at_its_limit_says_so(
+async def test_bulk_report_sets_more_when_matches_exceed_the_limit(
     program: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(

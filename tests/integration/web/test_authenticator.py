@@ -1,4 +1,4 @@
-"""Tokens, sessions and the limit on wrong tokens, with a fake clock."""
+"""Token roles, sessions, and rate limiting of failed authentication."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def test_only_a_known_token_has_a_role() -> None:
     ]  # fmt: skip
 
 
-def test_the_admin_role_includes_the_viewer_role() -> None:
+def test_admin_role_includes_the_viewer_role() -> None:
     may_do = {(has, wants): has_role(has, wants) for has in ("admin", "viewer", None) for wants in ("admin", "viewer")}
     assert [pair for pair, allowed in may_do.items() if allowed] == [
         ("admin", "admin"), ("admin", "viewer"), ("viewer", "viewer"),
@@ -51,7 +51,7 @@ def test_changing_a_token_ends_every_session(changed: Role) -> None:
     assert Authenticator({**TOKENS, changed: "another-token-0123456789"}).read_session(cookie) is None
 
 
-def test_a_cookie_with_a_changed_character_is_refused() -> None:
+def test_tampered_session_cookie_is_rejected() -> None:
     access = Authenticator(TOKENS)
     _, cookie = access.start_session("viewer", "Ada")
     # The last character of base64 can contain unused bits.
@@ -61,11 +61,11 @@ def test_a_cookie_with_a_changed_character_is_refused() -> None:
 
 
 @pytest.mark.parametrize("cookie", ["", ".", "a", "a.b", "a.b.c", "ä.ö", "=.=", "W10=.W10="])
-def test_a_malformed_cookie_is_refused(cookie: str) -> None:
+def test_malformed_session_cookie_is_rejected(cookie: str) -> None:
     assert Authenticator(TOKENS).read_session(cookie) is None
 
 
-def test_a_session_expires_after_eight_hours() -> None:
+def test_session_expires_after_eight_hours() -> None:
     clock = Clock()
     access = Authenticator(TOKENS, clock)
     _, cookie = access.start_session("admin")
@@ -75,7 +75,7 @@ def test_a_session_expires_after_eight_hours() -> None:
     assert access.read_session(cookie) is None
 
 
-def test_a_form_token_is_valid_for_one_session_only() -> None:
+def test_form_token_is_valid_for_one_session_only() -> None:
     access = Authenticator(TOKENS)
     (one, _), (two, cookie) = access.start_session("admin"), access.start_session("admin")
     assert access.is_valid_form_token(one, access.form_token(one))
@@ -83,7 +83,7 @@ def test_a_form_token_is_valid_for_one_session_only() -> None:
         assert not access.is_valid_form_token(one, other)
 
 
-def test_too_many_wrong_tokens_block_only_their_address() -> None:
+def test_repeated_auth_failures_temporarily_block_only_that_ip_address() -> None:
     clock = Clock()
     guesses = AuthLimiter(clock)
     for _ in range(MAX_AUTH_FAILURES):
@@ -98,7 +98,7 @@ def test_too_many_wrong_tokens_block_only_their_address() -> None:
     assert guesses.wait_s("10.0.0.1") == 0
 
 
-def test_wrong_tokens_are_counted_for_at_most_1000_addresses() -> None:
+def test_auth_failures_are_tracked_for_at_most_1000_ip_addresses() -> None:
     guesses = AuthLimiter(Clock())
     for number in range(3_000):
         guesses.record_failure(f"10.0.{number // 256}.{number % 256}")

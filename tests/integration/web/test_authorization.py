@@ -1,4 +1,4 @@
-"""Every route, requested without a token, with a wrong one, and with each role."""
+"""Authorization of every route: without a token, with a wrong token, and with each role."""
 
 from collections.abc import AsyncIterator
 from typing import cast
@@ -25,14 +25,14 @@ OPEN = [
 
 @pytest.fixture(scope="module")
 async def shared(migrated: str) -> AsyncIterator[ServedDashboard]:
-    """One dashboard for the module, because each new one compiles the templates again."""
+    """A dashboard shared by the whole module, because each new instance recompiles the templates."""
     async with site(migrated) as found:
         yield found
 
 
 @pytest.fixture
 def dashboard(shared: ServedDashboard, database: str) -> ServedDashboard:
-    """The shared dashboard, over the emptied database."""
+    """The shared dashboard. Depending on `database` resets the outbox for each test."""
     assert database
     return shared
 
@@ -42,7 +42,7 @@ def name(asked: RouteCase) -> str:
     return f"{asked.method} {asked.path}"
 
 
-def test_these_tables_list_exactly_the_existing_routes() -> None:
+def test_route_cases_cover_exactly_the_existing_routes() -> None:
     class Somewhere:
         replica = "here"
         has_endpoints = True
@@ -53,7 +53,7 @@ def test_these_tables_list_exactly_the_existing_routes() -> None:
 
 
 @pytest.mark.parametrize("asked", API, ids=name)
-async def test_the_api_requires_a_token_with_the_right_role(
+async def test_api_requires_a_token_with_the_right_role(
     database: str, seeded: Seeded, connection: Connection, asked: RouteCase
 ) -> None:
     assert seeded
@@ -71,7 +71,7 @@ async def test_the_api_requires_a_token_with_the_right_role(
     assert got == {"nobody": 401, "wrong": 401, "viewer": viewer, "admin": allowed}
 
 
-async def test_the_api_ignores_cookies_and_the_pages_ignore_tokens(
+async def test_api_ignores_cookies_and_the_pages_ignore_tokens(
     dashboard: ServedDashboard, admin: httpx.AsyncClient
 ) -> None:
     assert (await admin.get("/admin/api/v1/status")).status_code == 401
@@ -80,7 +80,7 @@ async def test_the_api_ignores_cookies_and_the_pages_ignore_tokens(
 
 
 @pytest.mark.parametrize("asked", [*PAGES, *FORMS], ids=name)
-async def test_pages_require_a_login_and_changes_the_admin_role(
+async def test_pages_require_a_login_and_writes_require_the_admin_role(
     anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient, seeded: Seeded,
     connection: Connection, asked: RouteCase,
 ) -> None:  # fmt: skip
@@ -102,13 +102,13 @@ async def test_pages_require_a_login_and_changes_the_admin_role(
     }
     answer = await admin.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
     assert answer.status_code in {200, 303}
-    # Nobody subscribes to the topic of the unrouted job, and "Retry now" is a retry and a resume.
+    # Routing records nothing, because the unrouted job has no subscriber. "Retry now" records a retry and a resume.
     expected = {"/admin/route": 0, "/admin/destinations/{name}/send": 2}.get(asked.path, 1)
     assert await count_audit_entries(connection) == (expected if asked in FORMS else 0)
 
 
 @pytest.mark.parametrize("asked", [*FORMS, *OPEN[1:3]], ids=name)
-async def test_a_form_from_another_session_or_site_is_refused(
+async def test_form_from_another_session_or_origin_is_rejected(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded,
     connection: Connection, asked: RouteCase,
 ) -> None:  # fmt: skip
@@ -130,11 +130,10 @@ async def test_every_response_has_the_security_headers(
     async with dashboard.api_client(TOKENS["admin"]) as program:
         for asked in (*PAGES, *OPEN, *API, RouteCase("GET", "/admin/nothing", "/admin/nothing")):
             answer = await (program if asked in API else admin).request(asked.method, asked.example)
-            forbids(answer)
+            assert_security_headers(answer)
 
 
-def forbids(answer: httpx.Response) -> None:
-    """Checks the security headers of a response."""
+def assert_security_headers(answer: httpx.Response) -> None:
     policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
     assert policy["default-src"] == policy["frame-ancestors"] == policy["base-uri"] == "'none'"
     assert policy["script-src"] == policy["style-src"] == policy["form-action"] == "'self'"

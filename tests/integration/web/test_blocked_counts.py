@@ -1,4 +1,4 @@
-"""Every page has the same number of jobs behind the job that is first in line."""
+"""Dashboard pages agree on the number of jobs blocked behind an entity's first job."""
 
 import re
 
@@ -33,8 +33,8 @@ _CHANGES = {
 }
 
 
-async def numbers(browser):
-    """Returns the number on the overview, on the page of the failed payment and on that of its entity."""
+async def blocked_counts(browser):
+    """Returns the blocked job count from the overview, the failed job's page and the entity's page."""
     pages = {
         "/": r'data-label="Blocking"[^>]*><div>([\d+]+)<',
         "/jobs/3": r">([\d+]+) later jobs?</a>",
@@ -44,13 +44,13 @@ async def numbers(browser):
 
 
 @pytest.mark.parametrize(("change", "behind"), _CHANGES.values(), ids=_CHANGES)
-async def test_the_pages_agree(viewer, connection, change, behind):
+async def test_overview_job_and_entity_pages_show_the_same_blocked_count(viewer, connection, change, behind):
     await record_incident(connection, repaired=False)
     await connection.execute(change)
-    assert await numbers(viewer) == [[str(behind)]] * 3
+    assert await blocked_counts(viewer) == [[str(behind)]] * 3
 
 
-async def test_a_count_that_has_stopped_says_so(viewer, connection):
+async def test_capped_blocked_count_is_shown_with_a_plus_sign(viewer, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_MORE, (BEHIND_CAP,))
-    assert await numbers(viewer) == [[str(BEHIND_CAP + 2)], [f"{BEHIND_CAP}+"], [f"{BEHIND_CAP}+"]]
+    assert await blocked_counts(viewer) == [[str(BEHIND_CAP + 2)], [f"{BEHIND_CAP}+"], [f"{BEHIND_CAP}+"]]

@@ -1,4 +1,4 @@
-"""The dashboard and the API show a job's body to those who may see its payload, and never its secrets."""
+"""The dashboard and API show a rendered request body only to roles that may see payloads, with secrets redacted."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ FORM = RequestTemplate("*", body=parse_body({"text": "<i>{$.a}", "key": BodySecr
 
 
 @pytest.mark.parametrize(("role", "sees"), [("admin", True), ("viewer", False)])
-async def test_only_a_reader_of_payloads_sees_the_body_and_nobody_its_secret(database, connection, role, sees):
+async def test_request_body_requires_payload_access_and_its_secret_is_redacted(database, connection, role, sees):
     await connection.execute(
         "INSERT INTO outbox.destination (name) VALUES ('billing');"
         "INSERT INTO outbox.job (destination, topic, payload)"

@@ -32,7 +32,8 @@ SAMPLES = {
     "payload": "$.first",
     **dict.fromkeys(("status", "sort", "discard_reason", "due")),
 }
-# Both jobs failed at the same time, so a filter on the creation time cannot be carried over to the failure time.
+# Both jobs have the same failure time but different creation times. This catches a link that turns a filter on the
+# creation time into a filter on the failure time.
 TWO_JOBS = """
 WITH jobs AS (
     INSERT INTO outbox.job (destination, tenant, topic, entity_key, idempotency_key, payload, created_at, status,
@@ -77,7 +78,7 @@ def hidden_fields(page: httpx.Response) -> dict[str, str]:
 
 
 async def offered_jobs(browser: httpx.AsyncClient, path: str) -> set[int]:
-    """Returns the ids that any chain of links from a page offers to change."""
+    """Follows the bulk action links from a page recursively, and returns the ids of the jobs they would change."""
     page = await browser.get(path)
     if path.startswith("/admin/route"):
         links = re.findall(r'href="(/admin/jobs\?status=unrouted[^"]*)"', content(page))
@@ -90,7 +91,7 @@ async def offered_jobs(browser: httpx.AsyncClient, path: str) -> set[int]:
     return ids
 
 
-async def test_no_link_from_a_filtered_list_offers_a_job_that_the_list_hides(
+async def test_bulk_actions_on_a_filtered_list_select_only_the_listed_jobs(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     offered = {}
@@ -110,14 +111,14 @@ async def test_no_link_from_a_filtered_list_offers_a_job_that_the_list_hides(
     assert {path: ids for path, ids in offered.items() if ids != {1}} == {}
 
 
-async def test_the_search_form_keeps_every_filter(admin: httpx.AsyncClient) -> None:
+async def test_search_form_keeps_every_filter(admin: httpx.AsyncClient) -> None:
     filters = SAMPLES | {"status": "pending", "sort": "oldest", "discard_reason": "expired", "due": "now"}
     form = content(await admin.get("/admin/jobs", params=filters)).split('<form id="filters"')[1].split("</form>")[0]
     assert set(re.findall(r' name="(\w+)"', form)) == set(JOB_FILTERS)
 
 
 @pytest.mark.parametrize("path", ["jobs", "dead", "dead/groups"])
-async def test_a_link_to_a_preview_has_the_time_that_the_list_used(
+async def test_preview_link_pins_a_relative_time_filter_to_when_the_list_was_shown(
     admin: httpx.AsyncClient, connection: Connection, path: str
 ) -> None:
     await add(connection, "dead")
@@ -126,7 +127,7 @@ async def test_a_link_to_a_preview_has_the_time_that_the_list_used(
     assert await offered_jobs(admin, html.unescape(link)) == {1}
 
 
-async def test_a_group_has_no_action_if_its_topic_would_match_other_groups(
+async def test_dead_letter_group_has_no_redrive_link_if_its_topic_matches_other_groups(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     for topic in ("order.*", "order.paid", "order.paid "):
@@ -145,7 +146,7 @@ async def test_a_group_has_no_action_if_its_topic_would_match_other_groups(
         ("destinations/billing/send", "pending"),
     ],
 )
-async def test_a_confirmation_skips_jobs_that_appear_after_the_preview(
+async def test_confirmed_bulk_action_skips_jobs_added_after_the_preview(
     admin: httpx.AsyncClient, connection: Connection, path: str, status: str
 ) -> None:
     await add(connection, status)
@@ -155,7 +156,7 @@ async def test_a_confirmation_skips_jobs_that_appear_after_the_preview(
     assert await column(connection, "SELECT job_id FROM outbox.operation WHERE job_id IS NOT NULL") == [1]
 
 
-async def test_the_preview_of_a_cancellation_reports_running_jobs(
+async def test_cancel_preview_reports_running_jobs_as_rejected(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     await add(connection, "pending")
@@ -166,7 +167,7 @@ async def test_the_preview_of_a_cancellation_reports_running_jobs(
 
 
 @pytest.mark.parametrize("scanned", [100, 1], ids=["counted in one request", "counted in parts"])
-async def test_a_replay_skips_jobs_that_are_delivered_after_the_preview(
+async def test_replay_skips_jobs_that_are_delivered_after_the_preview(
     admin: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch, scanned: int
 ) -> None:
     monkeypatch.setattr(replays, "_BATCH_SIZE", scanned)
@@ -179,7 +180,7 @@ async def test_a_replay_skips_jobs_that_are_delivered_after_the_preview(
     assert await column(connection, replayed) == [1]
 
 
-async def test_a_partial_preview_suggests_a_command_with_its_filters(
+async def test_truncated_preview_suggests_a_cli_command_with_the_same_filters(
     admin: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(service, "MAX_BULK_JOBS", 1)
@@ -191,7 +192,7 @@ async def test_a_partial_preview_suggests_a_command_with_its_filters(
     assert shlex.split(html.unescape(command)) == words
 
 
-def test_a_suggested_command_has_an_option_for_every_filter_or_is_omitted() -> None:
+def test_cli_command_is_suggested_only_if_it_supports_the_filter() -> None:
     commands = {
         "dead redrive": dead.redrive,
         "dead discard": dead.discard,
@@ -206,7 +207,7 @@ def test_a_suggested_command_has_an_option_for_every_filter_or_is_omitted() -> N
             assert bulk_command(words, {name: "x"}) == (f"relay {words} {flag} x" if flag in options else None)
 
 
-async def test_a_filter_that_would_be_ignored_is_rejected(admin: httpx.AsyncClient) -> None:
+async def test_unsupported_filter_is_rejected_instead_of_ignored(admin: httpx.AsyncClient) -> None:
     bearer = {"Authorization": f"Bearer {TOKENS['admin']}"}
     lists = ("dead", "dead/groups", "api/v1/dead", "api/v1/dead/groups")
     paths = [f"{path}?{name}=x" for path in lists for name in set(JOB_FILTERS) - {*DEAD_FILTERS, "sort"}]
@@ -215,7 +216,9 @@ async def test_a_filter_that_would_be_ignored_is_rejected(admin: httpx.AsyncClie
     assert (await admin.post("/admin/api/v1/route?tenant=a", json={"ids": []}, headers=bearer)).status_code == 400
 
 
-async def test_the_api_says_when_the_audit_log_is_cut_off(dashboard: ServedDashboard, connection: Connection) -> None:
+async def test_audit_log_api_sets_more_when_the_list_is_truncated(
+    dashboard: ServedDashboard, connection: Connection
+) -> None:
     record = "INSERT INTO outbox.operation (actor, verb) SELECT 'Ada', 'pause' FROM generate_series(1, 60)"
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         for more in (False, True):

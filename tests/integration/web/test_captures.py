@@ -21,7 +21,7 @@ SELECT outbox.snapshot_lock('"<b>"', 'search', true)
 
 
 @pytest.mark.parametrize("name", ["", "north"])
-async def test_both_show_a_capture_and_its_problems_without_waking_its_database(shop: Shop, name: str) -> None:
+async def test_page_and_api_show_capture_problems_without_waking_the_database(shop: Shop, name: str) -> None:
     shop.admin.execute(CAPTURED)
     known, within = FakeSleepSource({name: ASLEEP}), name and f"/databases/{name}"
     async with (
@@ -49,7 +49,9 @@ INSERT INTO outbox.job (topic, payload) VALUES ('orders.created', '{"omitted": t
 
 
 @pytest.mark.parametrize(("role", "shows"), [("viewer", False), ("admin", True)])
-async def test_the_reason_of_an_omitted_row_is_part_of_its_payload(shop: Shop, role: Role, *, shows: bool) -> None:
+async def test_reason_for_an_omitted_row_is_shown_only_with_payload_access(
+    shop: Shop, role: Role, *, shows: bool
+) -> None:
     shop.admin.execute(OMITTED)
     async with (
         site(shop.dsn, viewer_payloads=False) as found,

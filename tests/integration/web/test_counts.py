@@ -1,4 +1,4 @@
-"""Every count on the dashboard leads to the jobs that it counts."""
+"""Every job count on the dashboard links to a list of exactly those jobs."""
 
 import html
 import re
@@ -13,12 +13,12 @@ from tests.integration.web.pages import _ROW, _TAB, listed_job_ids, tabs
 from tests.support.queries import Connection, rows
 from tests.support.web.seed import Seeded
 
-# The text of such a link begins with its count, or in a headline with "billing has". A link to one job has its id
-# instead, and a rate has a decimal point.
+# Matches a link whose text starts with a count, optionally after a headline prefix such as "billing has". It does not
+# match links to a single job, or rates, which have a decimal point.
 _COUNT = re.compile(r'<a href="(/admin/(?:jobs|dead)\?[^"]+)">(?:\w+ has )?(\d+)(?: [^<]*)?</a>')
 
 
-async def test_every_count_leads_to_as_many_jobs(
+async def test_every_count_links_to_a_list_with_that_many_jobs(
     admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     await connection.execute(
@@ -43,7 +43,7 @@ async def test_every_count_leads_to_as_many_jobs(
             assert (link, len(await listed_job_ids(admin, link))) == (link, int(count))
 
 
-async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncClient, seeded: Seeded) -> None:  # noqa: ARG001
+async def test_each_dead_letter_group_links_to_its_jobs(admin: httpx.AsyncClient, seeded: Seeded) -> None:  # noqa: ARG001
     page = (await admin.get("/admin/dead/groups")).text
     links = _COUNT.findall(page)
     assert sum(int(count) for _, count in links) == len(await listed_job_ids(admin, "/admin/dead")) > 0
@@ -53,7 +53,7 @@ async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncCl
         assert f"{pluralize(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
-async def test_a_group_of_expired_leases_points_to_the_replica(
+async def test_dead_letter_group_with_expired_leases_shows_lease_advice(
     admin: httpx.AsyncClient,
     seeded: Seeded,  # noqa: ARG001
     connection: Connection,
@@ -63,7 +63,7 @@ async def test_a_group_of_expired_leases_points_to_the_replica(
     assert LEASE_ADVICE in (await admin.get("/admin/dead/groups")).text
 
 
-async def test_retrying_and_scheduled_lead_to_different_jobs(
+async def test_retrying_and_scheduled_counts_link_to_different_jobs(
     viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     [(scheduled,)] = await rows(
@@ -82,15 +82,13 @@ async def test_retrying_and_scheduled_lead_to_different_jobs(
     assert (await viewer.get("/admin/jobs?due=soon")).status_code == 400
 
 
-async def test_a_change_of_all_keeps_the_filter_due(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_cancel_all_link_keeps_the_due_filter(admin: httpx.AsyncClient, seeded: Seeded) -> None:
     page = (await admin.get("/admin/jobs?status=pending&due=later")).text
     [link] = re.findall(r'href="([^"]+)">Cancel all', page)
     assert f'name="ids" value="{seeded.backoff}"' in (await admin.get(html.unescape(link))).text
 
 
-async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
-    viewer: httpx.AsyncClient, seeded: Seeded
-) -> None:
+async def test_tab_counts_and_lists_the_jobs_that_match_the_filters(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
     assert seeded
     expected = {
         "": [13, 1, 0, 0, 20, 6, 1, 90, 0],
@@ -103,7 +101,7 @@ async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
         assert [len(await listed_job_ids(viewer, link)) for link, _, _ in found] == counts
 
 
-async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
+async def test_retrying_tab_lists_failed_jobs_whether_or_not_they_are_due(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(
@@ -111,7 +109,7 @@ async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
         " SELECT 'billing', 'a', '{}', n, n, now() + hours * interval '1 h'"
         " FROM (VALUES (1, 0), (1, 3.5), (0, 4.5), (0, 0)) AS v (n, hours)"
     )
-    # An INSERT moves a past time to the present.
+    # An INSERT clamps a past `run_at` to now(), so backdate the due jobs with an UPDATE.
     await connection.execute("UPDATE outbox.job SET run_at = now() - interval '2.5 h' WHERE run_at <= now()")
     links = {name: link for link, name, _ in _TAB.findall((await viewer.get("/admin/jobs")).text)}
     for name, times in (("Retrying", ["2 h ago", "in 3 h"]), ("Scheduled", ["in 4 h"])):
@@ -119,7 +117,7 @@ async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
         assert re.findall(r'data-label="Next due".*?>([^<]+)</time>', page) == times
 
 
-async def test_a_tab_that_stopped_counting_shows_no_number(viewer: httpx.AsyncClient, connection: Connection) -> None:
+async def test_tab_shows_no_number_when_its_count_is_capped(viewer: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(0, %s)",
         (COUNT_CAP,),
@@ -128,7 +126,7 @@ async def test_a_tab_that_stopped_counting_shows_no_number(viewer: httpx.AsyncCl
     assert await tabs(viewer, "") == exact
 
 
-async def test_an_entity_with_the_characters_of_a_query_leads_to_its_jobs(
+async def test_link_for_an_entity_key_with_url_special_characters_finds_its_jobs(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(
@@ -140,7 +138,7 @@ async def test_an_entity_with_the_characters_of_a_query_leads_to_its_jobs(
         assert (path, await listed_job_ids(viewer, link)) == (path, [1])
 
 
-async def test_the_list_of_destinations_is_bounded_and_takes_any_other_name(
+async def test_destination_filter_suggests_limited_choices_but_accepts_any_name(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1000, 2999) n")

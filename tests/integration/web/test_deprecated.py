@@ -1,4 +1,4 @@
-"""A program that was written for the API of the release c051702 finds every key, with the same meaning."""
+"""Backward compatibility: the API still returns every key of release c051702, with the same meaning."""
 
 from pathlib import Path
 
@@ -29,7 +29,7 @@ def count(tally, destination, *, delivered=0, failed=0, duration_s=0.02):
         counts.attempt_s.add(duration_s)
 
 
-async def test_every_response_matches_the_schema_of_that_release(program, seeded):
+async def test_responses_match_the_schema_of_release_c051702(program, seeded):
     released = yaml.safe_load(Path(__file__).with_name("c051702.yaml").read_text())
     ids = [*seeded.heads, seeded.overtaken, seeded.done, seeded.waits, seeded.binary, seeded.unrouted]
     for schema, method, path, body in [
@@ -51,7 +51,7 @@ async def test_every_response_matches_the_schema_of_that_release(program, seeded
         Draft202012Validator({"$ref": f"#/components/schemas/{schema}", **released}).validate(answer.json())
 
 
-def test_the_document_marks_the_deprecated_keys():
+def test_openapi_document_marks_the_deprecated_keys():
     traffic = DOCUMENT["paths"]["/v1/traffic"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
     schemas = [traffic, *DOCUMENT["components"]["schemas"].values()]
     marked = {key for schema in schemas for key, each in schema.get("properties", {}).items() if each.get("deprecated")}
@@ -59,7 +59,7 @@ def test_the_document_marks_the_deprecated_keys():
 
 
 @pytest.mark.usefixtures("seeded")
-async def test_minutes_and_success_ratio_count_only_the_answering_replica(program, dashboard, connection):
+async def test_minutes_and_success_ratio_count_only_the_responding_replica(program, dashboard, connection):
     await record_traffic(connection)
     count(dashboard.counters, "billing", delivered=3, failed=1)
     destinations = (await program.get("/status")).json()["destinations"]
@@ -72,7 +72,7 @@ async def test_minutes_and_success_ratio_count_only_the_answering_replica(progra
     ]
 
 
-def test_a_minute_ages_and_is_forgotten_after_an_hour():
+def test_per_minute_statistics_expire_after_an_hour():
     tally = Counters(["a"])
     local = LocalState(tally, list)
     count(tally, "a", failed=2)
@@ -95,7 +95,7 @@ def test_a_minute_ages_and_is_forgotten_after_an_hour():
     assert local.success_ratios() == {}
 
 
-async def test_the_history_has_the_operations_on_the_job_newest_first(program, seeded):
+async def test_job_history_lists_the_jobs_operations_newest_first(program, seeded):
     job, other = seeded.loose
     await program.post("/dead/redrive", json={"ids": [job, other]})
     await program.post(f"/jobs/{job}/cancel")
@@ -103,7 +103,7 @@ async def test_the_history_has_the_operations_on_the_job_newest_first(program, s
     assert [(each["verb"], each["job_id"]) for each in history] == [("cancel", job), ("redrive", job)]
 
 
-async def test_a_search_by_key_or_id_describes_the_lane(program, seeded):
+async def test_job_search_by_key_or_id_returns_the_deprecated_lane_fields(program, seeded):
     for key, wanted in {
         "dead-1": [(seeded.heads[0], True, False, 6)],
         seeded.heads[1]: [(seeded.heads[1], True, False, 7)],
@@ -117,7 +117,7 @@ async def test_a_search_by_key_or_id_describes_the_lane(program, seeded):
         assert [(job["id"], job["holds_lane"], job["redrive"], job["behind"]) for job in jobs] == wanted
 
 
-async def test_an_id_as_the_key_overrides_neither_a_key_nor_a_filter(program, seeded, connection):
+async def test_numeric_key_search_prefers_idempotency_keys_to_ids_and_respects_filters(program, seeded, connection):
     first, second, _ = seeded.heads
     insert = "INSERT INTO outbox.job (topic, idempotency_key, payload) VALUES ('t', %s, '{}') RETURNING id"
     [keyed] = await one(connection, insert, str(first))

@@ -1,4 +1,4 @@
-"""The page of an entity, the history on a job's page, and the button that ends a wait."""
+"""The entity timeline page, the history on a job's page, and the "Retry now" button."""
 
 import html
 import re
@@ -53,7 +53,7 @@ def link(page, relation):
     return next(iter(re.findall(rf'rel="{relation}" href="([^"]+)"', page)), None)
 
 
-async def test_the_page_says_that_the_payment_failed_and_the_ticket_waited_for_it(viewer, connection):
+async def test_entity_page_explains_failures_and_the_delays_they_caused(viewer, connection):
     ids = await record_incident(connection, repaired=True)
     page = await read(viewer, PAGE)
     assert rows(page) == [*range(1, 9)]
@@ -66,7 +66,7 @@ async def test_the_page_says_that_the_payment_failed_and_the_ticket_waited_for_i
     assert len(re.findall(r'class="mark failed[^>]*><title>request', page)) == 14
 
 
-async def test_the_next_request_and_the_timer_lie_to_the_right_of_now(viewer, connection):
+async def test_timeline_draws_the_next_request_and_the_timer_after_now(viewer, connection):
     await record_incident(connection, repaired=False)
     page = await read(viewer, PAGE)
     now, following, timer = (
@@ -76,7 +76,7 @@ async def test_the_next_request_and_the_timer_lie_to_the_right_of_now(viewer, co
     assert "(early try) Next planned attempt:" in words(page)
 
 
-async def test_find_and_the_keys_in_lists_lead_to_the_page(viewer, connection):
+async def test_search_box_and_entity_keys_in_lists_link_to_the_entity_page(viewer, connection):
     ids = await record_incident(connection, repaired=False)
     await connection.execute("SELECT outbox.schedule('t', 'a', '2222-02-02', '{}', entity_key => 'only a timer')")
     assert (await viewer.get("/admin/jobs?q=order-42")).headers["location"] == PAGE
@@ -85,7 +85,7 @@ async def test_find_and_the_keys_in_lists_lead_to_the_page(viewer, connection):
         assert f'href="{PAGE}&amp;job={ids["order.paid"]}"' in await read(viewer, f"/admin{path}"), path
 
 
-async def test_a_search_says_how_far_it_has_looked_and_keeps_what_it_has_found(viewer, connection):
+async def test_partial_job_search_shows_its_progress_and_keeps_results_when_continued(viewer, connection):
     await record_incident(connection, repaired=True)
     await connection.execute(_OTHERS, (None, 10_000))
     await connection.execute(_OTHERS, ("order-42", 1))
@@ -96,7 +96,9 @@ async def test_a_search_says_how_far_it_has_looked_and_keeps_what_it_has_found(v
     assert (rows(last), link(last, "next")) == ([*range(1, 9), 10_010], None)
 
 
-async def test_a_search_for_timers_goes_on_likewise(viewer, connection, monkeypatch):
+async def test_partial_timer_search_shows_its_progress_and_keeps_results_when_continued(
+    viewer, connection, monkeypatch
+):
     monkeypatch.setattr(entity, "TIMERS_CAP", 2)
     await connection.execute(
         "SELECT outbox.schedule('t' || n, 'a', '2222-02-02', '{}', CASE WHEN n IN (1, 5) THEN 'order-42' END)"
@@ -108,16 +110,14 @@ async def test_a_search_for_timers_goes_on_likewise(viewer, connection, monkeypa
     assert (last.count('class="mark timer"'), link(last, "next")) == (2, None)
 
 
-async def test_a_full_page_leads_to_the_earlier_jobs(viewer, connection, monkeypatch):
+async def test_full_entity_page_links_to_earlier_jobs(viewer, connection, monkeypatch):
     monkeypatch.setattr(entity_page, "MAX_JOBS", 3)
     await connection.execute(_OTHERS, ("order-42", 5))
     first = await read(viewer, PAGE)
     assert (rows(first), rows(await read(viewer, link(first, "prev")))) == ([3, 4, 5], [1, 2])
 
 
-async def test_a_full_page_keeps_its_older_waiting_jobs_while_the_search_for_timers_goes_on(
-    viewer, connection, monkeypatch
-):
+async def test_continuing_a_timer_search_keeps_older_waiting_jobs_on_a_full_page(viewer, connection, monkeypatch):
     monkeypatch.setattr(entity_page, "MAX_JOBS", 2)
     monkeypatch.setattr(entity, "TIMERS_CAP", 1)
     await connection.execute(_SCHEDULED)
@@ -128,13 +128,11 @@ async def test_a_full_page_keeps_its_older_waiting_jobs_while_the_search_for_tim
 
 
 @pytest.mark.parametrize("query", ["", "key=a%00", "key=a&job=x", "key=a&search=x", "key=a&search=e30"])
-async def test_an_invalid_address_is_refused(viewer, query):
+async def test_entity_page_rejects_an_invalid_query_string(viewer, query):
     assert (await viewer.get(f"/admin/entity?{query}")).status_code == 400
 
 
-async def test_the_job_that_was_waited_for_is_found_by_its_end_however_many_were_inserted_between(
-    viewer, connection, monkeypatch
-):
+async def test_blocking_job_is_found_by_finish_time_when_beyond_the_id_scan_limit(viewer, connection, monkeypatch):
     monkeypatch.setattr(loader, "EARLIER_CAP", 2)
     ids = await record_incident(connection, repaired=True)
     shown = await viewer.get(
@@ -145,10 +143,11 @@ async def test_the_job_that_was_waited_for_is_found_by_its_end_however_many_were
     )
 
 
-async def test_the_optional_index_finds_the_job_that_was_waited_for(viewer, connection, monkeypatch):
+async def test_optional_entity_index_finds_a_blocking_job_that_bounded_scans_miss(viewer, connection, monkeypatch):
     monkeypatch.setattr(loader, "EARLIER_CAP", 6)
     ids = await record_incident(connection, repaired=True)
-    # These hide the payment from both ranges that stand in for the index.
+    # Without the index, two bounded scans (by id and by finish time) look for the blocking job. These rows fill both
+    # scans, so that neither reaches the order.paid job.
     await connection.execute(_OTHERS, (None, 6))
     await connection.execute(
         "UPDATE outbox.job SET finished_at = (SELECT run_at FROM outbox.job WHERE id = %s) WHERE entity_key IS NULL",
@@ -163,7 +162,7 @@ async def test_the_optional_index_finds_the_job_that_was_waited_for(viewer, conn
         await connection.execute("DROP INDEX outbox.job_entity")
 
 
-async def test_the_history_of_a_job_adds_up(viewer, connection):
+async def test_job_history_groups_failures_and_numbers_only_counted_attempts(viewer, connection):
     ids = await record_incident(connection, repaired=True)
     page = await read(viewer, f"/admin/jobs/{ids['order.paid']}")
     assert re.search(r"204 Succeeded .* 500 Internal Server Error, 14 times .* Show all 15 requests", words(page))
@@ -173,7 +172,7 @@ async def test_the_history_of_a_job_adds_up(viewer, connection):
     assert (page.count(TRACE_ID), page.count("payments_2027"), "claim" in page) == (1, 1, False)
 
 
-async def test_a_list_marks_the_failing_job_and_has_the_time_of_a_delivery(viewer, connection):
+async def test_job_list_shows_the_last_error_delivery_time_and_blocking_job(viewer, connection):
     await record_incident(connection, repaired=False)
     listed = words(await read(viewer, "/admin/jobs?entity=order-42"))
     assert '3 Retrying order.paid order-42 billing 500 · {"error"' in listed
@@ -181,7 +180,7 @@ async def test_a_list_marks_the_failing_job_and_has_the_time_of_a_delivery(viewe
     assert "6 Blocked ticket.issued order-42 billing Waiting for job 3" in listed
 
 
-async def test_a_finding_has_its_size_and_one_button_that_sends_the_jobs_of_its_topic(admin, connection):
+async def test_failing_topic_finding_shows_job_counts_and_a_button_to_retry_the_topic(admin, connection):
     await record_incident(connection, repaired=False, others=7)
     assert ">order.paid is failing: 16 jobs waiting across 8 entities</a></h3>" in await read(admin, "/admin/")
     [button] = buttons(await remedies(admin))
@@ -196,7 +195,7 @@ async def test_a_finding_has_its_size_and_one_button_that_sends_the_jobs_of_its_
     assert await column(connection, "SELECT name FROM outbox.destination WHERE resumed_at IS NOT NULL") == ["billing"]
 
 
-async def test_the_button_of_a_topic_sends_no_other_topic_when_its_own_jobs_are_gone(admin, connection):
+async def test_retry_now_for_a_topic_without_jobs_does_not_retry_other_topics(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 min' WHERE status = 'pending'")
     path = "/admin/destinations/billing/send"
@@ -204,7 +203,7 @@ async def test_the_button_of_a_topic_sends_no_other_topic_when_its_own_jobs_are_
     assert await column(connection, "SELECT id FROM outbox.job WHERE run_at <= now() AND status = 'pending'") == []
 
 
-async def test_the_page_promises_no_request_during_a_pause(viewer, connection):
+async def test_entity_page_shows_no_next_retry_while_the_destination_is_paused(viewer, connection):
     await record_incident(connection, repaired=False)
     assert "Next retry in" in words(await read(viewer, PAGE))
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'audit'")
@@ -214,13 +213,13 @@ async def test_the_page_promises_no_request_during_a_pause(viewer, connection):
     assert "next: after the pause, and not before" in page
 
 
-async def test_a_scheduled_job_says_that_it_also_waits_for_earlier_ones(viewer, connection):
+async def test_entity_page_shows_that_a_scheduled_job_also_waits_for_earlier_jobs(viewer, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_SCHEDULED)
     assert "next: after its entity's earlier jobs, and not before" in words(await read(viewer, PAGE))
 
 
-async def test_the_button_ends_no_pause(admin, connection):
+async def test_retry_now_returns_409_and_does_not_resume_a_paused_destination(admin, connection):
     await record_incident(connection, repaired=False)
     token = form_token(await admin.get("/admin/destinations/billing/send"))
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'audit'")
@@ -231,7 +230,7 @@ async def test_the_button_ends_no_pause(admin, connection):
 _EARLY_TRY_DUE = "UPDATE outbox.job SET run_at = now(), planned_at = now() + interval '1 h' WHERE id = 3"
 
 
-async def test_the_button_resets_the_attempts_of_a_job_whose_early_try_is_due(admin, connection):
+async def test_retry_now_can_reset_the_attempts_of_a_job_whose_early_try_is_due(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_EARLY_TRY_DUE)
     path = "/admin/destinations/billing/send"
@@ -239,13 +238,13 @@ async def test_the_button_resets_the_attempts_of_a_job_whose_early_try_is_due(ad
     assert await column(connection, "SELECT attempts FROM outbox.job WHERE id = 3") == [0]
 
 
-async def test_the_page_of_a_job_whose_early_try_is_due_links_to_a_retry(admin, connection):
+async def test_job_page_has_a_retry_link_while_an_early_try_is_due(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_EARLY_TRY_DUE)
     assert "/admin/jobs/retry?id=3" in await read(admin, "/admin/jobs/3")
 
 
-async def test_a_job_that_expired_and_was_redriven_is_late(admin, connection):
+async def test_job_redriven_after_expiry_is_shown_as_delivered_late(admin, connection):
     await connection.execute(_OTHERS, ["order-42", 1])
     await connection.execute(
         """UPDATE outbox.job SET status = 'discarded', discard_reason = 'expired', attempts = 0,

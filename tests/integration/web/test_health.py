@@ -70,7 +70,7 @@ class Embedded:
     web: ReplicaClient
 
     def loop(self, name: str) -> Loop:
-        """The loop that the probes call so."""
+        """Returns the background loop with this name, as reported by the health probes."""
         [loop] = [each for each in self.replica.loops if each.name == name]
         return loop
 
@@ -106,27 +106,27 @@ async def embedded(database: str, tmp_path: Path) -> AsyncIterator[Embedded]:
 
 @pytest.fixture
 async def running(embedded: Embedded) -> AsyncIterator[Embedded]:
-    """The same replica, running."""
+    """The `embedded` replica, running in a background task."""
     task = asyncio.create_task(embedded.replica.run())
     yield embedded
     task.cancel()
     await asyncio.wait([task])
 
 
-async def test_a_starting_replica_is_alive_but_not_ready(embedded: Embedded) -> None:
+async def test_starting_replica_is_alive_but_not_ready(embedded: Embedded) -> None:
     assert await embedded.web.get("/startupz") == (503, "starting: waiting for the database\n")
     assert (await embedded.web.get("/readyz"))[0] == 503
     assert await embedded.web.get("/livez") == (200, "ok\n")
 
 
-async def test_a_replica_without_destinations_is_not_ready(running: Embedded) -> None:
+async def test_replica_without_destinations_is_not_ready(running: Embedded) -> None:
     await running.web.wait_for_response("/readyz", 200)
     running.replica.configure(load(None, {"RELAY_DATABASE_DSN": "postgresql://nowhere/none"}), ())
     text = await running.web.wait_for_response("/readyz", 503)
     assert text == "no destination is configured: pass the file with --config or RELAY_CONFIG\n"
 
 
-async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, connection: Connection) -> None:
+async def test_missing_schema_makes_the_replica_unready(running: Embedded, connection: Connection) -> None:
     await running.web.wait_for_response("/readyz", 200)
     await connection.execute("ALTER TABLE outbox.sample RENAME TO elsewhere")
     text = await running.web.wait_for_response("/readyz", 503, text="part of the database schema is missing")
@@ -136,7 +136,7 @@ async def test_a_missing_schema_makes_the_replica_unready(running: Embedded, con
 
 
 @pytest.mark.parametrize("name", long_except(LOOPS, "claim", "beat"))
-async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedded, name: str) -> None:
+async def test_stalled_loop_fails_readiness_and_liveness(running: Embedded, name: str) -> None:
     await running.web.wait_for_response("/readyz", 200)
     assert tuple(each.name for each in running.replica.loops) == LOOPS
     running.stall(name)
@@ -145,12 +145,12 @@ async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedde
     assert (await running.web.get("/startupz"))[0] == 200
 
 
-async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
+async def test_replica_stays_alive_if_all_database_loops_are_stalled(
     running: Embedded,
 ) -> None:
     await running.web.wait_for_response("/readyz", 200)
     for name in LOOPS:
-        # These loops need no database.
+        # These two loops do not wait for the database, so an outage would not stall them.
         if name not in {"reload", "glance"}:
             running.stall(name)
     await running.web.wait_for_response("/readyz", 503, text="loop sample has made no progress")
@@ -159,18 +159,18 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
     assert await running.web.get("/livez") == (200, "ok\n")
 
 
-async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -> None:
+async def test_loop_in_a_scheduled_sleep_is_not_considered_stalled(running: Embedded) -> None:
     await running.web.wait_for_response("/readyz", 200)
     renew = running.loop("renew")  # sleeps for a third of a lease, 20 s
     await eventually(lambda: renew.last_success_s <= time.monotonic() - 1.5 * STALL_S, within_s=30)
     assert renew.success_overdue_s == 0
-    # On a busy machine another loop may be late for a moment. The wait ends before the next renewal.
+    # On a busy machine, another loop may be briefly overdue, so retry. The timeout expires before the next renewal.
     assert await running.web.wait_for_response("/readyz", 200, timeout_s=15) == "ok\n"
 
 
 @pytest.fixture
 async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """A configuration for replicas with an HTTP server."""
+    """An installation whose replicas run an HTTP server."""
     installation = Installation(sandbox, tmp_path, database)
     installation.environment["RELAY_WEB_PORT"] = str(free_port())
     yield installation
@@ -201,7 +201,7 @@ async def test_unreachable_receivers_leave_the_replica_ready(
         assert await web.get(path) == (200, "ok\n")
 
 
-async def test_without_its_database_a_replica_is_alive_but_not_ready(
+async def test_replica_is_alive_but_not_ready_during_a_database_outage(
     installation: Installation, web: ReplicaClient, receiver: Receiver, postgres: Postgres
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -217,7 +217,7 @@ async def test_without_its_database_a_replica_is_alive_but_not_ready(
     await web.wait_for_response("/readyz", 200, timeout_s=60)
 
 
-async def test_an_incompatible_schema_makes_the_replica_unready(
+async def test_incompatible_schema_makes_the_replica_unready(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -234,7 +234,7 @@ async def test_an_incompatible_schema_makes_the_replica_unready(
     await web.wait_for_response("/readyz", 200)
 
 
-async def test_a_stopping_replica_is_alive_but_not_ready(
+async def test_stopping_replica_is_alive_but_not_ready(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
@@ -255,14 +255,14 @@ async def test_a_stopping_replica_is_alive_but_not_ready(
     assert await replica.ended() == 0
 
 
-async def test_the_server_installs_no_signal_handler() -> None:
+async def test_http_server_installs_no_signal_handler() -> None:
     ours = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
     async with serve([], host="127.0.0.1", port=0) as port:
         assert (await ReplicaClient(port).get("/"))[0] == 404
         assert {number: signal.getsignal(number) for number in ours} == ours
 
 
-async def test_a_signal_ends_a_replica_that_waits_for_the_database(
+async def test_replica_waiting_for_the_database_exits_cleanly_on_a_stop_signal(
     installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -274,7 +274,7 @@ async def test_a_signal_ends_a_replica_that_waits_for_the_database(
         assert await replica.stop() == 0
 
 
-async def test_the_replica_handles_signals_while_the_server_runs(
+async def test_replica_handles_sigint_while_the_http_server_runs(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     async def never(_arrival: Arrival) -> http.Response:
@@ -294,7 +294,7 @@ async def test_the_replica_handles_signals_while_the_server_runs(
     assert replica.logged("replica_stopped")
 
 
-async def test_a_port_in_use_stops_the_start_with_a_message(
+async def test_startup_fails_with_a_message_if_the_web_port_is_in_use(
     installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -307,7 +307,7 @@ async def test_a_port_in_use_stops_the_start_with_a_message(
     )
 
 
-async def test_without_a_port_the_server_is_not_even_imported() -> None:
+async def test_importing_the_runtime_imports_neither_uvicorn_nor_the_otel_sdk() -> None:
     code = "import sys, relay.runtime.run; print([m for m in ('uvicorn', 'opentelemetry.sdk') if m in sys.modules])"
     process = await asyncio.create_subprocess_exec(sys.executable, "-c", code, stdout=subprocess.PIPE)
     output, _ = await process.communicate()

@@ -1,4 +1,7 @@
-"""A load balancer reuses idle connections. It answers 502 if the server closes one at that moment."""
+"""Timeouts for idle HTTP connections.
+
+A load balancer reuses idle connections, and returns 502 if the server closes a connection just as it is reused.
+"""
 
 import asyncio
 import contextlib
@@ -20,7 +23,7 @@ REQUEST_S = 35
 
 
 class Loop(asyncio.SelectorEventLoop):
-    """An event loop whose clock a test can put forward."""
+    """An event loop whose clock a test can advance."""
 
     ahead_s = 0.0
 
@@ -28,7 +31,7 @@ class Loop(asyncio.SelectorEventLoop):
         return super().time() + self.ahead_s
 
     async def skip(self, seconds: float) -> None:
-        """Returns when the timers of the next `seconds` have run."""
+        """Advances the clock by `seconds`, and returns once the timers that became due have run."""
         passed = asyncio.Event()
         self.call_later(seconds, passed.set)
         self.ahead_s += seconds
@@ -48,8 +51,8 @@ class Client:
 
 
 @contextlib.asynccontextmanager
-async def used(port: int) -> AsyncIterator[Client]:
-    """Yields a connection that has had a response."""
+async def used_connection(port: int) -> AsyncIterator[Client]:
+    """Yields a keep-alive connection that has already completed one request."""
     client = Client(*await asyncio.open_connection("127.0.0.1", port))
     with contextlib.closing(client.writer):
         assert await client.is_answered()
@@ -72,31 +75,31 @@ def loop() -> Iterator[Loop]:
 
 @pytest.mark.parametrize("server", [web, portal])
 @pytest.mark.parametrize(("idle_s", "is_open"), [(BALANCER_S, True), (2 * BALANCER_S, False)])
-def test_an_idle_connection_outlasts_the_load_balancers_and_then_ends(
+def test_idle_connection_outlasts_the_load_balancer_timeout_but_closes_eventually(
     loop: Loop, server: Callable[[], Server], idle_s: int, *, is_open: bool
 ) -> None:
     async def reuse() -> bool:
-        async with server() as port, used(port) as client:
+        async with server() as port, used_connection(port) as client:
             await loop.skip(idle_s)
             return await client.is_answered()
 
     assert loop.run_until_complete(reuse()) == is_open
 
 
-def test_a_later_request_to_the_portal_has_the_time_limit_of_the_first(loop: Loop) -> None:
+def test_portal_request_timeout_also_applies_on_a_reused_connection(loop: Loop) -> None:
     async def finish_late() -> bool:
-        async with portal() as port, used(port) as client:
+        async with portal() as port, used_connection(port) as client:
             client.writer.write(REQUEST[:5])
-            # When another connection has its response, the server has read these bytes.
-            async with used(port):
+            # A completed request on another connection ensures that the server has read the partial request.
+            async with used_connection(port):
                 await loop.skip(REQUEST_S)
             return await client.is_answered(REQUEST[5:])
 
     assert not loop.run_until_complete(finish_late())
 
 
-async def test_a_full_portal_closes_its_longest_idle_connection_for_a_new_one() -> None:
-    async with portal() as port, used(port) as first, used(port) as second:
+async def test_portal_at_its_connection_limit_evicts_the_longest_idle_connection() -> None:
+    async with portal() as port, used_connection(port) as first, used_connection(port) as second:
         assert await first.is_answered()
-        async with used(port):
+        async with used_connection(port):
             assert (await first.is_answered(), await second.is_answered()) == (True, False)

@@ -7,7 +7,7 @@ from relay.web.admin.access import MAX_AUTH_FAILURES
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in
 
 
-async def test_the_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -> None:
+async def test_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -> None:
     asked = await anybody.get("/admin/dead?error=503")
     assert (asked.status_code, asked.headers["location"]) == (303, "/admin/login?next=%2Fadmin%2Fdead%3Ferror%3D503")
     entered = await log_in(anybody, TOKENS["viewer"], wanted="/admin/dead?error=503")
@@ -15,7 +15,7 @@ async def test_the_login_returns_to_the_requested_page(anybody: httpx.AsyncClien
     assert (await anybody.get("/admin/dead?error=503")).status_code == 200
 
 
-async def test_a_wrong_token_is_refused(anybody: httpx.AsyncClient) -> None:
+async def test_login_with_a_wrong_token_is_rejected(anybody: httpx.AsyncClient) -> None:
     answer = await log_in(anybody, "wrong")
     assert answer.status_code == 403
     assert "not valid" in answer.text
@@ -23,7 +23,7 @@ async def test_a_wrong_token_is_refused(anybody: httpx.AsyncClient) -> None:
 
 
 @pytest.mark.parametrize("proto", [None, "https"])
-async def test_the_cookie_is_restricted_to_this_site(dashboard: ServedDashboard, proto: str | None) -> None:
+async def test_session_cookie_has_restrictive_attributes(dashboard: ServedDashboard, proto: str | None) -> None:
     async with dashboard.browser() as browser:
         if proto:
             browser.headers["X-Forwarded-Proto"] = proto
@@ -39,7 +39,7 @@ async def test_the_cookie_is_restricted_to_this_site(dashboard: ServedDashboard,
         assert said == wanted | {f"max-age={8 * 3600}"}
 
 
-async def test_the_login_replaces_the_session(anybody: httpx.AsyncClient) -> None:
+async def test_login_replaces_the_anonymous_session_cookie(anybody: httpx.AsyncClient) -> None:
     await anybody.get("/admin/login")
     before = anybody.cookies["relay_session"]
     await log_in(anybody, TOKENS["admin"])
@@ -48,7 +48,7 @@ async def test_the_login_replaces_the_session(anybody: httpx.AsyncClient) -> Non
     assert (await anybody.get("/admin/", headers={"Cookie": f"relay_session={before}"})).status_code == 303
 
 
-async def test_ten_wrong_tokens_block_every_token_from_that_address(
+async def test_ten_wrong_tokens_block_even_valid_tokens_from_that_ip_address(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient
 ) -> None:
     async with dashboard.api_client("wrong") as stranger, dashboard.api_client(TOKENS["admin"]) as friend:
@@ -63,7 +63,7 @@ async def test_ten_wrong_tokens_block_every_token_from_that_address(
     assert (await viewer.get("/admin/")).status_code == 200
 
 
-async def test_x_forwarded_for_does_not_change_the_address(dashboard: ServedDashboard) -> None:
+async def test_x_forwarded_for_does_not_bypass_the_auth_rate_limit(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client("wrong") as stranger:
         answers = [
             (await stranger.get("/admin/api/v1/status", headers={"X-Forwarded-For": f"192.0.2.{number}"})).status_code
@@ -72,7 +72,7 @@ async def test_x_forwarded_for_does_not_change_the_address(dashboard: ServedDash
     assert answers == [401] * MAX_AUTH_FAILURES + [429]
 
 
-async def test_a_form_with_too_many_fields_is_refused(anybody: httpx.AsyncClient) -> None:
+async def test_form_with_too_many_fields_is_rejected(anybody: httpx.AsyncClient) -> None:
     answer = await anybody.post("/admin/login", data={f"field{number}": "" for number in range(101)})
     assert answer.status_code == 400
     assert "more than 100 fields" in answer.text
@@ -86,17 +86,17 @@ async def test_a_form_with_too_many_fields_is_refused(anybody: httpx.AsyncClient
         "/other", "", "admin/", "/admin/\r\nSet-Cookie: a=b", "https:/admin/",
     ],
 )  # fmt: skip
-async def test_the_login_never_redirects_to_another_site(anybody: httpx.AsyncClient, wanted: str) -> None:
+async def test_login_never_redirects_to_another_site(anybody: httpx.AsyncClient, wanted: str) -> None:
     entered = await log_in(anybody, TOKENS["viewer"], wanted=wanted)
     assert (entered.status_code, entered.headers["location"]) == (303, "/admin/")
 
 
-async def test_the_login_page_skips_the_form_for_a_valid_session(viewer: httpx.AsyncClient) -> None:
+async def test_login_page_skips_the_form_for_a_valid_session(viewer: httpx.AsyncClient) -> None:
     answer = await viewer.get("/admin/login?next=/admin/dead")
     assert (answer.status_code, answer.headers["location"]) == (303, "/admin/dead")
 
 
-async def test_a_link_from_another_site_is_reloaded_with_the_cookie(anybody: httpx.AsyncClient) -> None:
+async def test_cross_site_navigation_gets_a_reload_page_and_no_new_cookie(anybody: httpx.AsyncClient) -> None:
     answer = await anybody.get("/admin/jobs/1", headers={"Sec-Fetch-Site": "cross-site"})
     assert answer.status_code == 200
     assert 'http-equiv="refresh" content="0"' in answer.text
@@ -110,7 +110,7 @@ async def test_logging_out_ends_the_session(admin: httpx.AsyncClient) -> None:
     assert (await admin.get("/admin/")).status_code == 303
 
 
-async def test_a_name_is_reduced_to_one_printable_line(anybody: httpx.AsyncClient) -> None:
+async def test_login_name_is_sanitized_and_truncated_to_80_characters(anybody: httpx.AsyncClient) -> None:
     await log_in(anybody, TOKENS["viewer"], name="  Ada\r\n\x07<b>Lovelace</b>  " + "x" * 100)
     page = (await anybody.get("/admin/")).text
     assert f"&lt;/b&gt; {'x' * (80 - len('Ada <b>Lovelace</b> '))} (viewer token)</span>" in page

@@ -1,4 +1,4 @@
-"""A client that validates responses with today's OpenAPI document accepts what a later release may add."""
+"""Forward compatibility: the current OpenAPI document accepts keys and codes that a later release may add."""
 
 import json
 
@@ -10,7 +10,7 @@ from relay.web.admin.openapi import document
 DOCUMENT = document(multidb=True)
 
 
-def test_no_response_forbids_further_keys() -> None:
+def test_no_response_schema_forbids_additional_properties() -> None:
     responses = [operation["responses"] for item in DOCUMENT["paths"].values() for operation in item.values()]
     assert json.dumps([responses, DOCUMENT["components"]]).count('"additionalProperties": false') == 0
 
@@ -19,7 +19,7 @@ def test_no_response_forbids_further_keys() -> None:
     ("schema", "key"),
     [("Finding", "code"), ("EndpointWarning", "code"), ("CaptureProblem", "kind"), ("VacuumHolder", "kind")],
 )
-def test_a_new_code_is_valid_and_the_known_ones_are_named(schema: str, key: str) -> None:
+def test_code_schemas_accept_unknown_values_and_list_known_ones_as_examples(schema: str, key: str) -> None:
     described = DOCUMENT["components"]["schemas"][schema]["properties"][key]
     assert Draft202012Validator(described).is_valid("of_a_later_release")
     assert described["examples"]

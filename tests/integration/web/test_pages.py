@@ -40,7 +40,7 @@ async def test_markup_in_headers_errors_and_entity_keys_is_escaped(
         assert path.startswith("/admin/dead/") or "&lt;i&gt;" in page
 
 
-async def test_control_characters_are_spelled_out_and_still_find_their_jobs(
+async def test_control_characters_are_displayed_escaped_and_still_work_in_filters(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     key = "a\u202eb\x1b\nc"
@@ -61,7 +61,7 @@ async def test_control_characters_are_spelled_out_and_still_find_their_jobs(
     assert (f'name="entity" value="{key}"' in page, "1 shown." in page) == (True, True)
 
 
-async def test_the_last_error_leads_to_its_job_and_its_latest_response(
+async def test_last_error_links_to_the_failed_jobs_latest_response(
     admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     async def followed(destination: str) -> tuple[int, list[str]]:
@@ -80,7 +80,9 @@ async def test_the_last_error_leads_to_its_job_and_its_latest_response(
     assert await followed("search") == (seeded.overtaken, ["upstream is down"])
 
 
-async def test_a_run_at_beyond_pythons_range_is_shown(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_job_page_handles_a_run_at_beyond_pythons_datetime_range(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, run_at)"
         " VALUES ('billing', 'a', '{}', '9999-12-31 23:59:59-05')"
@@ -90,7 +92,7 @@ async def test_a_run_at_beyond_pythons_range_is_shown(admin: httpx.AsyncClient, 
     assert "a time after the year 9999" in page.text
 
 
-async def test_a_large_payload_is_truncated(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_large_payload_is_truncated(admin: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) VALUES ('a', 'b', to_json(repeat('x', 1000000)))"
     )
@@ -117,7 +119,7 @@ async def test_dead_letters_are_paged(admin: httpx.AsyncClient, connection: Conn
     assert found == list(range(1, 121))
 
 
-async def test_a_redrive_of_all_previews_and_changes_at_most_1000(
+async def test_redrive_all_previews_and_changes_at_most_1000_jobs(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(
@@ -134,14 +136,14 @@ async def test_a_redrive_of_all_previews_and_changes_at_most_1000(
     assert await cursor.fetchall() == [("dead", 100), ("pending", 1000)]
 
 
-async def test_a_change_of_all_that_match_nothing_changes_nothing(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_bulk_preview_without_matches_has_no_confirm_button(admin: httpx.AsyncClient, seeded: Seeded) -> None:
     assert seeded
     for path in ("dead/redrive", "dead/discard", "jobs/retry", "jobs/cancel", "jobs/erase"):
         page = (await admin.get(f"/admin/{path}?all=1&topic=nothing")).text
         assert (path, "0 jobs would be" in page, "<button class=" in page.split("<main")[1]) == (path, True, False)
 
 
-async def test_a_dead_letter_redriven_since_the_preview_is_refused(
+async def test_redrive_rejects_a_job_that_is_no_longer_dead_after_the_preview(
     admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     page = await admin.get(f"/admin/dead/redrive?id={seeded.loose[0]}")
@@ -154,7 +156,7 @@ async def test_a_dead_letter_redriven_since_the_preview_is_refused(
     assert await cursor.fetchall() == [(0,)]
 
 
-async def test_the_address_of_a_page_of_jobs_has_its_filters(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_next_page_link_of_the_job_list_keeps_the_filters(admin: httpx.AsyncClient, seeded: Seeded) -> None:
     page = await admin.get("/admin/jobs?status=done&destination=search")
     [link] = re.findall(r'rel="next" href="([^"]+)"', page.text)
     assert "50 shown; more on the next page." in page.text
@@ -164,7 +166,9 @@ async def test_the_address_of_a_page_of_jobs_has_its_filters(admin: httpx.AsyncC
     assert (await admin.get("/admin/jobs?q=done-7")).headers["location"] == f"/admin/jobs/{seeded.done + 6}"
 
 
-async def test_the_cause_is_on_the_overview_and_the_page(admin: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_overview_and_destination_pages_show_why_delivery_has_stopped(
+    admin: httpx.AsyncClient, seeded: Seeded
+) -> None:
     assert seeded
     for path in ("/admin/", "/admin/destinations", "/admin/destinations/billing"):
         page = (await admin.get(path)).text
@@ -173,9 +177,7 @@ async def test_the_cause_is_on_the_overview_and_the_page(admin: httpx.AsyncClien
     assert "Paused (their maintenance" in (await admin.get("/admin/destinations/shipping")).text
 
 
-async def test_the_newest_attempts_are_listed_by_destination_and_entity(
-    viewer: httpx.AsyncClient, seeded: Seeded
-) -> None:
+async def test_newest_attempts_are_listed_by_destination_and_entity(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
     async def ended(query: str) -> list[str]:
         return re.findall(r'id="attempt-(\d+-\d+)"', (await viewer.get(f"/admin/attempts?{query}")).text)
 
@@ -200,7 +202,7 @@ async def test_waiting_jobs_are_retried_after_a_preview(
     assert await one(connection, waits, seeded.backoff) == (False,)
 
 
-async def test_matching_jobs_are_cancelled_and_erased_after_a_preview(
+async def test_matching_jobs_are_canceled_and_erased_after_a_preview(
     admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     state = "SELECT status, octet_length(body) FROM outbox.job WHERE id = %s"
@@ -245,7 +247,9 @@ async def test_unrouted_jobs_are_routed_after_a_preview(
         ("/admin/dead/discard?all=1&destinaton=billing", 400, "unknown parameter: destinaton"),
     ],
 )
-async def test_an_error_page_explains_the_error(admin: httpx.AsyncClient, path: str, status: int, says: str) -> None:
+async def test_error_page_has_the_status_code_and_an_explanation(
+    admin: httpx.AsyncClient, path: str, status: int, says: str
+) -> None:
     answer = await admin.get(path)
     assert answer.status_code == status
     assert says in answer.text
@@ -253,7 +257,7 @@ async def test_an_error_page_explains_the_error(admin: httpx.AsyncClient, path: 
 
 
 @pytest.mark.parametrize("failure", ["terminated", "frozen"])
-async def test_an_unreachable_database_is_a_503_and_not_a_crash(
+async def test_unreachable_database_returns_503_without_a_crash(
     database: str,
     connection: Connection,
     caplog: pytest.LogCaptureFixture,
@@ -279,13 +283,15 @@ async def test_an_unreachable_database_is_a_503_and_not_a_crash(
     assert "page_crashed" not in caplog.text
 
 
-async def test_an_outbox_that_nobody_has_synced_or_serves_needs_attention(admin: httpx.AsyncClient) -> None:
+async def test_overview_shows_findings_for_an_outbox_without_replicas_or_destinations(admin: httpx.AsyncClient) -> None:
     page = (await admin.get("/admin/")).text
     assert re.findall(r'data-finding="(\w+)"', page) == ["no_replica", *["destination_unregistered"] * 2]
     assert "No destination is registered" in page
 
 
-async def test_the_overview_folds_only_failures_of_receivers(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_overview_collapses_only_findings_about_failing_destinations(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     await connection.execute(
         """INSERT INTO outbox.destination (name, failing_since)
            SELECT 'shop' || n, now() - interval '1 h' FROM generate_series(1, 4) AS n;
@@ -297,7 +303,7 @@ async def test_the_overview_folds_only_failures_of_receivers(admin: httpx.AsyncC
 
 
 @pytest.mark.parametrize(("period", "bars"), [("1h", 60), ("24h", 24), ("7d", 168)])
-async def test_a_destination_has_charts_and_its_configuration(
+async def test_destination_page_shows_charts_and_configuration(
     admin: httpx.AsyncClient, connection: Connection, period: str, bars: int
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
@@ -314,7 +320,7 @@ async def test_a_destination_has_charts_and_its_configuration(
     assert "<dt>Max attempts</dt><dd>3</dd>" in page
 
 
-async def test_a_count_of_one_is_singular(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_count_of_one_uses_singular_wording(admin: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, entity_key, body, content_type, status, claims, finished_at)"
@@ -331,7 +337,7 @@ async def test_a_count_of_one_is_singular(admin: httpx.AsyncClient, connection: 
     assert "1 dead letter, blocking 1 entity" in overview
 
 
-async def test_a_test_delivery_is_explained(
+async def test_ping_page_previews_the_request_and_explains_a_failure(
     admin: httpx.AsyncClient, dashboard: ServedDashboard, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}')")
@@ -348,14 +354,16 @@ async def test_a_test_delivery_is_explained(
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_replicas_that_disagree_need_attention(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_overview_warns_when_replicas_have_different_destination_urls(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     assert "different URLs" not in (await admin.get("/admin/")).text
     await add_mismatched_replicas(connection, "billing")
     assert "Replicas have had different URLs" in (await admin.get("/admin/")).text
 
 
-async def test_a_list_points_to_timers_once_there_are_any(admin, connection) -> None:
+async def test_job_list_suggests_relay_timer_list_only_if_timers_exist(admin, connection) -> None:
     assert "relay timer list" not in (await admin.get("/admin/jobs?entity=ada")).text
     await connection.execute("SELECT outbox.schedule('t', 'a', '2222-02-02', '{}', entity_key => 'ada')")
     assert "relay timer list --entity ada" in (await admin.get("/admin/jobs?entity=ada")).text

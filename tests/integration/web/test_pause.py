@@ -1,4 +1,4 @@
-"""In the API and on the dashboard, the later pause decides."""
+"""Pausing an already paused destination through the API or the dashboard replaces the earlier pause."""
 
 import httpx
 
@@ -9,7 +9,9 @@ from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
 
 
-async def test_the_api_replaces_a_pause(dashboard: ServedDashboard, connection: Connection) -> None:
+async def test_pause_through_the_api_replaces_an_existing_pause(
+    dashboard: ServedDashboard, connection: Connection
+) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
         answers = [
             await program.post("/admin/api/v1/destinations/billing/pause", json=body)
@@ -19,7 +21,9 @@ async def test_the_api_replaces_a_pause(dashboard: ServedDashboard, connection: 
     assert await one(connection, PAUSE) == ("incident", None)
 
 
-async def test_the_dashboard_offers_to_change_a_pause(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_pause_through_the_dashboard_replaces_an_existing_pause(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     path = "/admin/destinations/billing/pause"
     for fields in ({"why": "maintenance", "for": "2h"}, {"why": "incident", "for": ""}):
         await admin.post(path, data={FORM_TOKEN: form_token(await admin.get(path)), **fields})

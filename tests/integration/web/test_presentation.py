@@ -30,7 +30,7 @@ async def test_responses_are_escaped_and_shown_only_to_roles_that_may_see_them(d
             assert "task 399" not in await read(viewer, path), path
 
 
-async def test_the_job_page_starts_with_the_latest_response_and_states_the_error_once(viewer, connection):
+async def test_job_page_starts_with_the_latest_response_and_states_the_error_once(viewer, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.attempt SET response = 'account locked' WHERE claim = 14")
     page = await read(viewer, "/jobs/3")
@@ -38,7 +38,7 @@ async def test_the_job_page_starts_with_the_latest_response_and_states_the_error
     assert page.count("Internal Server Error") == 1
 
 
-async def test_an_earlier_response_is_not_shown_as_the_latest(viewer, connection):
+async def test_earlier_response_is_not_shown_as_the_latest(viewer, connection):
     await record_incident(connection, repaired=True)
     await connection.execute(_STORE)
     await connection.execute("UPDATE outbox.response SET delivered_at = now() - interval '1 d'")
@@ -46,7 +46,7 @@ async def test_an_earlier_response_is_not_shown_as_the_latest(viewer, connection
     assert "<samp>" not in await read(viewer, "/jobs")
 
 
-async def test_a_retrying_job_has_the_same_label_on_every_page(viewer, connection):
+async def test_retrying_job_has_the_same_label_on_every_page(viewer, connection):
     await record_incident(connection, repaired=False)
     for path in (*JOB_PAGES, "/"):
         text = re.sub(r"<[^>]+>", " ", page := await read(viewer, path))
@@ -61,7 +61,7 @@ async def test_only_admins_get_the_timelines_retry_button(admin, viewer, connect
         assert re.findall(r"/jobs/retry\?id=(\d+)", await read(browser, "/entity?key=order-42")) == ids
 
 
-async def test_the_confirmation_and_the_result_of_a_retry_link_to_the_job(admin, connection):
+async def test_retry_preview_and_result_pages_link_to_the_job(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 h' WHERE id = 3")
     preview = await admin.get("/admin/jobs/retry?id=3")
@@ -70,13 +70,13 @@ async def test_the_confirmation_and_the_result_of_a_retry_link_to_the_job(admin,
     assert ">Retried<" in await read(admin, "/jobs/3")
 
 
-async def test_a_truncated_response_is_marked(viewer, connection):
+async def test_response_at_the_size_limit_is_marked_as_possibly_truncated(viewer, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.attempt SET response = %s WHERE claim = 14", [b"x" * 4096])
     assert (await read(viewer, "/jobs/3")).count("May be truncated") == 1
 
 
-async def test_a_request_that_could_not_be_built_is_labeled_not_sent(viewer, connection):
+async def test_request_that_could_not_be_built_is_labeled_not_sent(viewer, connection):
     await record_incident(connection, repaired=False)
     detail = "`when` <i> `a b` 2020-01-02 03:04:05Z 2020-13-02 03:04:05Z"
     await connection.execute("UPDATE outbox.attempt SET status = NULL, error_class = 'path', detail = %s", [detail])
@@ -93,7 +93,7 @@ async def test_configured_values_are_not_rounded(dashboard, viewer, connection):
     assert {"2.5 s", "0.1234567/s per replica", "1 h 1 min 1 s"} <= {*values}
 
 
-async def test_the_audit_log_shows_no_python_literals(viewer, connection):
+async def test_audit_log_shows_no_python_literals(viewer, connection):
     detail = '{"topics": ["a", "b"], "now": true, "marked": false, "until": null, "why": "test"}'
     await connection.execute("INSERT INTO outbox.operation (actor, verb, detail) VALUES ('ada', 'sync', %s)", [detail])
     assert "<div>Reason: test · Immediately · Topics: a, b</div>" in await read(viewer, "/operations")
@@ -105,7 +105,7 @@ async def test_less_common_filters_are_collapsed_unless_in_use(viewer):
         assert "<details open><summary>More filters" in await read(viewer, f"{path}?error=503")
 
 
-async def test_a_finding_does_not_repeat_its_headline(viewer, connection):
+async def test_finding_does_not_repeat_its_headline(viewer, connection):
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('ordr.paid', '{}'), ('ordr.paid', '{}')")
     page = await read(viewer, "/")
     assert "2 jobs have no destination" in page

@@ -1,4 +1,4 @@
-"""The dashboard and the API with `web.admin_path`. The browser's tests put nginx in front of them."""
+"""The dashboard and the API with a custom `web.admin_path`. The browser tests also cover it behind nginx."""
 
 import re
 
@@ -8,7 +8,7 @@ from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.routes import FORMS, PAGES
 
 BASE = "/tools/relay"
-# A proxy passes the path on, or replaces it.
+# A reverse proxy either forwards the public path unchanged or rewrites it to /admin.
 arrivals = pytest.mark.parametrize("arrives", [BASE, "/admin"])
 
 
@@ -20,7 +20,7 @@ async def dashboard(database):
 
 @pytest.fixture
 async def admin(dashboard):
-    """A browser that has logged in, and whose cookie arrives with either path."""
+    """A logged-in browser that sends its session cookie to both the public path and /admin."""
     async with dashboard.browser() as browser:
         await log_in(browser, TOKENS["admin"], base=BASE)
         browser.headers["Cookie"] = f"relay_session={browser.cookies['relay_session']}"
@@ -29,7 +29,7 @@ async def admin(dashboard):
 
 @arrivals
 @pytest.mark.usefixtures("seeded")
-async def test_every_link_and_redirect_stays_below_the_path(admin, arrives):
+async def test_every_link_and_redirect_stays_under_admin_path(admin, arrives):
     data = {"form_token": form_token(await admin.get(f"{arrives}/")), "why": "test"}
     targets = set()
     for asked in (*PAGES, *FORMS):
@@ -43,7 +43,7 @@ async def test_every_link_and_redirect_stays_below_the_path(admin, arrives):
 
 
 @arrivals
-async def test_redirects_name_the_path_and_no_host(anybody, arrives):
+async def test_redirects_include_admin_path_but_no_host(anybody, arrives):
     for path, wanted in {
         "": "/",
         "?_=1": "/?_=1",
@@ -58,37 +58,37 @@ async def test_redirects_name_the_path_and_no_host(anybody, arrives):
     ("wanted", "reached"),
     [(f"{BASE}/dead?error=503", f"{BASE}/dead?error=503"), ("/admin/dead", f"{BASE}/"), (f"{BASE}-2/", f"{BASE}/")],
 )
-async def test_the_login_returns_only_to_a_page_below_the_path(anybody, wanted, reached):
+async def test_login_redirects_only_to_pages_under_admin_path(anybody, wanted, reached):
     assert (await log_in(anybody, TOKENS["viewer"], wanted=wanted, base=BASE)).headers["location"] == reached
 
 
 @arrivals
-async def test_the_cookie_is_set_and_deleted_for_the_path(anybody, admin, arrives):
+async def test_session_cookie_is_scoped_to_admin_path_at_login_and_logout(anybody, admin, arrives):
     shown = await anybody.get(f"{arrives}/login")
     left = await admin.post(f"{arrives}/logout", data={"form_token": form_token(await admin.get(f"{arrives}/"))})
     for answer in (shown, left):
         assert f"Path={BASE}" in answer.headers["set-cookie"].split("; ")
 
 
-async def test_the_cookie_of_a_dashboard_at_a_parent_path_is_ignored(admin):
+async def test_cookie_of_a_dashboard_at_a_parent_path_is_ignored(admin):
     answer = await admin.get(f"{BASE}/", headers={"Cookie": f"a=b; {admin.headers['cookie']}; relay_session=theirs"})
     assert answer.status_code == 200
 
 
 @arrivals
-async def test_the_api_answers_in_json_and_its_document_names_the_path(dashboard, arrives):
+async def test_api_under_admin_path_returns_json_errors_and_the_right_openapi_server_url(dashboard, arrives):
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         assert (await program.get(f"{arrives}/api/openapi.json")).json()["servers"] == [{"url": f"{BASE}/api"}]
         assert (await program.get(f"{arrives}/api/v1/nothing")).json() == {"error": "Not Found"}
 
 
-async def test_the_path_may_be_below_admin(database):
+async def test_admin_path_may_start_with_the_default_path(database):
     async with site(database, base="/admin/relay") as found, found.browser() as browser:
         await log_in(browser, TOKENS["viewer"], base="/admin/relay")
         assert (await browser.get("/admin/relay/dead")).status_code == 200
 
 
-async def test_a_form_with_a_changed_host_needs_the_browsers_word_and_its_token(admin):
+async def test_form_with_mismatched_origin_needs_same_origin_fetch_site_and_form_token(admin):
     ours = form_token(await admin.get(f"{BASE}/"))
     for fetch_site, token, status in (
         ("", ours, 403),

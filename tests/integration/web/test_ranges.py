@@ -1,4 +1,4 @@
-"""In the API and on the dashboard, a date alone includes its day, and the answer has the range."""
+"""In the API and the dashboard, a date without a time covers the whole day, and responses show the resolved range."""
 
 import httpx
 import pytest
@@ -13,7 +13,7 @@ RANGE = {"since": "2026-01-02T00:00:00+00:00", "until": "2026-01-02T23:59:59.999
 
 @pytest.fixture(autouse=True)
 async def jobs_of_two_days(connection: Connection) -> None:
-    """A dead and a delivered job at the end of the day, and at the start of the next."""
+    """Inserts one dead and one delivered job just before midnight, and one of each at midnight."""
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, created_at, finished_at)"
         " SELECT 'billing', 't', '{}', status, false, at, at"
@@ -22,7 +22,7 @@ async def jobs_of_two_days(connection: Connection) -> None:
     )
 
 
-async def test_the_api_includes_the_day_and_returns_the_range(dashboard: ServedDashboard) -> None:
+async def test_api_date_filter_covers_the_whole_day_and_returns_the_range(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
         dead = (await program.get("/admin/api/v1/dead", params=DAY)).json()
         jobs = (await program.get("/admin/api/v1/jobs", params=DAY)).json()
@@ -32,14 +32,14 @@ async def test_the_api_includes_the_day_and_returns_the_range(dashboard: ServedD
     validate_response("GET", "/v1/dead", 200, dead)
 
 
-async def test_a_change_refuses_a_range_that_it_would_ignore(dashboard: ServedDashboard) -> None:
+async def test_redrive_api_rejects_since_and_until_instead_of_ignoring_them(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
         answer = await program.post("/admin/api/v1/dead/redrive", json=DAY)
     assert answer.status_code == 400
     assert answer.json()["error"].startswith("since, until: not a field of this route")
 
 
-async def test_the_pages_include_the_day_and_show_the_range(admin: httpx.AsyncClient) -> None:
+async def test_dashboard_date_filter_covers_the_whole_day_and_shows_the_range(admin: httpx.AsyncClient) -> None:
     for path, found in (("dead", "1 shown"), ("jobs", "2 shown"), ("replays/new", "Send 1 job ")):
         page = (await admin.get(f"/admin/{path}", params=DAY)).text
         assert found in page

@@ -1,4 +1,4 @@
-"""The remedy of a finding is the button or the link that does it."""
+"""The dashboard turns the remedy (suggested fix) of a finding into a button or link."""
 
 import httpx
 import pytest
@@ -13,7 +13,9 @@ from tests.support.web.seed import Seeded
 
 
 @pytest.mark.usefixtures("seeded")
-async def test_each_button_leads_to_a_dry_run(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_each_remedy_button_opens_a_preview_that_changes_nothing(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     found = buttons(await remedies(admin))
     assert [each.removeprefix("/admin") for each in found] == [
         "/destinations/billing/ping",
@@ -31,19 +33,19 @@ async def test_each_button_leads_to_a_dry_run(admin: httpx.AsyncClient, connecti
     assert await one(connection, "SELECT count(*) FROM outbox.operation") == (0,)
 
 
-async def test_a_viewer_gets_the_commands_instead(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_viewer_sees_cli_commands_instead_of_remedy_buttons(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
     assert seeded
     text = await remedies(viewer)
     assert buttons(text) == []
     assert "run <code>relay dead redrive --destination billing</code>, or" in text
 
 
-def test_a_viewer_gets_the_link_to_a_job() -> None:
+def test_viewer_gets_only_the_read_only_remedy_link() -> None:
     link = Action("View job 7", "/jobs/7#response", is_write=False)
     assert remedy_actions("`relay job show 7`, or `relay route`", may_change=False) == [link]
 
 
-def test_a_name_is_one_value_in_the_address() -> None:
+def test_destination_name_is_url_encoded_in_a_remedy_link() -> None:
     [action] = remedy_actions(f"`relay job cancel --destination {shell_quote('a b&all=1')}`", may_change=True)
     assert action == Action("Cancel jobs", "/jobs/cancel?destination=a+b%26all%3D1")
 
@@ -60,7 +62,7 @@ def test_a_name_is_one_value_in_the_address() -> None:
         "relay resume 'a",
     ],
 )
-def test_code_that_no_page_does_exactly_stays_as_it_is(code: str) -> None:
+def test_remedy_without_an_equivalent_page_is_shown_as_inline_code(code: str) -> None:
     found = make_finding("jobs_failing", "billing", "jobs fail", f"run `{code}`", advice="press the button")
     assert remedy_actions(found.remedy, may_change=True) == []
     assert advice_parts(found, []) == ("run ", InlineCode(code))

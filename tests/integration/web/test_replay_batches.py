@@ -1,4 +1,4 @@
-"""The preview of a replay counts a long range in parts, and the replay still sends all of it."""
+"""The replay preview counts a long time range in batches, but the replay covers the whole range."""
 
 import html
 import re
@@ -31,7 +31,7 @@ async def browser(database, connection, monkeypatch):
     ("query", "titles"),
     [("", ["at least 2", "at least 4", "at least 6", "7"]), ("&limit=3", ["at least 2", "3"])],
 )
-async def test_the_parts_add_up(browser, query, titles):
+async def test_replay_preview_accumulates_the_job_count_across_pages(browser, query, titles):
     path, shown = f"/admin/replays/new?destination=billing{query}", []
     while path:
         page = (await browser.get(path)).text
@@ -42,7 +42,7 @@ async def test_the_parts_add_up(browser, query, titles):
 
 
 @pytest.mark.parametrize(("most_of_one", "status", "replayed"), [(4, 303, [True]), (3, 200, [])])
-async def test_a_start_covers_the_range_but_first_shows_a_refused_entity(
+async def test_replay_covers_the_whole_range_unless_an_entity_exceeds_the_job_limit(
     browser, connection, monkeypatch, most_of_one, status, replayed
 ):
     monkeypatch.setattr(replays, "MAX_JOBS_PER_ENTITY", most_of_one)
@@ -56,14 +56,14 @@ async def test_a_start_covers_the_range_but_first_shows_a_refused_entity(
 
 
 @pytest.mark.parametrize("after", ["x", "1:2026-01-01", "x:2026-01-01T00:00Z"])
-async def test_a_position_that_no_link_has_is_refused(browser, after):
+async def test_replay_preview_rejects_a_malformed_cursor(browser, after):
     answer = await browser.get("/admin/replays/new", params={"destination": "billing", "after": after})
 
     assert answer.status_code == 400
 
 
 @pytest.mark.parametrize("extreme", [{"since": "0001-01-01"}, {"after": f"{'9' * 400}:2222-02-02T00:00Z"}])
-async def test_an_extreme_value_gets_a_preview(browser, extreme):
+async def test_replay_preview_accepts_an_extreme_date_or_cursor(browser, extreme):
     answer = await browser.get("/admin/replays/new", params={"destination": "billing", **extreme})
 
     assert answer.status_code == 200

@@ -10,7 +10,9 @@ from tests.support.web.dashboard import TOKENS, log_in
 WAKE = "the-token-that-only-wakes"
 
 
-async def test_a_replica_shows_its_deliveries(installation: Installation, connection: Connection) -> None:
+async def test_running_replica_reports_its_deliveries_and_breaker_states(
+    installation: Installation, connection: Connection
+) -> None:
     port = free_port()
     installation.environment |= {"ADMIN": TOKENS["admin"], "VIEWER": TOKENS["viewer"]}
     async with Receiver() as receiver:
@@ -49,12 +51,12 @@ async def test_a_replica_shows_its_deliveries(installation: Installation, connec
     assert traffic["replica"] == started["replica"]
     assert sum(minute["delivered"] for minute in traffic["minutes"]) == 20
     assert await replica.stop() == 0
-    # What was delivered since the last sample is written at the end.
+    # At shutdown, the replica records the deliveries made since the last sample.
     cursor = await connection.execute("SELECT sum(delivered) FROM outbox.traffic WHERE step = 'hour'")
     assert await cursor.fetchone() == (20,)
 
 
-async def test_without_a_token_there_is_no_dashboard(installation: Installation) -> None:
+async def test_dashboard_is_disabled_without_a_token(installation: Installation) -> None:
     port = free_port()
     installation.configure({}, web={"port": port})
     replica = await installation.start()
@@ -64,7 +66,7 @@ async def test_without_a_token_there_is_no_dashboard(installation: Installation)
     assert await replica.stop() == 0
 
 
-async def test_the_wake_token_alone_starts_no_dashboard(installation: Installation) -> None:
+async def test_wake_token_alone_does_not_enable_the_dashboard(installation: Installation) -> None:
     port = free_port()
     installation.environment |= {"RELAY_WEB_WAKE_TOKEN": WAKE}
     installation.configure({}, web={"port": port})
@@ -76,7 +78,7 @@ async def test_the_wake_token_alone_starts_no_dashboard(installation: Installati
     assert await replica.stop() == 0
 
 
-async def test_the_wake_token_and_the_others_open_nothing_of_each_other(installation: Installation) -> None:
+async def test_wake_token_and_role_tokens_are_not_interchangeable(installation: Installation) -> None:
     port = free_port()
     others = {role: f"the-token-of-the-role-{role}" for role in ("admin", "viewer", "endpoints")}
     installation.environment |= {f"RELAY_WEB_{name.upper()}_TOKEN": each for name, each in others.items()}

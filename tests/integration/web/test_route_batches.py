@@ -1,4 +1,4 @@
-"""The dashboard routes in bounded requests, and still keeps the order of an entity's jobs."""
+"""The dashboard routes unrouted jobs in batches, one per request, and preserves per-entity ordering."""
 
 import re
 
@@ -11,7 +11,7 @@ from relay.web.admin.guard import FORM_TOKEN
 from tests.support.queries import column
 from tests.support.web.dashboard import form_token
 
-# The jobs 1 and 5 belong to one entity, and a request examines two jobs.
+# Jobs 1 and 5 belong to the same entity. Each request examines two jobs.
 JOBS = """
 INSERT INTO outbox.job (topic, entity_key, payload)
 SELECT (ARRAY['first', 'other', 'other', 'other', 'last'])[n], 'order-' || n % 4, '{}' FROM generate_series(1, 5) AS n;
@@ -29,19 +29,19 @@ async def jobs(connection, monkeypatch):
 
 
 async def post(browser, start=""):
-    """Returns where the form of the answer goes on; None without one."""
+    """Submits the routing form. Returns the cursor for the next batch, or None if routing is finished."""
     token = form_token(await browser.get("/admin/"))
     page = (await browser.post("/admin/route", data={FORM_TOKEN: token, "start": start})).raise_for_status()
     return next(iter(re.findall(r'name="start" value="([^"]*)"', page.text)), None)
 
 
-async def test_a_request_stops_and_offers_to_go_on(admin, connection):
+async def test_routing_stops_after_a_batch_and_returns_a_cursor_to_continue(admin, connection):
     start = await post(admin, await post(admin))
     assert await column(connection, ROUTED) == []
     assert (await post(admin, start), await column(connection, ROUTED)) == (None, [5])
 
 
-async def test_it_begins_again_if_a_job_that_it_has_passed_may_have_got_a_subscriber(admin, connection):
+async def test_routing_restarts_if_subscriptions_change_between_batches(admin, connection):
     start = await post(admin, await post(admin))
     await connection.execute(SUBSCRIBE)
     while start:
@@ -49,7 +49,7 @@ async def test_it_begins_again_if_a_job_that_it_has_passed_may_have_got_a_subscr
     assert await column(connection, ROUTED) == [1, 5]
 
 
-async def test_it_does_not_go_on_behind_a_locked_job(admin, connection, database):
+async def test_routing_does_not_skip_past_a_locked_job(admin, connection, database):
     await connection.execute(SUBSCRIBE)
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = 1 FOR UPDATE")

@@ -1,4 +1,4 @@
-"""The dashboard and the API say which rule has discarded a job, and send it after all."""
+"""The dashboard and the API show which rule discarded a job, and an admin can send the job anyway."""
 
 from dataclasses import replace
 
@@ -11,7 +11,7 @@ from relay.web.admin.guard import FORM_TOKEN
 from tests.support.queries import Connection, value
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 
-BY = 'Superseded by <a href="/admin/jobs/7">job 7</a>'
+SUPERSEDED_LINK = 'Superseded by <a href="/admin/jobs/7">job 7</a>'
 
 
 @pytest.fixture(autouse=True)
@@ -26,12 +26,14 @@ async def _discarded(connection: Connection) -> None:
     )
 
 
-async def test_the_pages_name_the_rule_and_the_successor(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
+async def test_pages_show_the_discard_reason_and_the_superseding_job(
+    dashboard: ServedDashboard, viewer: httpx.AsyncClient
+) -> None:
     hostile = parse_filter({"path": "$.a", "eq": "<script>"})
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], filter=hostile)
-    assert BY in (await viewer.get("/admin/jobs/1")).text
+    assert SUPERSEDED_LINK in (await viewer.get("/admin/jobs/1")).text
     listed = (await viewer.get("/admin/jobs?discard_reason=superseded")).text
-    assert BY in listed
+    assert SUPERSEDED_LINK in listed
     assert 'href="/admin/jobs/2"' not in listed
     assert "discarded as superseded by job 7" in (await viewer.get("/admin/attempts")).text
     destination = (await viewer.get("/admin/destinations/billing")).text
@@ -39,14 +41,14 @@ async def test_the_pages_name_the_rule_and_the_successor(dashboard: ServedDashbo
     assert "&lt;script&gt;" in destination
 
 
-async def test_the_api_lists_jobs_by_their_rule(dashboard: ServedDashboard) -> None:
+async def test_api_filters_jobs_by_discard_reason(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         [job] = (await program.get("/admin/api/v1/jobs?discard_reason=superseded")).json()["jobs"]
         assert (await program.get("/admin/api/v1/jobs?discard_reason=late")).status_code == 400
     assert (job["id"], job["discard_reason"], job["superseded_by"]) == (1, "superseded", 7)
 
 
-async def test_an_expired_job_is_sent_after_all_from_its_page(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_expired_job_can_be_redriven_from_its_page(admin: httpx.AsyncClient, connection: Connection) -> None:
     assert 'href="/admin/dead/redrive?id=2">Send anyway' in (await admin.get("/admin/jobs/2")).text
     preview = await admin.get("/admin/dead/redrive?id=2")
     assert "1 job would be redriven (billing 1), 1 of them past their expiry" in preview.text
@@ -54,7 +56,7 @@ async def test_an_expired_job_is_sent_after_all_from_its_page(admin: httpx.Async
     assert await value(connection, "SELECT status FROM outbox.job WHERE id = 2") == "pending"
 
 
-async def test_the_pages_show_the_method_and_the_path(
+async def test_pages_show_the_method_and_path_of_a_request_template(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     when, otherwise = parse_filter({"path": "$.a", "eq": 1}), RequestTemplate("*", "DELETE", "/all", (404,))

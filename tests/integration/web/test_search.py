@@ -1,4 +1,4 @@
-"""The API and the dashboard find an entity or a key behind more jobs than one page examines."""
+"""Searching by entity or idempotency key in the API and the dashboard, across more jobs than one page scans."""
 
 import re
 
@@ -10,7 +10,7 @@ from tests.integration.web.pages import listed_job_ids
 from tests.support.queries import Connection
 from tests.support.web.dashboard import TOKENS
 
-# The jobs 1 to 4 of order 42 are followed by 50 others, and by one more of it.
+# Jobs 1 to 4 and job 55 belong to order-42. The 50 jobs in between belong to other entities.
 HISTORY = """
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, finished_at)
 SELECT 'billing', 'a', CASE WHEN n <= 4 OR n = 55 THEN 'order-42' ELSE 'order-' || 100 + n END, 'key-' || n, '{}',
@@ -31,7 +31,9 @@ async def history(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> No
         await connection.execute(HISTORY.encode())
 
 
-async def test_the_first_page_of_an_entity_has_its_older_open_jobs_apart(viewer: httpx.AsyncClient) -> None:
+async def test_first_page_of_an_entity_search_lists_older_unfinished_jobs_in_open_jobs(
+    viewer: httpx.AsyncClient,
+) -> None:
     bearer = {"Authorization": f"Bearer {TOKENS['viewer']}"}
     pages = [(await viewer.get("/admin/api/v1/jobs?entity=order-42", headers=bearer)).json()]
     while cursor := pages[-1]["cursor"]:
@@ -40,24 +42,24 @@ async def test_the_first_page_of_an_entity_has_its_older_open_jobs_apart(viewer:
     assert [job["id"] for page in pages for job in page["jobs"]] == [55, 4, 3, 2, 1]
 
 
-async def test_find_leads_to_the_search_for_an_entity_that_only_the_history_has(viewer: httpx.AsyncClient) -> None:
+async def test_search_box_finds_an_entity_that_has_only_finished_jobs(viewer: httpx.AsyncClient) -> None:
     found = await viewer.get("/admin/jobs?q=order-105")
     assert await listed_job_ids(viewer, found.headers["location"]) == [5]
 
 
-async def test_a_list_by_key_goes_on_through_the_history(viewer: httpx.AsyncClient) -> None:
+async def test_search_by_idempotency_key_continues_through_finished_jobs(viewer: httpx.AsyncClient) -> None:
     assert await listed_job_ids(viewer, "/admin/jobs?key=key-30") == [30]
 
 
 @pytest.mark.parametrize(("path", "text"), [("/dead", "3"), ("/jobs/2", "3")])
-async def test_the_link_to_the_jobs_behind_one_leads_also_to_those_that_no_claim_has_blocked(
+async def test_blocked_jobs_link_includes_later_jobs_that_are_still_pending(
     viewer: httpx.AsyncClient, path: str, text: str
 ) -> None:
     [link] = re.findall(rf'href="([^"]+entity=order-42[^"]*)">{text}\b', (await viewer.get(f"/admin{path}")).text)
     assert await listed_job_ids(viewer, link) == [3, 4, 55]
 
 
-async def test_the_timeline_of_a_waiting_entity_has_also_the_jobs_that_no_claim_has_blocked(
+async def test_entity_timeline_includes_later_jobs_that_are_still_pending(
     viewer: httpx.AsyncClient,
 ) -> None:
     [link] = re.findall(r'href="([^"]+/entity\?key=order-42[^"]*)"', (await viewer.get("/admin/")).text)
@@ -82,7 +84,7 @@ async def pages_of(viewer: httpx.AsyncClient, query: str) -> list[dict]:
         ("&entity=order-42", [2, 3, 4, 55], [1]),
     ],
 )
-async def test_the_cursor_of_the_api_leads_to_each_job_with_a_key_once(
+async def test_paginated_search_by_key_returns_each_matching_job_once(
     viewer: httpx.AsyncClient, connection: Connection, query: str, first: list[int], rest: list[int]
 ) -> None:
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (1, 2, 3, 4, 30, 45, 46, 55)")
@@ -93,14 +95,12 @@ async def test_the_cursor_of_the_api_leads_to_each_job_with_a_key_once(
     assert (pages[0]["complete"], pages[-1]["complete"]) == (False, True)
 
 
-async def test_a_search_for_the_key_of_a_dead_letter_has_no_further_page(viewer: httpx.AsyncClient) -> None:
+async def test_search_by_key_among_dead_letters_needs_only_one_page(viewer: httpx.AsyncClient) -> None:
     [page] = await pages_of(viewer, "key=key-2&status=dead")
     assert [job["id"] for job in page["jobs"]] == [2]
 
 
-async def test_a_full_page_of_waiting_jobs_with_a_key_has_a_cursor(
-    viewer: httpx.AsyncClient, connection: Connection
-) -> None:
+async def test_search_by_key_among_waiting_jobs_is_paginated(viewer: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE entity_key = 'order-42'")
     pages = await pages_of(viewer, "key=k&status=waiting&limit=2")
     assert [[job["id"] for job in page["jobs"]] for page in pages] == [[3, 4], [55]]
@@ -117,7 +117,7 @@ async def test_a_full_page_of_waiting_jobs_with_a_key_has_a_cursor(
         ("&since=1h&payload=$.found", [54]),
     ],
 )
-async def test_a_search_by_key_returns_more_jobs_than_one_request_keeps(
+async def test_search_by_key_returns_all_matches_beyond_the_per_request_limit(
     viewer: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch, query: str, expected: list[int]
 ) -> None:
     monkeypatch.setattr(keys, "_MAX_LIKELY", 3)
@@ -128,7 +128,7 @@ async def test_a_search_by_key_returns_more_jobs_than_one_request_keeps(
 
 
 @pytest.mark.parametrize("last_deleted", [48, 54], ids=["some", "all but one batch"])
-async def test_a_search_by_key_loses_no_job_when_recent_jobs_are_deleted_between_pages(
+async def test_search_by_key_loses_no_job_when_recent_jobs_are_deleted_between_pages(
     viewer: httpx.AsyncClient, connection: Connection, last_deleted: int
 ) -> None:
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (45, 46, 55)")
@@ -138,7 +138,7 @@ async def test_a_search_by_key_loses_no_job_when_recent_jobs_are_deleted_between
     assert {job["id"] for page in (first, *rest) for job in page["jobs"]} == {45, 46, 55}
 
 
-async def test_find_says_that_older_jobs_can_have_the_same_key(
+async def test_search_box_opens_the_matching_job_and_links_to_all_jobs_with_that_key(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (2, 30)")
@@ -147,7 +147,7 @@ async def test_find_says_that_older_jobs_can_have_the_same_key(
     assert (page.url.path, await listed_job_ids(viewer, link)) == ("/admin/jobs/2", [30, 2])
 
 
-async def test_find_offers_both_the_job_with_an_id_and_the_job_with_that_key(
+async def test_search_box_lists_both_an_id_match_and_an_idempotency_key_match(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute("UPDATE outbox.job SET idempotency_key = '7' WHERE id = 55")

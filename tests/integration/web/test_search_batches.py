@@ -1,4 +1,4 @@
-"""A page stops after some steps and offers to go on, while the API searches to the end."""
+"""A dashboard page scans a limited number of batches and links to the next page. The API scans until it is done."""
 
 import html
 import re
@@ -33,7 +33,7 @@ async def jobs(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def followed(client: httpx.AsyncClient, path: str) -> list[str]:
-    """Returns a page and all that its links to the next one lead to."""
+    """Returns the HTML of a page and of all following pages."""
     pages = [(await client.get(path)).raise_for_status().text]
     while link := re.search(r'rel="next" href="([^"]+)"', pages[-1]):
         pages.append((await client.get(html.unescape(link[1]))).raise_for_status().text)
@@ -50,11 +50,15 @@ async def followed(client: httpx.AsyncClient, path: str) -> list[str]:
         ("jobs/cancel?all=1&status=pending&topic=rare", 'name="ids" value="40"'),
     ],
 )
-async def test_a_page_leads_in_bounded_requests_to_a_rare_job(admin: httpx.AsyncClient, path: str, match: str) -> None:
+async def test_next_page_links_reach_a_match_beyond_the_scan_limit(
+    admin: httpx.AsyncClient, path: str, match: str
+) -> None:
     assert [match in page for page in await followed(admin, f"/admin/{path}")] == [False, False, True]
 
 
-async def test_the_preview_of_a_routing_goes_on_to_a_rare_job(admin: httpx.AsyncClient, connection: Connection) -> None:
+async def test_routing_preview_links_to_a_topic_beyond_the_scan_limit(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (topic, payload)"
         " SELECT CASE n WHEN 250 THEN 'rare' ELSE 'usual' END, '{}' FROM generate_series(1, 250) AS n"
@@ -62,7 +66,7 @@ async def test_the_preview_of_a_routing_goes_on_to_a_rare_job(admin: httpx.Async
     assert ["topic=rare" in page for page in await followed(admin, "/admin/route")] == [False, True]
 
 
-async def test_the_api_finds_a_rare_job_in_one_request(viewer: httpx.AsyncClient) -> None:
+async def test_api_finds_a_match_beyond_the_dashboard_scan_limit_in_one_request(viewer: httpx.AsyncClient) -> None:
     bearer = {"Authorization": f"Bearer {TOKENS['viewer']}"}
     dead, pending, groups = [
         (await viewer.get(f"/admin/api/v1/{path}", headers=bearer)).json()

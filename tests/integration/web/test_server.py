@@ -1,4 +1,4 @@
-"""Hostile clients of the HTTP server."""
+"""How the HTTP server handles misbehaving clients."""
 
 import asyncio
 
@@ -28,14 +28,14 @@ async def _add_headers(writer: asyncio.StreamWriter, size: int) -> None:
         await writer.drain()
 
 
-async def test_a_client_that_disconnects_during_a_form_logs_nothing(
+async def test_client_disconnect_during_a_form_upload_is_not_logged(
     dashboard: ServedDashboard, caplog: pytest.LogCaptureFixture
 ) -> None:
     host = dashboard.origin.removeprefix("http://")
     reader, writer = await asyncio.open_connection(*host.split(":"))
     writer.write(f"POST /admin/login HTTP/1.1\r\nHost: {host}\r\nOrigin: {dashboard.origin}\r\n".encode())
     writer.write(b"Content-Length: 100\r\nExpect: 100-continue\r\n\r\n")
-    # The handler has started to read.
+    # "100 Continue" shows that the handler has started to read the body.
     assert b"100" in await reader.readline()
     writer.close()
     async with dashboard.browser() as browser:

@@ -1,4 +1,4 @@
-"""The dashboard leads from a job or a destination to its traces."""
+"""Links from the dashboard's job and destination pages to an external trace viewer."""
 
 import html
 import re
@@ -27,19 +27,19 @@ def links(text: str) -> set[str]:
     return {html.unescape(each) for each in re.findall(r'href="(https://viewer[^"]*)"', text)}
 
 
-async def test_a_job_links_the_traces_of_its_producer_and_its_attempts(database, connection):
+async def test_job_page_links_to_the_producer_and_attempt_traces(database, connection):
     await connection.execute("UPDATE outbox.attempt SET trace_id = %s", [ATTEMPT])
     text = await page(database, f"/jobs/{await value(connection, TRACED_JOB)}")
     assert links(text) == {URL.replace("{trace_id}", each) for each in (TRACE_ID, ATTEMPT)}
 
 
-async def test_without_the_setting_an_id_is_text(database, connection):
+async def test_trace_id_is_plain_text_without_a_trace_url(database, connection):
     text = await page(database, f"/jobs/{await value(connection, TRACED_JOB)}", None)
     assert re.findall(rf"<code>{TRACE_ID}</code>(?!</a>)", text)
 
 
 @pytest.mark.parametrize("trace_id", [ATTEMPT, "0" * 32, f"{ATTEMPT}/../other"])
-async def test_the_last_error_links_only_a_valid_id(database, connection, trace_id):
+async def test_last_error_links_to_a_trace_only_if_the_trace_id_is_valid(database, connection, trace_id):
     await connection.execute("DELETE FROM outbox.attempt")
     await connection.execute(LAST_ERROR, [trace_id])
     text = await page(database, "/destinations/billing")
@@ -47,6 +47,6 @@ async def test_the_last_error_links_only_a_valid_id(database, connection, trace_
     assert links(text) == ({URL.replace("{trace_id}", ATTEMPT)} if trace_id == ATTEMPT else set())
 
 
-async def test_a_delivered_job_names_the_attribute_to_search_for(database, connection):
+async def test_delivered_job_page_shows_the_span_attribute_to_search_for(database, connection):
     job = await value(connection, "SELECT min(id) FROM outbox.job WHERE status = 'done'")
     assert f"<code>messaging.message.id={job}</code>" in await page(database, f"/jobs/{job}")

@@ -21,7 +21,7 @@ def test_bars_are_stacked_and_scaled_to_a_round_number() -> None:
     assert [(bar.style, bar.y, bar.height) for bar in drawn.bars] == [("delivered", 48, 72), ("failed", 24, 24)]
 
 
-async def test_waiting_jobs_are_split_by_the_destinations_with_the_highest_peaks(
+async def test_backlog_chart_has_a_series_for_each_destination_with_a_high_peak(
     database: str, connection: Connection
 ) -> None:
     await connection.execute(
@@ -37,8 +37,8 @@ async def test_waiting_jobs_are_split_by_the_destinations_with_the_highest_peaks
     assert [(each.name, sum(each.values)) for each in chart.backlog_series(of_one)] == [("waiting", 60)]
 
 
-async def test_the_totals_have_a_destination_that_sorts_after_z(database: str, connection: Connection) -> None:
-    """In Estonian, `users` does. The embedded server does not have that collation."""
+async def test_traffic_totals_include_a_destination_that_sorts_after_z(database: str, connection: Connection) -> None:
+    """In the Estonian collation, `users` sorts after `z`. The test server lacks that collation, so this uses `~`."""
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination, backlog)"
         " VALUES ('minute', date_trunc('minute', now()), '~', 7)"
@@ -48,7 +48,9 @@ async def test_the_totals_have_a_destination_that_sorts_after_z(database: str, c
     assert sum(each.backlog for each in found.steps) == 7
 
 
-async def test_the_split_reads_no_more_pages_than_the_totals(database: str, connection: Connection) -> None:
+async def test_largest_backlogs_query_reads_no_more_buffers_than_the_totals_query(
+    database: str, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination, backlog)"
         " SELECT s.step, date_trunc(s.step, now(), 'UTC') - ago * ('1 ' || s.step)::interval, 'd' || n, n"
@@ -58,8 +60,8 @@ async def test_the_split_reads_no_more_pages_than_the_totals(database: str, conn
     parameters = {"step": "minute", "steps": 60, "destination": None, "limit": 4}
     with closing(Planner(database)) as planner:
         for mode in get_args(Mode):
-            planner.explain("traffic_largest", parameters, mode, analyze=True)  # a first execution reads the catalog
-            # If the minute turns between the two, the later one has fewer rows to read.
+            planner.explain("traffic_largest", parameters, mode, analyze=True)  # warms up the catalog caches
+            # If a new minute starts between the two queries, the second reads fewer rows, so the assertion still holds.
             totals, split = (
                 buffers(planner.explain(name, parameters, mode, analyze=True))
                 for name in ("traffic", "traffic_largest")
@@ -74,19 +76,19 @@ async def test_the_split_reads_no_more_pages_than_the_totals(database: str, conn
         ("24h", [(16.7, "18:00"), (41.7, "00:00"), (66.7, "06:00"), (91.7, "12:00")]),
     ],
 )
-def test_the_axis_has_round_times_in_utc(period: str, ticks: list[tuple[float, str]]) -> None:
+def test_time_axis_has_ticks_at_round_utc_times(period: str, ticks: list[tuple[float, str]]) -> None:
     unit, steps = PERIODS[period]
     times = [AT.astimezone(timezone(timedelta(hours=5))) + timedelta(**{f"{unit}s": n - 10}) for n in range(steps)]
     assert chart.ticks(TrafficHistory(period, [Step(at, 0, 0, 0, 0, None, None, None) for at in times], {})) == ticks
 
 
-def test_a_line_has_a_gap_for_steps_without_attempts() -> None:
+def test_duration_line_has_a_gap_for_intervals_without_attempts() -> None:
     drawn = chart.durations([Step(AT, 1, 0, 0, 0, value, value, value) for value in (0.01, 0.02, None, 0.04)])
     assert [len(points.split()) for points in drawn.lines["p50"]] == [4, 2]
     assert drawn.top == 0.05
 
 
-def test_a_period_without_attempts_can_be_drawn() -> None:
+def test_period_without_attempts_can_be_drawn() -> None:
     steps = [Step(AT, 0, 0, 0, 0, None, None, None)] * 60
     assert chart.durations(steps).lines["p50"] == []
     assert chart.attempts(steps).bars == []

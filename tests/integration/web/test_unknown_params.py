@@ -1,4 +1,4 @@
-"""Query parameters that a route does not know are ignored, unless that could select the wrong jobs."""
+"""Unknown query parameters are ignored, unless ignoring them could select the wrong jobs."""
 
 import httpx
 
@@ -9,14 +9,14 @@ from tests.support.web.dashboard import TOKENS, ServedDashboard
 from tests.support.web.routes import API, EMPTY_BODY, PAGES
 from tests.support.web.seed import Seeded
 
-FOREIGN = "_=1&cb=2&t=3&nocache&timestamp=4&nonce=5&utm_source=chat"
+UNRELATED_PARAMS = "_=1&cb=2&t=3&nocache&timestamp=4&nonce=5&utm_source=chat"
 
 
 def with_query(url, query):
     return f"{url}{'&' if '?' in url else '?'}{query}"
 
 
-async def test_a_cache_buster_is_accepted_everywhere(
+async def test_every_route_accepts_a_cache_busting_parameter(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
@@ -29,23 +29,25 @@ async def test_a_cache_buster_is_accepted_everywhere(
             assert (answer.status_code, "unknown parameter" in answer.text[:99]) == (wanted, False), asked
 
 
-async def test_a_read_ignores_unknown_parameters(
+async def test_read_routes_ignore_unknown_parameters(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         for client, routes in ((viewer, PAGES), (program, API)):
             for asked in (each for each in routes if not each.changes):
-                assert (await client.get(with_query(asked.example, FOREIGN))).status_code in {200, 303}, asked
+                assert (await client.get(with_query(asked.example, UNRELATED_PARAMS))).status_code in {200, 303}, asked
 
 
-async def test_the_last_of_a_repeated_parameter_counts_in_a_read(dashboard: ServedDashboard, seeded: Seeded) -> None:
+async def test_read_route_uses_the_last_value_of_a_repeated_parameter(
+    dashboard: ServedDashboard, seeded: Seeded
+) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         page = (await program.get("/admin/api/v1/dead?limit=1&limit=3")).json()
     assert [letter["id"] for letter in page["letters"]] == seeded.heads
 
 
-async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: ServedDashboard) -> None:
+async def test_misspelled_parameter_is_rejected_with_a_suggestion(dashboard: ServedDashboard) -> None:
     documented = [
         (path, each["name"])
         for path, item in DOCUMENT["paths"].items()
@@ -60,32 +62,32 @@ async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: S
                 assert answer.json() == {"error": f"unknown parameter: {typed}; did you mean {name}?"}
 
 
-async def test_a_negated_filter_is_not_corrected_to_its_opposite(dashboard: ServedDashboard) -> None:
+async def test_negated_filter_is_rejected_without_suggesting_its_opposite(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         answer = await program.get("/admin/api/v1/dead?destination_not=billing")
     assert (answer.status_code, "did you mean" in answer.text) == (400, False)
 
 
-async def test_very_many_parameters_are_refused(dashboard: ServedDashboard) -> None:
+async def test_more_than_100_query_parameters_are_rejected(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         answer = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
     assert (answer.status_code, answer.json()) == (400, {"error": "more than 100 parameters"})
 
 
-async def test_a_change_of_named_things_ignores_unknown_parameters(
+async def test_write_with_an_explicit_target_ignores_unknown_parameters(
     dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     job = seeded.loose[0]
-    preview = await admin.get(f"/admin/dead/discard?id={job}&destination=billing&{FOREIGN}")
+    preview = await admin.get(f"/admin/dead/discard?id={job}&destination=billing&{UNRELATED_PARAMS}")
     assert "1 job would be discarded" in preview.text
     async with dashboard.api_client(TOKENS["admin"]) as program:
-        discarded = await program.post(f"/admin/api/v1/dead/discard?{FOREIGN}", json={"ids": [job]})
-        paused = await program.post(f"/admin/api/v1/destinations/billing/pause?why=test&{FOREIGN}")
+        discarded = await program.post(f"/admin/api/v1/dead/discard?{UNRELATED_PARAMS}", json={"ids": [job]})
+        paused = await program.post(f"/admin/api/v1/destinations/billing/pause?why=test&{UNRELATED_PARAMS}")
     assert (discarded.json()["changed"], paused.json()["changed"]) == (1, True)
     assert await one(connection, "SELECT status FROM outbox.job WHERE id = %s", job) == ("discarded",)
 
 
-async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
+async def test_write_rejects_a_query_parameter_that_looks_like_a_filter_or_option(
     dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
@@ -103,7 +105,7 @@ async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
     assert await count_audit_entries(connection) == 0
 
 
-async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: httpx.AsyncClient) -> None:
+async def test_bulk_preview_rejects_parameters_instead_of_ignoring_them(admin: httpx.AsyncClient) -> None:
     for path, says in {
         "dead/discard?all=1&customer=42": "unknown parameter: customer",
         "dead/redrive?all=1&status=done": "unknown parameter: status",
@@ -117,7 +119,9 @@ async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: http
         assert (answer.status_code, says in answer.text) == (400, True), path
 
 
-async def test_a_filter_may_have_its_name_in_the_response(dashboard: ServedDashboard, seeded: Seeded) -> None:
+async def test_api_accepts_entity_key_and_idempotency_key_as_filter_aliases(
+    dashboard: ServedDashboard, seeded: Seeded
+) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
 
         async def get(path, **query):
@@ -131,13 +135,15 @@ async def test_a_filter_may_have_its_name_in_the_response(dashboard: ServedDashb
             assert found == await get(path, entity=job["entity_key"]) != await get(path)
 
 
-async def test_an_idempotency_key_is_never_taken_for_an_id(dashboard: ServedDashboard, seeded: Seeded) -> None:
+async def test_idempotency_key_filter_never_matches_a_job_id(dashboard: ServedDashboard, seeded: Seeded) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         page = await program.get("/admin/api/v1/jobs", params={"idempotency_key": seeded.heads[0]})
     assert page.json()["jobs"] == []
 
 
-async def test_a_list_refuses_what_looks_like_a_filter(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
+async def test_list_route_rejects_an_unknown_parameter_that_looks_like_a_filter(
+    dashboard: ServedDashboard, viewer: httpx.AsyncClient
+) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path in (
             *("jobs?id=1", "jobs?ids=1", "jobs?job_id=1", "jobs?createdAt=1", "jobs?endpoint=a", "jobs?attempts=1"),
@@ -153,13 +159,13 @@ async def test_a_list_refuses_what_looks_like_a_filter(dashboard: ServedDashboar
         assert (await viewer.get(f"/admin/jobs?{name}=a")).status_code == 400
 
 
-async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: ServedDashboard) -> None:
+async def test_list_route_ignores_redundant_empty_and_unrelated_parameters(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path in ("dead?status=dead", "jobs?id=", "jobs?api_key=a&request_id=1&uid=2", "replays?limit=5"):
             assert (await program.get(f"/admin/api/v1/{path}")).status_code == 200, path
 
 
-async def test_a_change_refuses_a_field_that_was_meant_to_limit_it(
+async def test_write_rejects_an_unsupported_body_field_that_would_limit_its_scope(
     dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:

@@ -1,4 +1,4 @@
-"""What viewers see, and who the audit log names behind a proxy with single sign-on."""
+"""Payload visibility for viewers, and the audit log's actor behind a single sign-on proxy."""
 
 import httpx
 import pytest
@@ -12,7 +12,7 @@ LOCAL = ProxyAuth("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
 ACTOR = "SELECT actor FROM outbox.operation ORDER BY id DESC LIMIT 1"
 
 
-async def test_a_viewer_without_payloads_sees_none(database: str, seeded: Seeded) -> None:
+async def test_viewer_cannot_see_or_search_payloads_if_viewer_payloads_is_off(database: str, seeded: Seeded) -> None:
     path, search = f"jobs/{seeded.loose[0]}", "jobs?since=9h&payload=$.a"
     async with site(database, viewer_payloads=False) as found:
         for role, shows in (("viewer", False), ("admin", True)):
@@ -30,21 +30,23 @@ async def test_a_viewer_without_payloads_sees_none(database: str, seeded: Seeded
 
 
 async def change(program: httpx.AsyncClient, *headers: tuple[str, str]) -> int:
-    """Makes a recorded change as `eve`."""
+    """Pauses a destination as `eve`, which writes an audit log entry. Returns the status code."""
     sent = [*program.headers.items(), *headers]
     return (
         await program.post("/admin/api/v1/destinations/billing/pause", json={"by": "eve"}, headers=sent)
     ).status_code
 
 
-async def test_a_trusted_proxy_names_the_user(database: str, seeded: Seeded, connection: Connection) -> None:
+async def test_user_header_from_a_trusted_proxy_sets_the_actor(
+    database: str, seeded: Seeded, connection: Connection
+) -> None:
     assert seeded
     user = ("X-Forwarded-User", "ada <script>x</script>")
     async with site(database, proxy_auth=LOCAL) as found:
         async with found.api_client(TOKENS["admin"]) as program:
             assert await change(program, user) == 200
             assert await one(connection, ACTOR) == ("ada <script>x</script> (admin token, named by the proxy)",)
-            # The client's own header in addition to that of the proxy.
+            # A duplicate header means that the client sent its own value in addition to the proxy's.
             assert await change(program, ("x-forwarded-user", "root"), user) == 400
         async with found.browser() as browser:
             await log_in(browser, TOKENS["admin"], name="eve")
@@ -54,7 +56,7 @@ async def test_a_trusted_proxy_names_the_user(database: str, seeded: Seeded, con
 
 
 @pytest.mark.parametrize("sign_on", [ProxyAuth(), ProxyAuth("X-Forwarded-User", ("10.0.0.0/8",))])
-async def test_nobody_else_can_name_the_user(
+async def test_user_header_from_an_untrusted_address_is_ignored(
     database: str, seeded: Seeded, connection: Connection, sign_on: ProxyAuth
 ) -> None:
     assert seeded
@@ -64,7 +66,7 @@ async def test_nobody_else_can_name_the_user(
     assert await one(connection, ACTOR) == ("eve (admin token)",)
 
 
-def test_an_address_mapped_to_ipv6_is_that_of_the_proxy() -> None:
+def test_ipv4_mapped_ipv6_address_matches_a_trusted_proxy_network() -> None:
     sign_on = ProxyAuth("X-User", ("10.0.0.0/8",))
     assert [sign_on.user(address, ["ada"]) for address in ("::ffff:10.1.2.3", "10.1.2.3", "::10.1.2.3", "")] == [
         "ada", "ada", None, None,

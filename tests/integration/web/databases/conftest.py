@@ -1,4 +1,4 @@
-"""Two databases with the same ids, destinations and entities."""
+"""Fixtures for two databases that have the same job ids, destinations and entities."""
 
 import re
 from collections.abc import AsyncIterator
@@ -19,7 +19,7 @@ from tests.support.web.seed import seed
 
 @pytest.fixture(scope="session")
 async def pair(postgres: Postgres, template: str) -> dict[str, str]:
-    """The DSNs of two databases with the indexes for endpoints, which these tests share."""
+    """The DSNs of two databases, migrated with the endpoint indexes and shared by the whole test session."""
     dsns = {name: postgres.create_database(f"dashboard_{name}", template=template) for name in ("north", "south")}
     for dsn in dsns.values():
         await migrate(dsn, endpoints=True)
@@ -28,7 +28,7 @@ async def pair(postgres: Postgres, template: str) -> dict[str, str]:
 
 @pytest.fixture
 async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
-    """The DSNs of north and south. Their rows differ only in texts such as `only-in-north`."""
+    """The DSNs of `north` and `south`, seeded identically except for marker strings such as `only-in-north`."""
     for name, dsn in pair.items():
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
             await connection.execute(re.sub(rb"DROP INDEX.*", b"", RESET_SQL))
@@ -46,6 +46,6 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
 
 @pytest.fixture
 async def dashboard(twins: dict[str, str]) -> AsyncIterator[ServedDashboard]:
-    """The dashboard and the API of both."""
+    """A dashboard and API server for the `north` and `south` databases."""
     async with multidb_site(twins) as found:
         yield found

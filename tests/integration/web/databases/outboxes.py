@@ -1,4 +1,4 @@
-"""Prepares the outbox of one of several databases, and reads it directly or through the API."""
+"""Helpers that set up and inspect an outbox in the multi-database dashboard tests."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ HOOK = {"url": "http://127.0.0.1:9/hook"}
 
 
 async def contents(dsn: str) -> list[Any]:
-    """Returns all rows of all tables of an outbox, without the time that the fixture's heartbeat changes."""
+    """Returns the rows of every outbox table, omitting `seen_at` because the fixture's heartbeat updates it."""
     async with connected(dsn) as connection:
         tables = await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox' ORDER BY 1")
         query = sql.SQL("SELECT (to_jsonb(t) - 'seen_at')::text FROM outbox.{} t ORDER BY 1")
@@ -29,14 +29,14 @@ VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
 
 
 async def make_healthy(dsn: str) -> str:
-    """Gives a database the configured destinations and a replica, which needs `_beats`; returns its DSN."""
+    """Registers the configured destinations and a fake replica, and returns `dsn`. Requires the `_beats` fixture."""
     async with connected(dsn) as connection:
         await connection.execute(_REGISTER)
     return dsn
 
 
 async def list_databases(site: ServedDashboard, until_answered: str | None = None) -> dict[str, Any]:
-    """Returns the entries of the list by name, once it has an answer of this database."""
+    """Returns the API's database list by name. If `until_answered` is a database, first waits for its backlog."""
     found: dict[str, Any] = {}
 
     async def is_answered() -> bool:

@@ -1,4 +1,4 @@
-"""With several databases, each route of the API names one, and reaches no other."""
+"""With multiple databases, each API route accesses only the database named in its path."""
 
 import asyncio
 from typing import Any
@@ -14,7 +14,9 @@ from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard
 from tests.support.web.routes import API
 
 NORTH, SOUTH = "/admin/api/v1/databases/north", "/admin/api/v1/databases/south"
-OF_OUTBOX = [(each.method, each.example.removeprefix("/admin/api/v1")) for each in API if "/v1/" in each.example]
+PER_DATABASE_ROUTES = [
+    (each.method, each.example.removeprefix("/admin/api/v1")) for each in API if "/v1/" in each.example
+]
 BODIES: dict[str, dict[str, Any]] = {
     "/replays": {"destination": "search"},
     "/dead/redrive": {"ids": [1]},
@@ -29,7 +31,7 @@ async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashb
     for name, other in (("north", "south"), ("south", "north")):
         before, texts = await contents(twins[other]), ""
         async with dashboard.api_client(TOKENS["admin"]) as program:
-            for method, path in OF_OUTBOX:
+            for method, path in PER_DATABASE_ROUTES:
                 body = BODIES.get(path, {}) if method == "POST" else None
                 answer = await program.request(method, f"/admin/api/v1/databases/{name}{path}", json=body)
                 assert answer.status_code == 200, (path, answer.text)
@@ -39,7 +41,7 @@ async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashb
         assert await contents(twins[other]) == before
 
 
-async def test_the_same_tenant_in_two_databases_is_two_tenants(
+async def test_tenants_with_the_same_name_in_two_databases_are_isolated(
     dashboard: ServedDashboard, twins: dict[str, str]
 ) -> None:
     tenant = "tenants/eu%2Facme"
@@ -56,23 +58,23 @@ async def test_the_same_tenant_in_two_databases_is_two_tenants(
     assert await contents(twins["north"]) == before
 
 
-async def test_a_link_to_the_portal_names_its_database(dashboard: ServedDashboard) -> None:
+async def test_portal_link_token_contains_the_database_name(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         links = [(await program.post(f"{each}/tenants/acme/portal/link")).json()["url"] for each in (NORTH, SOUTH)]
     assert [PortalKeys(POLICY.keys).token_database(link.split("#")[1]) for link in links] == ["north", "south"]
 
 
-async def test_a_path_without_a_database_is_answered_with_the_right_form() -> None:
+async def test_path_without_a_database_returns_400_with_the_correct_path() -> None:
     async with silent_server() as silent, multidb_site({"north": silent.dsn}, base="/relay") as site:
         async with site.api_client(TOKENS["admin"]) as program:
-            for method, path in (*OF_OUTBOX, ("GET", "/tenants/eu%2Facme/endpoints")):
+            for method, path in (*PER_DATABASE_ROUTES, ("GET", "/tenants/eu%2Facme/endpoints")):
                 answer = await program.request(method, f"/admin/api/v1{path}")
                 assert answer.status_code == 400
                 assert answer.json()["error"].endswith(f"/relay/api/v1/databases/NAME{path.split('?')[0]}")
         assert not silent.connections
 
 
-async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names_exist(
+async def test_token_roles_apply_per_database_and_401_does_not_reveal_database_names(
     dashboard: ServedDashboard,
 ) -> None:
     async def statuses(token: str | None, database: str) -> list[int]:
@@ -88,7 +90,7 @@ async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names
         assert await statuses(TOKENS["admin"], unknown) == [404, 404, 404, 404]
 
 
-async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_parameters(
+async def test_bulk_discard_in_a_named_database_rejects_unknown_parameters(
     dashboard: ServedDashboard,
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
@@ -96,7 +98,7 @@ async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_param
     assert answer.status_code == 400
 
 
-async def test_an_unreachable_database_is_named_without_its_password() -> None:
+async def test_unreachable_database_returns_503_with_its_name_but_not_its_password() -> None:
     async with (
         silent_server() as silent,
         multidb_site({"north": silent.dsn}, timeout_s=0.2) as site,
@@ -108,7 +110,7 @@ async def test_an_unreachable_database_is_named_without_its_password() -> None:
     assert PASSWORD not in answer.text
 
 
-async def test_a_silent_database_delays_no_request_for_another(database: str) -> None:
+async def test_unresponsive_database_does_not_block_requests_for_another_database(database: str) -> None:
     async with (
         silent_server() as silent,
         multidb_site({"north": silent.dsn, "south": database}) as site,
@@ -120,10 +122,10 @@ async def test_a_silent_database_delays_no_request_for_another(database: str) ->
         assert [each.cancel() for each in waiting] == [True] * 10
 
 
-async def test_the_document_has_every_route_with_a_database(dashboard: ServedDashboard) -> None:
+async def test_openapi_document_prefixes_every_route_with_the_database(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         served = (await program.get("/admin/api/openapi.json")).json()
-    # The validator takes seconds for the whole document.
+    # Validate only two paths, because validating the whole document takes seconds.
     paths = {path: served["paths"][path] for path in ("/v1/databases", "/v1/databases/{database}/jobs/{id}")}
     OpenAPIV31SpecValidator({**served, "paths": paths}).validate()
     expected = {path.replace("/v1/", "/v1/databases/{database}/") for path in document()["paths"]}

@@ -1,4 +1,4 @@
-"""The list of all databases, as a route and as a page, and the pause of a destination in all of them."""
+"""The database list in the API and the dashboard, and pausing a destination in all databases."""
 
 import asyncio
 import re
@@ -30,7 +30,7 @@ _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_troubled_databases_come_first_each_with_its_cause(
+async def test_database_list_shows_unhealthy_databases_first_with_their_causes(
     twins: dict[str, str], database: str, new_database: str
 ) -> None:
     gone = make_conninfo(database, dbname="gone", password=PASSWORD)
@@ -56,7 +56,7 @@ async def test_troubled_databases_come_first_each_with_its_cause(
     assert PASSWORD not in page + answer.text
 
 
-async def test_a_database_that_was_never_synced_needs_attention(database: str) -> None:
+async def test_database_that_was_never_synced_is_listed_with_sync_advice(database: str) -> None:
     async with multidb_site({"north": database}) as site:
         unserved, *unsynced = (await list_databases(site))["north"]["remarks"]
     assert unserved["sentence"].startswith("no replica serves this database")
@@ -65,7 +65,7 @@ async def test_a_database_that_was_never_synced_needs_attention(database: str) -
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:
+async def test_unresponsive_database_is_listed_without_blocking_the_other_databases(database: str) -> None:
     async with (
         silent_server() as silent,
         multidb_site({"well": await make_healthy(database), "silent": silent.dsn}, wait_s=0.1) as site,
@@ -77,18 +77,18 @@ async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> N
         await silent.asked.wait()
     assert re.search(r'No response yet[^<]*<a href="/admin/databases/silent/">', page)
     assert PASSWORD not in page
-    # All requests have shared one round.
+    # All HTTP requests shared a single attempt to query the unresponsive database.
     assert len(silent.connections) == 1
 
 
-async def test_a_second_name_of_a_database_is_reported_and_not_counted(twins: dict[str, str]) -> None:
+async def test_duplicate_entry_for_a_database_is_reported_and_has_no_backlog(twins: dict[str, str]) -> None:
     async with multidb_site({"north": twins["north"], "again": twins["north"]}) as site:
         found = await list_databases(site)
     [second] = [each for each in found.values() if each["backlog"] is None]
     assert second["remarks"][0]["sentence"].startswith("the same database as ")
 
 
-async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_look_well(database: str) -> None:
+async def test_database_that_stops_responding_keeps_its_counts_in_state_awaited(database: str) -> None:
     answers = asyncio.Queue[DatabaseSummary]()
     answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
     survey = SummaryCache(await load_directory({"north": database}), lambda _: answers.get(), wait_s=0.05)
@@ -100,7 +100,7 @@ async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_loo
     await survey.clear()
 
 
-async def test_the_list_keeps_no_connection(
+async def test_listing_databases_leaves_no_connection_open(
     dashboard: ServedDashboard, twins: dict[str, str], connection: Connection
 ) -> None:
     assert all(each["backlog"] for each in (await list_databases(dashboard)).values())
@@ -108,7 +108,7 @@ async def test_the_list_keeps_no_connection(
     await until(connection, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = ANY(%s)", names)
 
 
-async def test_hundreds_are_shown_by_pages_with_the_faults_of_their_list(database: str) -> None:
+async def test_database_list_page_is_paginated_and_shows_invalid_list_rows(database: str) -> None:
     query = (
         "SELECT 'shop-' || n AS name, 'gone' AS dbname FROM generate_series(100, 399) n UNION ALL SELECT '<b>', 'gone'"
     )
@@ -124,7 +124,7 @@ async def test_hundreds_are_shown_by_pages_with_the_faults_of_their_list(databas
     assert re.search(r"databases\.listed: [^<]*&lt;b&gt;", first)
 
 
-async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
+async def test_database_list_and_pause_in_all_databases_require_authorization(
     dashboard: ServedDashboard, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
 ) -> None:
     for token, status in ((None, 401), (ENDPOINTS_TOKEN, 403)):
@@ -137,7 +137,7 @@ async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
         assert [each.status_code for each in answers] == [403, 403, 403]
 
 
-async def test_a_pause_reaches_all_databases_and_names_the_missed_one(twins: dict[str, str]) -> None:
+async def test_pause_in_all_databases_applies_where_possible_and_reports_failures(twins: dict[str, str]) -> None:
     gone = make_conninfo(twins["north"], dbname="gone")
     async with (
         multidb_site({"gone": gone, **twins}) as site,

@@ -1,4 +1,4 @@
-"""With several databases, a page stays within the one that its path names."""
+"""With multiple databases, each dashboard page accesses only the database named in its path."""
 
 import html
 import re
@@ -14,12 +14,12 @@ from tests.support.web.routes import FORMS, PAGES
 
 
 def targets(answer: httpx.Response) -> set[str]:
-    """Returns the absolute paths to which a response leads."""
+    """Returns the absolute paths in a response's links, forms, resources and redirect."""
     found = {html.unescape(each) for each in re.findall(r'(?:href|action|src)="(/[^"]*)"', answer.text)}
     return found | ({answer.headers["location"]} if answer.is_redirect else set())
 
 
-async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[str, str]) -> None:
+async def test_no_page_shows_changes_or_links_to_another_database(twins: dict[str, str]) -> None:
     before, texts, led_to = await contents(twins["north"]), "", set[str]()
     async with multidb_site(twins, base="/relay") as site, site.browser() as admin:
         await log_in(admin, TOKENS["admin"], base="/relay")
@@ -43,7 +43,7 @@ async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[st
     assert await contents(twins["north"]) == before
 
 
-async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
+async def test_endpoint_page_and_portal_link_are_scoped_to_the_endpoints_database(
     dashboard: ServedDashboard, admin: httpx.AsyncClient
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
@@ -57,7 +57,7 @@ async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
     assert PortalKeys(POLICY.keys).token_database(token) == "south"
 
 
-async def test_suggested_commands_name_the_database(admin: httpx.AsyncClient) -> None:
+async def test_suggested_commands_include_the_database_option(admin: httpx.AsyncClient) -> None:
     for path, command in {
         "/": "relay sync --database north<",
         "/operations": "relay operations --database north --limit<",
@@ -68,13 +68,13 @@ async def test_suggested_commands_name_the_database(admin: httpx.AsyncClient) ->
         assert command in (await admin.get(f"/admin/databases/north{path}")).text, path
 
 
-async def test_the_buttons_of_remedies_name_the_database(admin: httpx.AsyncClient) -> None:
+async def test_remedy_buttons_and_commands_include_the_database(admin: httpx.AsyncClient) -> None:
     text = await remedies(admin, "/admin/databases/north/")
     assert "/admin/databases/north/dead/redrive?destination=billing" in buttons(text)
     assert "<code>relay sync --database north</code>" in text
 
 
-async def test_the_login_leads_back_into_the_database(anybody: httpx.AsyncClient) -> None:
+async def test_login_redirects_back_to_the_requested_database_page(anybody: httpx.AsyncClient) -> None:
     wanted = "/admin/databases/south/dead?destination=billing"
     login = httpx.URL((await anybody.get(wanted)).headers["location"])
     assert (login.path, login.params["next"]) == ("/admin/login", wanted)
@@ -82,7 +82,9 @@ async def test_the_login_leads_back_into_the_database(anybody: httpx.AsyncClient
     assert (await anybody.get("/admin/databases/south")).headers["location"] == "/admin/databases/south/"
 
 
-async def test_a_page_without_a_known_database_leads_to_the_list(viewer: httpx.AsyncClient) -> None:
+async def test_error_page_for_a_missing_or_unknown_database_links_to_the_database_list(
+    viewer: httpx.AsyncClient,
+) -> None:
     unnamed, unknown = await viewer.get("/admin/jobs/1"), await viewer.get("/admin/databases/<b>/jobs/1")
     assert (unnamed.status_code, unknown.status_code) == (400, 404)
     assert "/admin/databases/NAME/jobs/1" in unnamed.text

@@ -1,4 +1,4 @@
-"""A test delivery looks like one of the database that its route names."""
+"""A test delivery (ping) identifies the database named in the API route."""
 
 from dataclasses import replace
 
@@ -6,7 +6,9 @@ from tests.support.receiver import Receiver
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 
-async def test_a_ping_and_its_dry_run_name_the_database(dashboard: ServedDashboard, receiver: Receiver) -> None:
+async def test_ping_and_its_dry_run_include_the_relay_database_header(
+    dashboard: ServedDashboard, receiver: Receiver
+) -> None:
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], url=receiver.url())
     route = "/admin/api/v1/databases/south/destinations/billing/ping"
     async with dashboard.api_client(TOKENS["admin"]) as program:

@@ -1,4 +1,4 @@
-"""The dashboard of a running replica, whose databases join and leave."""
+"""The API of a running replica whose database list changes."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ from tests.support.web.dashboard import TOKENS, ServedDashboard
 API = "/admin/api/v1/databases"
 
 
-async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_dropped(
+async def test_database_removed_from_the_list_loses_its_routes_and_connections(
     installation: Installation, postgres: Postgres, template: str, connection: Connection, receiver: Receiver
 ) -> None:
     south, port = postgres.create_database("dashboard_listed", template=template), free_port()

@@ -1,4 +1,4 @@
-"""The dashboard and the API with databases that sleep."""
+"""The dashboard and the API with sleeping databases."""
 
 import asyncio
 import math
@@ -32,7 +32,7 @@ _CONNECTED = "SELECT count(*) = %s FROM pg_stat_activity WHERE application_name 
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_awake_one(database: str) -> None:
+async def test_database_list_shows_1000_sleeping_databases_without_connecting_to_them(database: str) -> None:
     names = [f"shop-{number}" for number in range(1_000)]
     known = FakeSleepSource({**dict.fromkeys(names, ASLEEP), "awake": AWAKE}, dict.fromkeys(names, QUIET))
     async with (
@@ -59,7 +59,7 @@ async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_aw
     assert "last seen 2 min ago, next visit in 3 min" in page
 
 
-async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missing_visits() -> None:
+async def test_state_of_a_sleeping_database_depends_on_cached_findings_and_missed_visits() -> None:
     samples = {
         "dead": [Gauge("relay.dead.letters", "billing", "", 5_000), Gauge("relay.backlog.blocked", "billing", "", 7)],
         "later": [Gauge("relay.backlog.scheduled", "billing", "", 3)],
@@ -88,7 +88,7 @@ async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missin
 
 
 @pytest.mark.parametrize(("name", "base"), [("", "/admin"), ("north", "/admin/databases/north")])
-async def test_a_refresh_gets_a_notice_and_does_not_connect(name: str, base: str) -> None:
+async def test_auto_refresh_shows_a_sleep_notice_without_connecting_to_the_database(name: str, base: str) -> None:
     async with (
         silent_server() as silent,
         multidb_site({name: silent.dsn}, sleep_view=FakeSleepSource({name: ASLEEP}).sleep_view(), timeout_s=1) as site,
@@ -102,7 +102,7 @@ async def test_a_refresh_gets_a_notice_and_does_not_connect(name: str, base: str
     assert silent.connections == []
 
 
-async def test_a_page_that_a_person_opens_reads_a_sleeping_database_and_lets_go(
+async def test_opening_a_page_queries_a_sleeping_database_and_then_disconnects(
     database: str, connection: Connection
 ) -> None:
     await connection.execute(_VISITED)
@@ -122,7 +122,7 @@ async def test_a_page_that_a_person_opens_reads_a_sleeping_database_and_lets_go(
     assert ('id="live"' in refreshed, 'id="asleep"' in refreshed) == (True, False)
 
 
-async def test_a_change_wakes_its_database(twins: dict[str, str]) -> None:
+async def test_write_through_the_api_or_dashboard_wakes_the_affected_database(twins: dict[str, str]) -> None:
     known = FakeSleepSource(dict.fromkeys(twins, ASLEEP))
     async with (
         multidb_site(twins, sleep_view=known.sleep_view()) as site,
@@ -143,7 +143,7 @@ async def test_a_change_wakes_its_database(twins: dict[str, str]) -> None:
         assert sorted(known.woken[2:]) == ["north", "south"]
 
 
-async def test_a_pool_stays_open_for_a_slow_request_while_that_of_an_ended_one_closes(
+async def test_pool_of_a_finished_request_closes_while_a_pool_in_use_stays_open(
     database: str, connection: Connection
 ) -> None:
     create = partial(create_pool, on_warning=print, stay_connected=False)
