@@ -1,4 +1,4 @@
-"""Replicas as processes with an HTTP server."""
+"""Fixtures for tests that scrape the metrics of a replica process."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.support.telemetry.scrape import ReplicaClient
 
 @pytest.fixture
 def web(installation: Installation) -> ReplicaClient:
-    """The HTTP server of the next replica."""
+    """An HTTP client for the next replica that the test starts."""
     web = ReplicaClient(free_port())
     installation.environment["RELAY_WEB_PORT"] = str(web.port)
     return web

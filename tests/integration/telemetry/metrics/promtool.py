@@ -1,4 +1,4 @@
-"""Evaluates the chart's alerts and panels with promtool, over series that continue a replica's scrapes."""
+"""Evaluates the Helm chart's alerts and dashboard panels with promtool, using series extrapolated from scrapes."""
 
 import asyncio
 import json
@@ -19,12 +19,12 @@ RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
 MINUTES = 60
 NEVER = " ".join(["Inf"] * (MINUTES + 1))
-# How Prometheus tells relays apart: neither label alone does.
+# The Prometheus labels that identify a relay installation. Neither label is unique on its own.
 RELAY = {"namespace": "shop", "job": "relay"}
 
 
 def alerts() -> dict[str, dict[str, Any]]:
-    """The rules by their names."""
+    """Returns the alerting rules by alert name."""
     [group] = yaml.safe_load(RULES.read_text())["groups"]
     return {rule["alert"]: rule for rule in group["rules"]}
 
@@ -38,9 +38,10 @@ class ScrapePair:
     seconds: float
 
     def series(self, goes_on: Callable[[str], bool], relay: Mapping[str, str] = RELAY) -> list[dict[str, str]]:
-        """Each series from the second scrape on, a value a minute; at a standstill unless its name `goes_on`.
+        """Returns promtool input series that start at the second scrape, with one value per minute.
 
-        `relay` holds the labels by which Prometheus knows the relay.
+        If `goes_on(name)` is true, a series keeps changing at the rate between the two scrapes. Otherwise it stays
+        constant. `relay` contains the labels that identify the relay in Prometheus.
         """
         found = []
         for (name, labels), value in self.second.series.items():
@@ -51,7 +52,7 @@ class ScrapePair:
         return found
 
     def at_rest(self, relay: Mapping[str, str]) -> list[dict[str, str]]:
-        """A relay with the same destinations, each configured and paused, that has nothing to do and no trouble."""
+        """Returns the series of an idle, healthy relay with the same destinations, all configured and paused."""
         found = [
             input_series(name, {**dict(labels), **relay}, f"{int(name == 'relay_build_info')}x{MINUTES}")
             for name, labels in self.second.series
@@ -71,13 +72,16 @@ def input_series(name: str, labels: Mapping[str, str], values: str) -> dict[str,
 async def scrape_pair(
     web: ReplicaClient, enough: Callable[[Scrape], bool], first: Scrape, since_s: float
 ) -> ScrapePair:
-    """From `first`, taken at `since_s` (monotonic), to the next scrape that satisfies `enough`."""
+    """Pairs `first`, taken at the monotonic time `since_s`, with the next scrape that satisfies `enough`."""
     second = await web.wait_for_scrape(enough)
     return ScrapePair(first, second, time.monotonic() - since_s)
 
 
 async def check_expressions(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
-    """What promtool has against each expression having, after an hour, 1 for these labels; nothing when it agrees."""
+    """Checks that after an hour, each expression returns 1 for exactly the expected label sets.
+
+    Returns promtool's error output, or an empty string if the check passes.
+    """
     file = folder / "test.yaml"
     test = {
         "interval": "1m",
@@ -91,7 +95,7 @@ async def check_expressions(folder: Path, series: list[dict[str, str]], expected
             for expression, labels in expected.items()
         ],
     }
-    # JSON is YAML too, and much sooner written.
+    # JSON is valid YAML, and much faster to serialize.
     file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
     done = await asyncio.to_thread(
         subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
@@ -100,19 +104,19 @@ async def check_expressions(folder: Path, series: list[dict[str, str]], expected
 
 
 def firing_query(among: str = ".+", by: str = "alertname") -> str:
-    """The alerts of these names that fire, by one of their labels."""
+    """Returns a PromQL query for the firing alerts whose names match `among`, grouped by the labels in `by`."""
     return f'group by ({by}) (ALERTS{{alertstate="firing", alertname=~"{among}"}})'
 
 
 async def check_firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
-    """What promtool has against `expected` being the alerts that fire after an hour; nothing when it agrees."""
+    """Checks that exactly the `expected` alerts fire after an hour. Returns promtool's errors, or an empty string."""
     return await check_expressions(
         folder, series, {firing_query(among): [f'{{alertname="{name}"}}' for name in expected]}
     )
 
 
 def all_panels(**chosen: str) -> list[str]:
-    """Every expression of the dashboard, with what Grafana puts in the place of its variables."""
+    """Returns every PromQL expression in the dashboard, with the Grafana variables substituted."""
     dashboard = json.loads(DASHBOARD.read_text())
     values = {
         each["name"]: chosen.get(each["name"], each.get("allValue", "")) for each in dashboard["templating"]["list"]

@@ -1,4 +1,4 @@
-"""Sources of metrics without a replica."""
+"""Fake metric sources for tests that do not start a replica."""
 
 from collections.abc import Mapping, Sequence
 
@@ -7,7 +7,7 @@ from relay.telemetry.sources import ConnectionStats, MetricSources, OutboxSource
 
 
 def idle_outbox_sources(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
-    """Returns the sources of a database with these destinations, in which nothing was done yet."""
+    """Returns the metric sources of a database that has the named destinations and no activity yet."""
     return OutboxSources(
         counters=Counters(names or ["shop"]),
         leases_lost=lambda: 0,

@@ -1,6 +1,7 @@
-"""The alerts fire on what a real replica shows in trouble, and on nothing else; the dashboard shows all of it.
+"""Alerting rules and dashboard panels, evaluated on the metrics of healthy and failing replicas.
 
-A replica is scraped twice, and promtool is told that each series goes on as it did between the two.
+A real replica is scraped twice, and promtool receives series that continue the trend between the two scrapes. Rare
+conditions use synthetic series instead.
 """
 
 import asyncio
@@ -40,9 +41,9 @@ from tests.support.telemetry.scrape import ReplicaClient
 
 pytestmark = pytest.mark.needs("promtool")
 
-OTHERS = ({"namespace": "shop", "job": "another"}, {"namespace": "bank", "job": "relay"})
-OF_RELAY = "alertname, namespace, job"
-TROUBLE = {
+OTHER_RELAYS = ({"namespace": "shop", "job": "another"}, {"namespace": "bank", "job": "relay"})
+PER_RELAY_LABELS = "alertname, namespace, job"
+TROUBLE_ALERTS = {
     "RelayBacklogOld",
     "RelayBreakerOpen",
     "RelayDeadLettersGrowing",
@@ -59,8 +60,8 @@ TROUBLE = {
 }
 
 
-def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) -> list[str]:
-    """These alerts of each of these relays, as `alerting` by OF_RELAY has them."""
+def alert_label_sets(alerts: Collection[str], relays: Collection[Mapping[str, str]]) -> list[str]:
+    """Returns a label set for each alert and relay, as `firing_query(by=PER_RELAY_LABELS)` reports them."""
     return [
         f'{{alertname="{alert}", namespace="{each["namespace"]}", job="{each["job"]}"}}'
         for alert in alerts
@@ -69,7 +70,7 @@ def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) ->
 
 
 def panels(**chosen: str) -> list[str]:
-    """The expressions of the dashboard that have values with a single database."""
+    """Returns the dashboard expressions that have values when the relay serves a single database."""
     return [each for each in all_panels(**chosen) if "relay_database" not in each]
 
 
@@ -78,8 +79,8 @@ def test_promtool_accepts_the_rules() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_every_alert_is_tested_here() -> None:
-    assert alerts().keys() == TROUBLE | {
+def test_every_alert_is_listed_as_tested() -> None:
+    assert alerts().keys() == TROUBLE_ALERTS | {
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
         "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable", "RelayEndpointsFailing",
         "RelayDatabaseUnread", "RelayDatabaseListFaulty", "RelayDatabaseLeftUnfinished", "RelayProxyDown",
@@ -87,12 +88,12 @@ def test_every_alert_is_tested_here() -> None:
     }  # fmt: skip
 
 
-def test_the_operators_page_lists_exactly_the_alerts() -> None:
+def test_alerts_doc_lists_exactly_the_alerts_and_their_severities() -> None:
     rows = [(*inline_code(row[0]), row[1]) for row in table("docs/operate/alerts.md", "alert")]
     assert rows == [(name, rule["labels"]["severity"]) for name, rule in alerts().items()]
 
 
-def test_every_rule_keeps_the_labels_of_its_relay() -> None:
+def test_every_rule_groups_by_namespace_and_job() -> None:
     for name, rule in alerts().items():
         groupings = re.findall(
             r"(\b(?:sum|max|min|avg|count|group)|\bon|\bignoring|\bwithout)( (?:by )?\([^)]*\)|\()", rule["expr"]
@@ -102,7 +103,7 @@ def test_every_rule_keeps_the_labels_of_its_relay() -> None:
         assert len(kept) == len(groupings), f"{name}: {rule['expr']}"
 
 
-async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
+async def test_only_replica_absent_alert_fires_without_any_replica(tmp_path: Path) -> None:
     assert await check_firing(tmp_path, [], {"RelayReplicaAbsent"}) == ""
 
 
@@ -114,20 +115,26 @@ async def test_without_a_replica_one_alert_fires(tmp_path: Path) -> None:
         ("relay_endpoint_unusable_total", "RelayEndpointsUnusable"),
     ],
 )
-async def test_one_fault_makes_its_alert_fire(tmp_path: Path, counter: str, alert: str) -> None:
+async def test_single_increment_of_an_error_counter_fires_the_matching_alert(
+    tmp_path: Path, counter: str, alert: str
+) -> None:
     counted = {"series": f'{counter}{{instance="one"}}', "values": f"0x{MINUTES - 10} 1x10"}
     assert await check_firing(tmp_path, [counted], {alert}, among=alert) == ""
 
 
 @pytest.mark.parametrize(("failing_min", "fired"), [(3, []), (7, ['{topic="order.paid"}'])])
-async def test_a_topic_that_keeps_failing_has_an_alert(tmp_path: Path, failing_min: int, fired: list[str]) -> None:
+async def test_topic_failing_alert_fires_only_after_sustained_failure(
+    tmp_path: Path, failing_min: int, fired: list[str]
+) -> None:
     labels = {"destination": "shop", "topic": "order.paid", **RELAY}
     series = [input_series("relay_topic_failing", labels, f"_x{MINUTES + 1 - failing_min} 1x{failing_min - 1}")]
     assert await check_expressions(tmp_path, series, {firing_query("RelayTopicFailing", by="topic"): fired}) == ""
 
 
 @pytest.mark.parametrize(("down_min", "fired"), [(1, set()), (5, {"RelayProxyDown"})])
-async def test_a_proxy_that_stays_down_makes_its_alert_fire(tmp_path: Path, down_min: int, fired: set[str]) -> None:
+async def test_proxy_down_alert_fires_only_after_a_sustained_outage(
+    tmp_path: Path, down_min: int, fired: set[str]
+) -> None:
     down = {"series": 'relay_endpoint_proxy_down{instance="one"}', "values": f"0x{MINUTES - down_min} 1x{down_min}"}
     assert await check_firing(tmp_path, [down], fired, among="RelayProxyDown") == ""
 
@@ -143,7 +150,7 @@ async def test_a_proxy_that_stays_down_makes_its_alert_fire(tmp_path: Path, down
         pytest.param(99_000, 1_000, 900, 800, 1, True, id="most get no job, and the others fail"),
     ],
 )
-async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
+async def test_endpoints_failing_alert_fires_only_if_many_tenants_fail_together(
     tmp_path: Path, active: int, failing: int, tenants: int, newly: int, delivered_per_min: int, *, fires: bool
 ) -> None:
     series = [
@@ -154,13 +161,16 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
         input_series(
             "relay_endpoint_jobs_total", {**RELAY, "outcome": "delivered"}, f"0+{delivered_per_min}x{MINUTES}"
         ),
-        input_series("relay_endpoints", {**OTHERS[0], "state": "active"}, f"1000000x{MINUTES}"),
+        input_series("relay_endpoints", {**OTHER_RELAYS[0], "state": "active"}, f"1000000x{MINUTES}"),
     ]
-    expected = of_relays({"RelayEndpointsFailing"}, [RELAY] if fires else [])
+    expected = alert_label_sets({"RelayEndpointsFailing"}, [RELAY] if fires else [])
     assert (
-        await check_expressions(tmp_path, series, {firing_query("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
+        await check_expressions(
+            tmp_path, series, {firing_query("RelayEndpointsFailing", by=PER_RELAY_LABELS): expected}
+        )
+        == ""
     )
-    # `relay status`, `relay check` and the overview agree.
+    # `relay status`, `relay check` and the overview page use detect_outage(), which must agree with the alert.
     counts = replace(
         EMPTY_CENSUS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
     )
@@ -169,7 +179,7 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
 
 @pytest.fixture
 async def replica(installation: Installation, web: ReplicaClient, receiver: Receiver) -> None:
-    """One replica with destinations of all kinds, and nothing wrong yet. It answers where `web` asks."""
+    """Starts a healthy replica with one destination per failure scenario, listening on the port of `web`."""
     assert installation.environment["RELAY_WEB_PORT"] == str(web.port)
     installation.configure(
         {
@@ -186,7 +196,7 @@ async def replica(installation: Installation, web: ReplicaClient, receiver: Rece
 
 
 async def insert(connection: Connection, destination: str | None, jobs: int = 1, entity: str | None = None) -> None:
-    """Due jobs of a topic that only `shop` would get."""
+    """Inserts due jobs with a topic that the `topics` setting of `shop` does not match."""
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
         " SELECT 'unheard', %s, %s, '{}' FROM generate_series(1, %s)",
@@ -195,9 +205,7 @@ async def insert(connection: Connection, destination: str | None, jobs: int = 1,
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_replica_at_work_makes_no_alert_fire(
-    tmp_path: Path, web: ReplicaClient, connection: Connection
-) -> None:
+async def test_healthy_busy_replica_fires_no_alert(tmp_path: Path, web: ReplicaClient, connection: Connection) -> None:
     first, since_s = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names), time.monotonic()
     await insert(connection, "shop", 20)
     seen = await scrape_pair(
@@ -208,16 +216,16 @@ async def test_a_replica_at_work_makes_no_alert_fire(
 
 @pytest.fixture(scope="module")
 def recorded() -> list[ScrapePair]:
-    """Holds the course of `trouble` once a test has recorded it."""
+    """Caches the result of the `trouble` fixture for the whole module."""
     return []
 
 
 @pytest.fixture
 def troubled(request: pytest.FixtureRequest, recorded: list[ScrapePair]) -> ScrapePair:
-    """The course of `trouble`, which is caused only for the first test that asks for it."""
+    """The scrapes from the `trouble` fixture, which runs only for the first test that needs them."""
     if not recorded:
         recorded.append(found := request.getfixturevalue("trouble"))
-        # Real ones would take longer to make than all other troubles.
+        # Fake the dead row count: creating real dead rows would take longer than all the other failures together.
         [dead_rows] = [key for key in found.second.series if key[0] == "relay_table_dead_rows"]
         found.first.series[dead_rows] = found.second.series[dead_rows] = 60_000
     return recorded[0]
@@ -233,7 +241,7 @@ async def trouble(
     connection: Connection,
     database: str,
 ) -> ScrapePair:
-    """What a replica shows with every trouble at once."""
+    """Causes the condition of every alert in TROUBLE_ALERTS at the same time, and returns two scrapes."""
     assert replica is None
     late, never = asyncio.Event(), asyncio.Event()
 
@@ -297,7 +305,7 @@ async def trouble(
     ("dead_rows", "held_s", "transactions", "fires"),
     [(40_000, 60, 9, False), (60_000, 60, 9, True), (2, 7200, 5e6, False), (60_000, 1000, 9, True), (2, 0, 2e9, True)],
 )
-async def test_the_alert_names_who_holds_back_vacuum(
+async def test_vacuum_alert_fires_above_its_thresholds_with_the_holder_label(
     tmp_path: Path, dead_rows: int, held_s: int, transactions: float, *, fires: bool
 ) -> None:
     series = [
@@ -310,71 +318,83 @@ async def test_the_alert_names_who_holds_back_vacuum(
     assert await check_expressions(tmp_path, series, expected) == ""
 
 
-async def test_each_trouble_makes_its_alert_fire(tmp_path: Path, troubled: ScrapePair) -> None:
+async def test_each_failure_condition_fires_the_matching_alert(tmp_path: Path, troubled: ScrapePair) -> None:
     expected = {
-        firing_query("|".join(TROUBLE)): [f'{{alertname="{name}"}}' for name in TROUBLE],
-        # A destination that no replica has, and one that nobody registered.
+        firing_query("|".join(TROUBLE_ALERTS)): [f'{{alertname="{name}"}}' for name in TROUBLE_ALERTS],
+        # No replica serves `elsewhere`, and `nobody` is not registered.
         firing_query("RelayOrphanedJobs", by="destination"): ['{destination="elsewhere"}', '{destination="nobody"}'],
     }
     assert await check_expressions(tmp_path, troubled.series(lambda _: True), expected) == ""
 
 
-async def test_in_trouble_no_panel_of_the_dashboard_is_empty(tmp_path: Path, troubled: ScrapePair) -> None:
+async def test_no_dashboard_panel_is_empty_during_failures(tmp_path: Path, troubled: ScrapePair) -> None:
     shown = {f"group({each})": ["{}"] for each in panels()}
     assert len(shown) > 30
     assert await check_expressions(tmp_path, troubled.series(lambda _: True), shown) == ""
 
 
-async def test_relays_at_rest_hide_no_alert_of_another(tmp_path: Path, troubled: ScrapePair) -> None:
-    expected = of_relays(TROUBLE, [RELAY]) + of_relays({"RelayDestinationPaused"}, OTHERS)
-    series = troubled.series(lambda _: True) + [each for other in OTHERS for each in troubled.at_rest(other)]
-    assert await check_expressions(tmp_path, series, {firing_query("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+async def test_idle_relays_do_not_mask_the_alerts_of_a_failing_relay(tmp_path: Path, troubled: ScrapePair) -> None:
+    expected = alert_label_sets(TROUBLE_ALERTS, [RELAY]) + alert_label_sets({"RelayDestinationPaused"}, OTHER_RELAYS)
+    series = troubled.series(lambda _: True) + [each for other in OTHER_RELAYS for each in troubled.at_rest(other)]
+    assert (
+        await check_expressions(
+            tmp_path, series, {firing_query("|".join(TROUBLE_ALERTS), by=PER_RELAY_LABELS): expected}
+        )
+        == ""
+    )
 
 
-async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled: ScrapePair) -> None:
-    series = [each for relay in (RELAY, *OTHERS) for each in troubled.series(lambda _: True, relay)]
-    expected = of_relays(TROUBLE, [RELAY, *OTHERS])
-    assert await check_expressions(tmp_path, series, {firing_query("|".join(TROUBLE), by=OF_RELAY): expected}) == ""
+async def test_alerts_fire_separately_for_each_failing_relay(tmp_path: Path, troubled: ScrapePair) -> None:
+    series = [each for relay in (RELAY, *OTHER_RELAYS) for each in troubled.series(lambda _: True, relay)]
+    expected = alert_label_sets(TROUBLE_ALERTS, [RELAY, *OTHER_RELAYS])
+    assert (
+        await check_expressions(
+            tmp_path, series, {firing_query("|".join(TROUBLE_ALERTS), by=PER_RELAY_LABELS): expected}
+        )
+        == ""
+    )
 
 
-async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Path, troubled: ScrapePair) -> None:
+async def test_alerts_have_the_database_label_and_are_not_masked_by_an_idle_database(
+    tmp_path: Path, troubled: ScrapePair
+) -> None:
     labelled = tuple(metric_name(each) + "{" for each in INSTRUMENTS if "database" in each.labels)
     north, south = ({**RELAY, "database": name} for name in ("north", "south"))
     series = [each for each in troubled.series(lambda _: True) if not each["series"].startswith(labelled)]
     of_databases = troubled.series(lambda _: True, north) + troubled.at_rest(south)
     series += [each for each in of_databases if each["series"].startswith(labelled)]
-    expected = [f'{{alertname="{name}", database="north"}}' for name in TROUBLE - {"RelayBreakerOpen"}]
+    expected = [f'{{alertname="{name}", database="north"}}' for name in TROUBLE_ALERTS - {"RelayBreakerOpen"}]
     expected += ['{alertname="RelayBreakerOpen"}', '{alertname="RelayDestinationPaused", database="south"}']
     orphaned = ['{destination="elsewhere"}', '{destination="nobody"}']
     found = {
-        firing_query("|".join(TROUBLE), by="alertname, database"): expected,
+        firing_query("|".join(TROUBLE_ALERTS), by="alertname, database"): expected,
         firing_query("RelayOrphanedJobs", by="destination"): orphaned,
     }
     assert await check_expressions(tmp_path, series, found) == ""
 
 
-@pytest.mark.parametrize("other", OTHERS)
-async def test_a_relay_that_is_absent_is_missed_beside_another(tmp_path: Path, other: dict[str, str]) -> None:
+@pytest.mark.parametrize("other", OTHER_RELAYS)
+async def test_replica_absent_alert_fires_while_another_relay_is_running(tmp_path: Path, other: dict[str, str]) -> None:
     here = input_series("relay_build_info", other, f"1x{MINUTES}")
     gone = input_series("relay_build_info", RELAY, "1x40 stale")
-    expected = of_relays({"RelayReplicaAbsent"}, [RELAY])
-    assert await check_expressions(tmp_path, [here, gone], {firing_query(by=OF_RELAY): expected}) == ""
+    expected = alert_label_sets({"RelayReplicaAbsent"}, [RELAY])
+    assert await check_expressions(tmp_path, [here, gone], {firing_query(by=PER_RELAY_LABELS): expected}) == ""
 
 
 @pytest.mark.parametrize(
     "name",
     ["relay_loop_behind_seconds", "relay_config_outdated", "relay_lanes_healed_total", "relay_events_lost_total"],
 )
-async def test_the_other_alerts_keep_their_relay_too(tmp_path: Path, name: str) -> None:
-    relays = (RELAY, *OTHERS)
+async def test_loop_config_and_counter_alerts_keep_the_namespace_and_job_labels(tmp_path: Path, name: str) -> None:
+    relays = (RELAY, *OTHER_RELAYS)
     series = [input_series("relay_build_info", each, f"1x{MINUTES}") for each in relays]
     series += [input_series(name, {**each, "loop": "claim"}, f"0+60x{MINUTES}") for each in relays]
     expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
     assert await check_expressions(tmp_path, series, {firing_query(by="namespace, job"): expected}) == ""
 
 
-async def test_a_panel_shows_each_relay_apart(tmp_path: Path, troubled: ScrapePair) -> None:
-    relays = (RELAY, *OTHERS)
+async def test_every_panel_has_separate_series_for_each_relay(tmp_path: Path, troubled: ScrapePair) -> None:
+    relays = (RELAY, *OTHER_RELAYS)
     series = [each for relay in relays for each in troubled.series(lambda _: True, relay)]
     expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
     assert (
@@ -385,7 +405,7 @@ async def test_a_panel_shows_each_relay_apart(tmp_path: Path, troubled: ScrapePa
     )
 
 
-async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: ScrapePair) -> None:
+async def test_dashboard_variables_filter_the_panels(tmp_path: Path, troubled: ScrapePair) -> None:
     relay = {*panels(namespace="nothing"), *panels(job="nothing")}
     destination = {*panels(destination="nothing")} - {*panels()}
     assert len(relay) == 2 * len({*panels()})
@@ -395,7 +415,7 @@ async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: Scra
 
 
 @pytest.mark.parametrize(("due_s", "alert"), [(0, "RelayBacklogLate"), (3_600, "RelayBacklogOld")])
-async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, alert: str) -> None:
+async def test_late_backlog_fires_either_backlog_late_or_backlog_old(tmp_path: Path, due_s: int, alert: str) -> None:
     ages_s = {"relay_backlog_lateness_seconds": 3_600, "relay_backlog_age_seconds": due_s}
     series = [
         input_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()
@@ -404,7 +424,7 @@ async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, a
 
 
 @pytest.mark.parametrize(("name", "step", "fires"), [("shop", 0, True), ("shop", 1, False), ("(others)", 1, True)])
-async def test_failures_between_deliveries_are_no_outage_even_if_every_sample_has_one(tmp_path, name, step, fires):
+async def test_destination_failing_alert_ignores_a_named_destination_that_still_delivers(tmp_path, name, step, fires):
     values = {"relay_destination_failing": f"1x{MINUTES}", "relay_jobs_delivered_total": f"0+{step}x{MINUTES}"}
     series = [input_series(metric, {"destination": name, **RELAY}, each) for metric, each in values.items()]
     alert = "RelayDestinationFailing"
@@ -416,7 +436,9 @@ async def test_failures_between_deliveries_are_no_outage_even_if_every_sample_ha
     [("0", "RelayBacklogLate"), ("0 3600 3600", "RelayBacklogLate"), ("3600", "RelayBacklogOld")],
     ids=["drains", "drains now and then", "stands still"],
 )
-async def test_an_import_that_drains_is_only_a_warning(tmp_path: Path, urgent_s: str, alert: str) -> None:
+async def test_draining_bulk_import_fires_backlog_late_instead_of_backlog_old(
+    tmp_path: Path, urgent_s: str, alert: str
+) -> None:
     series = [
         input_series(f"relay_backlog_{name}_seconds", {"destination": "shop", **RELAY}, " ".join([ages_s] * MINUTES))
         for name, ages_s in {"lateness": "3600", "age": "3600", "urgent_age": urgent_s}.items()
@@ -425,7 +447,7 @@ async def test_an_import_that_drains_is_only_a_warning(tmp_path: Path, urgent_s:
 
 
 @pytest.mark.usefixtures("replica")
-async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
+async def test_unrouted_alert_keeps_firing_when_the_count_is_capped(
     tmp_path: Path, web: ReplicaClient, connection: Connection
 ) -> None:
     first, since_s = await web.scrape(), time.monotonic()
@@ -435,7 +457,7 @@ async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_refused_configuration_makes_its_alert_fire(
+async def test_rejected_configuration_fires_the_configuration_refused_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient
 ) -> None:
     first, since_s = await web.wait_for_scrape(lambda s: s.value("relay_config_outdated") == 0), time.monotonic()
@@ -445,7 +467,7 @@ async def test_a_refused_configuration_makes_its_alert_fire(
     assert await check_firing(tmp_path, seen.series(lambda _: False), expected, among="RelayConfigurationRefused") == ""
 
 
-async def test_a_replica_that_hears_nothing_makes_its_alert_fire(
+async def test_failing_listen_connection_fires_the_polling_only_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient
 ) -> None:
     deaf = {"dsn": installation.dsn, "listen_dsn": "postgresql://relay@127.0.0.1:1/app"}
@@ -461,7 +483,7 @@ async def test_a_replica_that_hears_nothing_makes_its_alert_fire(
     )
 
 
-async def test_a_clock_that_differs_makes_its_alert_fire(
+async def test_clock_skew_fires_the_clock_differs_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient
 ) -> None:
     (tmp_path / "sitecustomize.py").write_text("import time\n\nreal = time.time\ntime.time = lambda: real() + 600\n")
@@ -470,7 +492,7 @@ async def test_a_clock_that_differs_makes_its_alert_fire(
     began_s = time.monotonic()
     replica = await installation.start()
     ahead_s = (await replica.event("clock_differs"))["ahead_of_database_s"]
-    # A comparison of the clocks is off by no more than the time that it took.
+    # The error of the measured offset is at most the duration of the measurement.
     assert ahead_s == pytest.approx(600, abs=time.monotonic() - began_s)
     first, since_s = await web.scrape(), time.monotonic()
     seen = await scrape_pair(web, lambda s: s.value("relay_clock_offset_seconds") > 599, first, since_s)
@@ -481,7 +503,7 @@ async def test_a_clock_that_differs_makes_its_alert_fire(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_a_loop_that_cannot_get_on_makes_its_alert_fire(
+async def test_blocked_background_loop_fires_the_no_progress_alert(
     tmp_path: Path, web: ReplicaClient, connection: Connection
 ) -> None:
     first = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)

@@ -1,4 +1,4 @@
-"""The calls and the CPU time that counting takes for each delivery. `pytest -s` prints the microseconds."""
+"""Overhead of the delivery counters, in function calls and CPU time. `pytest -s` prints the timings."""
 
 import time
 from collections.abc import Callable
@@ -16,7 +16,7 @@ BATCH, ROUNDS = 50, 200
 
 
 def counting(tally: Counters) -> Callable[[], None]:
-    """Returns a function that counts the claim, the attempts and the settle of a batch."""
+    """Returns a function that updates the counters for claiming, attempting and settling one batch of jobs."""
     jobs = [Job(n, "shop", "t", None, "k", "", b"", {}, 1, 1) for n in range(BATCH)]
     batch = [Settlement(job, "done", duration_s=0.01) for job in jobs]
     settled = SettleResult(frozenset(job.token for job in jobs), [], [])
@@ -32,19 +32,19 @@ def counting(tally: Counters) -> Callable[[], None]:
 
 
 def recording() -> Callable[[], None]:
-    """Returns a function that records one value in a histogram of OpenTelemetry."""
+    """Returns a function that records one value in an OpenTelemetry histogram."""
     histogram = MeterProvider([InMemoryMetricReader()]).get_meter("test").create_histogram("test")
     return lambda: histogram.record(0.01, {"destination": "shop"})
 
 
-def test_counting_a_delivery_makes_fewer_calls_than_one_instrument_call() -> None:
+def test_counting_a_delivery_makes_fewer_calls_than_recording_an_otel_histogram() -> None:
     tally = Counters(["shop"])
     assert count_calls(counting(tally)) / BATCH < count_calls(recording())
     assert tally.by_destination["shop"].delivered == tally.by_destination["shop"].claimed > 0
 
 
 @pytest.mark.timed
-def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
+def test_counting_a_delivery_is_faster_than_recording_an_otel_histogram() -> None:
     tally = Counters(["shop"])
     ours_us = cpu_us(counting(tally), ROUNDS) / BATCH
     theirs_us = cpu_us(recording(), 20 * ROUNDS)

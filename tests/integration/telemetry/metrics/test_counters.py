@@ -1,4 +1,4 @@
-"""The metrics count what happened, in a format that promtool accepts."""
+"""The counters and gauges of a running replica, and their Prometheus exposition format."""
 
 import asyncio
 import subprocess
@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 
 
 async def by_topic(arrival: Arrival) -> http.Response:
-    """Respond with 400 to the topic `refused`, with 500 to the first attempt of `once`, and else with 200."""
+    """Returns 400 for the topic `refused`, 500 for the first attempt of the topic `once`, and 200 otherwise."""
     topic = arrival.headers["Relay-Topic"]
     if topic == "refused":
         return http.Response(status=400)
@@ -74,7 +74,7 @@ async def test_latency_is_measured_from_the_insert(
     assert scrape.value("relay_attempt_duration_seconds_sum", destination="shop") < 60
 
 
-async def test_reclaims_and_refused_outcomes_are_counted(
+async def test_reclaimed_job_and_fenced_outcome_are_counted(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
@@ -89,18 +89,18 @@ async def test_reclaims_and_refused_outcomes_are_counted(
     await installation.start()
     await receiver.wait_arrived(1)
     await connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s' WHERE status = 'running'")
-    # A new configuration ends the long pause after a sweep that found no running job.
+    # Reloading the configuration interrupts the long wait that follows a sweep that found no running jobs.
     installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 0.4})
     scrape = await web.wait_for_scrape(lambda s: s.value("relay_jobs_reclaimed_total", destination="shop") == 1)
     assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="lease_expired") == 1
-    # The job is claimed again, but the replica first waits for the open request.
+    # The job is claimed again, but the replica does not resend it until the first request finishes.
     await until(connection, "SELECT status = 'running' AND claims = 2 FROM outbox.job")
     answering.set()
     await web.wait_for_scrape(lambda s: s.value("relay_jobs_fenced_total", destination="shop") == 1)
     await web.wait_for_scrape(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 1)
 
 
-async def test_a_lost_lease_is_counted_when_it_is_renewed(
+async def test_lost_lease_is_counted_at_lease_renewal(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     async def never(_arrival: Arrival) -> http.Response:
@@ -108,7 +108,8 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
         raise AssertionError
 
     receiver.answer = never
-    # The shortest lease with which an attempt can still be in flight at its renewal, after a third of the lease.
+    # Leases are renewed after a third of `lease_s`. This is the shortest lease for which an attempt can still be in
+    # flight at that time.
     installation.configure(
         {"shop": {"url": receiver.url(), "deadline_s": 3.9}},
         replica={"lease_s": 9},
@@ -120,7 +121,7 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
     assert (await web.scrape()).value("relay_leases_lost_total") == 0
 
     async def lost() -> float:
-        # On a slow machine an attempt may end before its renewal, so each further one loses its lease too.
+        # On a slow machine, an attempt may end before its lease is renewed, so steal the lease of every retry too.
         await connection.execute(
             "UPDATE outbox.job SET locked_by = 'another' WHERE status = 'running' AND locked_by <> 'another'"
         )
@@ -130,7 +131,7 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
     assert await lost() == 1
 
 
-async def test_the_gauges_of_the_connection_pool_are_correct(
+async def test_connection_pool_gauges_report_size_idle_and_waiting(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"pool_size": 3})
@@ -149,7 +150,7 @@ async def test_the_gauges_of_the_connection_pool_are_correct(
         )
 
 
-async def test_the_gauges_of_slots_and_the_breaker_are_correct(
+async def test_slot_and_breaker_gauges_report_requests_in_flight_and_retry_after(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
@@ -174,7 +175,7 @@ async def test_the_gauges_of_slots_and_the_breaker_are_correct(
 
 
 @pytest.mark.needs("promtool")
-async def test_promtool_accepts_the_page_and_it_has_every_metric(
+async def test_scrape_passes_promtool_and_contains_every_metric(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -189,11 +190,11 @@ async def test_promtool_accepts_the_page_and_it_has_every_metric(
     listed = {name for line in scrape.text.splitlines() if line.startswith("# TYPE") for name in [line.split()[2]]}
     listed.add("relay_vacuum_holder")  # has a series only while vacuum is held back
     listed.add("relay_topic_failing")  # has a series only while a topic fails
-    listed.add("relay_count_capped")  # has a series only while a count is cut short
+    listed.add("relay_count_capped")  # has a series only while a count is capped
     assert listed == {prometheus_name(each.name, each.unit, each.kind) for each in SINGLE_DB_METRICS}
 
 
-def test_concurrent_scrapes_have_each_series_once() -> None:
+def test_concurrent_scrapes_return_the_same_number_of_series() -> None:
     series = SeriesCollector(idle_sources(), 500)
     with ThreadPoolExecutor(8) as threads:
         scrapes = [Scrape(text.decode()) for text in threads.map(lambda _: prometheus.render(series), range(64))]

@@ -1,4 +1,4 @@
-"""The alerts and the dashboard of a relay that has several databases."""
+"""Alerts and dashboard panels for a relay that serves multiple databases."""
 
 import re
 from pathlib import Path
@@ -21,16 +21,16 @@ from tests.integration.telemetry.metrics.promtool import (
 
 pytestmark = pytest.mark.needs("promtool")
 
-LOOKED = "relay_database_looked_age_seconds"
+POLL_AGE = "relay_database_looked_age_seconds"
 GROWING, FRESH = f"0+60x{MINUTES}", f"3x{MINUTES}"
-OF_A_DATABASE = {metric_name(each) for each in INSTRUMENTS if "database" in each.labels}
+PER_DATABASE_METRICS = {metric_name(each) for each in INSTRUMENTS if "database" in each.labels}
 
 
-def of(name: str, database: str, values: str, **labels: str) -> dict[str, str]:
+def database_series(name: str, database: str, values: str, **labels: str) -> dict[str, str]:
     return input_series(name, {**RELAY, "database": database, **labels}, values)
 
 
-async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Path) -> None:
+async def test_database_unread_alert_fires_only_if_no_replica_polls_the_database(tmp_path: Path) -> None:
     courses = {
         "read": (FRESH, FRESH),
         "read-by-one": (NEVER, FRESH),
@@ -41,17 +41,17 @@ async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Pat
         "left": ("0+60x50 stale",),
     }
     series = [
-        of(LOOKED, database, values, instance=str(replica))
+        database_series(POLL_AGE, database, values, instance=str(replica))
         for database, replicas in courses.items()
         for replica, values in enumerate(replicas)
     ]
-    series.append(of(LOOKED, "lost", FRESH, job="another"))
+    series.append(database_series(POLL_AGE, "lost", FRESH, job="another"))
     unread = [f'{{database="{name}"}}' for name in ("lost", "never-served", "lost-before-a-new-replica")]
     assert await check_expressions(tmp_path, series, {firing_query("RelayDatabaseUnread", by="database"): unread}) == ""
 
 
 @pytest.mark.parametrize("reason", ["list", "row"])
-async def test_only_a_lasting_fault_of_the_list_makes_its_alert_fire(tmp_path: Path, reason: str) -> None:
+async def test_database_list_alert_fires_only_for_a_lasting_error(tmp_path: Path, reason: str) -> None:
     series = [
         input_series("relay_database_list_faults", {**RELAY, "reason": reason}, f"1x{MINUTES}"),
         input_series("relay_database_list_faults", {"job": "brief", "reason": reason}, f"0x{MINUTES - 2} 1 1"),
@@ -60,14 +60,14 @@ async def test_only_a_lasting_fault_of_the_list_makes_its_alert_fire(tmp_path: P
     assert await check_expressions(tmp_path, series, expected) == ""
 
 
-async def test_a_database_that_left_with_jobs_makes_its_alert_fire(tmp_path: Path) -> None:
+async def test_database_removed_with_unfinished_jobs_fires_an_alert(tmp_path: Path) -> None:
     series = [input_series("relay_databases_abandoned_total", RELAY, f"0x{MINUTES - 10} 1x10")]
     assert await check_firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
 
 
-async def test_a_pause_in_one_of_the_other_databases_hides_no_backlog(tmp_path: Path) -> None:
+async def test_pause_suppresses_the_backlog_alert_except_for_the_others_label(tmp_path: Path) -> None:
     series = [
-        of(name, database, f"{value}x{MINUTES}", destination="shop")
+        database_series(name, database, f"{value}x{MINUTES}", destination="shop")
         for database in ("north", "(others)")
         for name, value in (("relay_backlog_age_seconds", 900), ("relay_destination_paused", 1))
     ]
@@ -76,7 +76,7 @@ async def test_a_pause_in_one_of_the_other_databases_hides_no_backlog(tmp_path: 
 
 
 @pytest.mark.parametrize(("databases", "fires"), [(4, False), (5, True)])
-async def test_failing_tenants_of_all_databases_count_together_but_once(
+async def test_failing_tenants_are_summed_over_databases_but_not_over_replicas(
     tmp_path: Path, databases: int, *, fires: bool
 ) -> None:
     series = [
@@ -84,34 +84,38 @@ async def test_failing_tenants_of_all_databases_count_together_but_once(
         for name in map(str, range(databases))
         for replica in ("one", "two")
         for each in (
-            of("relay_tenants_failing", name, f"1x{MINUTES}", instance=replica),
-            of("relay_endpoints", name, f"1x{MINUTES}", instance=replica, state="failing"),
-            of("relay_endpoints", name, f"0x{MINUTES}", instance=replica, state="active"),
+            database_series("relay_tenants_failing", name, f"1x{MINUTES}", instance=replica),
+            database_series("relay_endpoints", name, f"1x{MINUTES}", instance=replica, state="failing"),
+            database_series("relay_endpoints", name, f"0x{MINUTES}", instance=replica, state="active"),
         )
     ]
     alert = "RelayEndpointsFailing"
     assert await check_firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
 
 
-def test_every_alert_about_a_database_names_it() -> None:
-    about = {name: rule for name, rule in alerts().items() if OF_A_DATABASE & {*re.findall(r"relay_\w+", rule["expr"])}}
-    del about["RelayEndpointsFailing"]  # which is about the network of the replicas
+def test_per_database_alerts_group_by_database_and_include_it_in_the_summary() -> None:
+    about = {
+        name: rule
+        for name, rule in alerts().items()
+        if PER_DATABASE_METRICS & {*re.findall(r"relay_\w+", rule["expr"])}
+    }
+    del about["RelayEndpointsFailing"]  # This alert is about the replicas' network, not about one database.
     assert len(about) > 10
     for name, rule in about.items():
         assert "$labels.database" in rule["annotations"]["summary"], name
         assert not re.search(r"by \(namespace, job(?!, database)", rule["expr"]), name
 
 
-def test_the_variable_applies_to_exactly_the_metrics_that_have_the_label() -> None:
+def test_database_variable_filters_exactly_the_metrics_with_a_database_label() -> None:
     for panel in all_panels(database="chosen"):
         for name, selector in re.findall(r"(relay_\w+)\{([^}]*)\}", panel):
-            assert ('database=~"chosen"' in selector) == (name in OF_A_DATABASE), panel
+            assert ('database=~"chosen"' in selector) == (name in PER_DATABASE_METRICS), panel
 
 
-async def test_panels_add_up_the_databases_and_not_the_replicas(tmp_path: Path) -> None:
+async def test_panels_sum_over_databases_but_not_over_replicas(tmp_path: Path) -> None:
     counts = {metric_name(each) for each in INSTRUMENTS if each.kind == "gauge" and each.unit in ("{job}", "{tenant}")}
     series = [
-        of(name, database, f"{jobs}x{MINUTES}", instance=replica, destination="shop")
+        database_series(name, database, f"{jobs}x{MINUTES}", instance=replica, destination="shop")
         for name in counts
         for database, jobs in (("north", 2), ("south", 3))
         for replica in ("one", "two")

@@ -1,9 +1,9 @@
-"""What a replica shows when it can no longer open its single database."""
+"""Readiness and metrics of a replica whose only database becomes unusable."""
 
 from tests.support.databases import dbname, run
 
 
-async def test_a_single_database_that_is_replaced_by_an_empty_one_fails_readiness_and_makes_no_progress(
+async def test_replacing_the_only_database_with_an_empty_one_fails_readiness_and_polling(
     installation, web, receiver, several, postgres
 ):
     [dsn] = several("only").values()

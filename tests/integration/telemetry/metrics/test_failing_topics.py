@@ -1,4 +1,4 @@
-"""The gauge of failing topics has what the findings name."""
+"""The `relay.topic.failing` gauge, which reports the topics that the findings identify as failing."""
 
 import pytest
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.usefixtures("_beats")
 RETRYING = [Gauge("relay.backlog.retrying", "billing", "", 8)]
 
 
-async def test_the_gauge_has_at_most_five_topics_and_ends_with_the_failures(connection, database):
+async def test_failing_topic_gauge_has_at_most_five_topics_and_clears_without_retries(connection, database):
     await record_incident(connection, repaired=False, others=7)
     async with Database(database, name="test") as pool:
         topics = TopicGauges(FindingsReader(pool, None).read)
@@ -28,7 +28,7 @@ async def test_the_gauge_has_at_most_five_topics_and_ends_with_the_failures(conn
         assert topics.gauges == []
 
 
-async def test_a_replica_shows_the_topic_until_it_is_delivered(installation, receiver, web, connection):
+async def test_replica_reports_a_failing_topic_until_its_jobs_are_delivered(installation, receiver, web, connection):
     def topics(scrape):
         return {dict(labels)["topic"] for name, labels in scrape.series if name == "relay_topic_failing"}
 

@@ -1,4 +1,4 @@
-"""Metrics are exported by OTLP over HTTP, as the standard variables specify."""
+"""Metric export over OTLP/HTTP, configured by the standard OTEL_* environment variables."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -63,7 +63,7 @@ async def collector() -> AsyncIterator[Collector]:
 
 @pytest.fixture
 def exporting(installation: Installation, collector: Collector, receiver: Receiver) -> Installation:
-    """Processes that export every 200 ms and have no HTTP server."""
+    """An installation whose replicas export metrics every 200 ms and run no HTTP server."""
     installation.configure({"shop": {"url": receiver.url()}})
     installation.environment |= {
         "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{collector.port}",
@@ -74,7 +74,7 @@ def exporting(installation: Installation, collector: Collector, receiver: Receiv
     return installation
 
 
-async def test_a_collector_receives_every_metric(
+async def test_collector_receives_every_metric(
     exporting: Installation, collector: Collector, connection: Connection
 ) -> None:
     await exporting.command("sync")
@@ -89,7 +89,7 @@ async def test_a_collector_receives_every_metric(
     assert [(pair.key, pair.value.string_value) for pair in point.attributes] == [("destination", "shop")]
     assert sum(point.bucket_counts) == point.count == 1
     assert not point.HasField("min")
-    # These have a series only while vacuum is held back, a count is cut short, or a topic fails.
+    # These metrics have a series only while vacuum is held back, a count is capped, or a topic is failing.
     rare = {"relay.vacuum.holder": "{row}", "relay.count.capped": "", "relay.topic.failing": ""}
     assert rare | {name: metric.unit for name, metric in collector.metrics.items()} == {
         each.name: each.unit for each in SINGLE_DB_METRICS
@@ -100,7 +100,7 @@ async def test_a_collector_receives_every_metric(
     await replica.stop()
 
 
-async def test_a_stopping_replica_exports_its_last_values(
+async def test_replica_exports_final_values_at_shutdown(
     exporting: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
     exporting.environment["OTEL_METRIC_EXPORT_INTERVAL"] = "3600000"
@@ -113,7 +113,7 @@ async def test_a_stopping_replica_exports_its_last_values(
     assert point.as_double == 1 or point.as_int == 1
 
 
-async def test_failing_exports_of_metrics_are_logged_once(exporting: Installation, collector: Collector) -> None:
+async def test_repeated_metric_export_failures_are_logged_once(exporting: Installation, collector: Collector) -> None:
     collector.status = 400
     replica = await exporting.start()
     await replica.event("metrics_not_exported")
@@ -133,7 +133,7 @@ async def test_failing_exports_of_metrics_are_logged_once(exporting: Installatio
         {"OTEL_EXPORTER_OTLP_ENDPOINT": ""},
     ],
 )
-async def test_variables_can_turn_the_export_of_metrics_off(
+async def test_otel_variables_can_disable_metric_export(
     exporting: Installation, collector: Collector, variables: dict[str, str]
 ) -> None:
     exporting.environment |= variables
@@ -142,12 +142,12 @@ async def test_variables_can_turn_the_export_of_metrics_off(
     assert collector.exports == 0
 
 
-async def test_the_sdks_own_metrics_are_exported_beside_the_relays(
+async def test_sdk_internal_metrics_are_exported_in_a_separate_scope(
     exporting: Installation, collector: Collector
 ) -> None:
     exporting.environment["OTEL_PYTHON_SDK_INTERNAL_METRICS_ENABLED"] = "true"
     replica = await exporting.start()
-    # The SDK's first value is the duration of the first collection.
+    # The SDK's first internal metric is the duration of the first collection, so wait for later exports.
     for _ in range(3):
         await collector.another()
     assert await replica.stop() == 0
@@ -158,7 +158,7 @@ async def test_the_sdks_own_metrics_are_exported_beside_the_relays(
         assert len(collector.scopes) == 2
 
 
-async def test_invalid_otel_values_are_logged_and_the_replica_exports_without_them(
+async def test_invalid_otel_values_are_logged_and_do_not_prevent_export(
     exporting: Installation, collector: Collector
 ) -> None:
     invalid = {
@@ -167,7 +167,7 @@ async def test_invalid_otel_values_are_logged_and_the_replica_exports_without_th
         "OTEL_EXPORTER_OTLP_METRICS_PROTOCOL": "http/json",
         "OTEL_METRIC_EXPORT_INTERVAL": "0",
         "OTEL_METRICS_EXEMPLAR_FILTER": "some",
-        # The SDK reads this one when it is imported.
+        # The SDK reads this variable at import time.
         "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT": "few",
     }
     exporting.environment |= invalid | {"OTEL_PROPAGATORS": "xray", "OTEL_LOGS_EXPORTER": "console"}

@@ -1,4 +1,7 @@
-"""A collector gets the same series as a scrape, at the relay's own limits. `tools.versions` tries the newest SDK."""
+"""An OTLP export contains the same series as a Prometheus scrape, even at the relay's cardinality limits.
+
+`tools.versions` also runs this test with the newest OpenTelemetry SDK.
+"""
 
 from collections import Counter
 
@@ -18,7 +21,7 @@ from tests.support.telemetry.scrape import Scrape
 pytestmark = pytest.mark.long
 
 LIMITS = WebSection()
-# The SDK's default limit for each metric.
+# The OpenTelemetry SDK's default cardinality limit per metric.
 SDK_SERIES = 2_000
 
 
@@ -46,7 +49,7 @@ class Exporter(MetricExporter):
 @pytest.mark.parametrize(
     ("destinations", "databases"), [(LIMITS.metrics_destinations, 1), (10, LIMITS.metrics_databases)]
 )
-def test_a_collector_gets_the_series_of_a_scrape(destinations, databases):
+def test_otlp_export_has_the_same_series_as_a_prometheus_scrape(destinations, databases):
     names = [f"d{number}" for number in range(destinations + 1)]
     blocked = [Gauge("relay.lanes.blocked", names[-2], "dead", 1)]
     outboxes = {f"db{number}": idle_outbox_sources(*names, sample=blocked) for number in range(databases)}
@@ -55,7 +58,7 @@ def test_a_collector_gets_the_series_of_a_scrape(destinations, databases):
         sources, LIMITS.metrics_destinations, max_labeled_databases(LIMITS.metrics_databases, destinations)
     )
     exporter = Exporter()
-    # `close` would give up after 2 s, which a busy machine may need.
+    # Shut down the provider directly: `close` times out after 2 s, which may be too short on a busy machine.
     Metrics(series, exporter, replica="one")._provider.shutdown()
 
     scraped = Counter(

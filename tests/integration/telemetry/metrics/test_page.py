@@ -7,7 +7,7 @@ from tests.support.markdown import inline_code, table
 PAGE = "docs/reference/metrics.md"
 
 
-def test_the_page_lists_exactly_the_metrics_of_the_code() -> None:
+def test_metrics_doc_lists_exactly_the_defined_metrics() -> None:
     rows = [[inline_code(cell) or cell for cell in row[:-1]] for row in table(PAGE, "metric")]
     assert rows == [
         [
@@ -21,11 +21,11 @@ def test_the_page_lists_exactly_the_metrics_of_the_code() -> None:
     ]
 
 
-def test_the_page_has_the_descriptions_of_the_code() -> None:
+def test_metrics_doc_descriptions_match_the_code() -> None:
     assert [row[-1] for row in table(PAGE, "metric")] == [each.description for each in (*INSTRUMENTS, *HISTOGRAMS)]
 
 
-def test_no_label_is_an_id_a_key_or_a_url() -> None:
+def test_no_metric_label_is_an_id_key_or_url() -> None:
     labels = {label for each in (*INSTRUMENTS, *HISTOGRAMS) for label in each.labels}
     assert labels == {
         "database", "destination", "error_class", "holder", "loop", "outcome", "reason", "state", "topic", "version"

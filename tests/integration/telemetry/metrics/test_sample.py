@@ -1,4 +1,4 @@
-"""The sampled gauges are correct, shared by all replicas, and cheap."""
+"""Gauges sampled from the database: their values, how replicas share a sample, and the cost of sampling."""
 
 import asyncio
 import random
@@ -28,12 +28,12 @@ from tests.support.standby import replication_pair
 from tests.support.telemetry.scrape import ReplicaClient
 from tests.support.waiting import eventually
 
-Taken = Counter[tuple[str, str, str]]
+GaugeValues = Counter[tuple[str, str, str]]
 
 
 @pytest.fixture
 async def connections(database: str) -> AsyncIterator[list[Database]]:
-    """The pools of three replicas."""
+    """One connection pool for each of three replicas."""
     async with AsyncExitStack() as stack:
         yield [
             await stack.enter_async_context(Database(database, name=f"relay {number}-00000000")) for number in range(3)
@@ -41,17 +41,17 @@ async def connections(database: str) -> AsyncIterator[list[Database]]:
 
 
 def sampler(database: Database, every_s: float = 3600.0) -> Sampler:
-    """Returns a sampler whose samples are valid for an hour."""
+    """Returns a sampler whose samples are valid for `every_s`, an hour by default."""
     return Sampler(
         database, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: every_s, rng=random.Random(1)
     )
 
 
-async def taken(database: Database) -> Taken:
-    """Returns a new sample by name, destination and reason; missing values are 0."""
-    one = sampler(database, every_s=0.0)
-    await one.step()
-    return Counter({(each.name, each.destination, each.reason): each.value for each in one.gauges})
+async def take_sample(database: Database) -> GaugeValues:
+    """Takes a new sample and returns its values by (name, destination, reason). Missing values are 0."""
+    gauge_sampler = sampler(database, every_s=0.0)
+    await gauge_sampler.step()
+    return Counter({(each.name, each.destination, each.reason): each.value for each in gauge_sampler.gauges})
 
 
 async def insert(connection: Connection, rows: str) -> None:
@@ -66,7 +66,7 @@ async def insert(connection: Connection, rows: str) -> None:
 
 AN_HOUR_AGO = "now() - interval '1 h'"
 TOMORROW = "now() + interval '1 d'"
-# A running VACUUM, which looks like a transaction that holds back vacuum.
+# Finds a running VACUUM. Its backend has an xmin, so it looks like a transaction that holds back vacuum.
 VACUUMING = """
 SELECT 1
   FROM pg_stat_progress_vacuum v
@@ -75,33 +75,31 @@ SELECT 1
 """
 
 
-async def test_a_sample_from_before_the_clock_was_set_back_is_replaced(
-    connection: Connection, connections: list[Database]
-) -> None:
-    await taken(connections[0])
+async def test_sample_with_a_future_timestamp_is_replaced(connection: Connection, connections: list[Database]) -> None:
+    await take_sample(connections[0])
     await connection.execute("UPDATE outbox.sample SET taken_at = taken_at + interval '1 h'")
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('nobody.listens', '{}')")
-    assert (await taken(connections[0]))["relay.jobs.unrouted", "", ""] == 1
+    assert (await take_sample(connections[0]))["relay.jobs.unrouted", "", ""] == 1
 
 
-async def test_a_late_job_stays_late_and_failing_while_its_request_is_open(
+async def test_lateness_and_failing_gauges_do_not_drop_while_a_late_job_is_running(
     connection: Connection, connections: list[Database]
 ) -> None:
-    """A gauge that drops for one sample starts the `for` of its alert again."""
+    """If a gauge dropped for a single sample, Prometheus would restart the alert's `for` period."""
     await connection.execute("INSERT INTO outbox.destination (name, failing_since) VALUES ('a', now())")
     await insert(connection, f"('a', 't', '{{}}', 1, 1, NULL, 'pending', true, {TOMORROW}, NULL, {AN_HOUR_AGO})")
-    one, found = sampler(connections[0], every_s=0.0), []
+    gauge_sampler, found = sampler(connections[0], every_s=0.0), []
     for _ in range(2):
-        await one.force_sample()
+        await gauge_sampler.force_sample()
     await connection.execute("UPDATE outbox.job SET status = 'running', locked_by = 'r', locked_until = run_at")
     for _ in range(2):
-        await one.force_sample()
-        gauges = Counter({each.name: each.value for each in one.gauges})
+        await gauge_sampler.force_sample()
+        gauges = Counter({each.name: each.value for each in gauge_sampler.gauges})
         found.append((gauges["relay.backlog.lateness"] >= 3600, gauges["relay.destination.failing"]))
     assert found == [(True, 1), (True, 1)]
 
 
-async def test_the_backlog_is_counted_for_each_destination(connection: Connection, connections: list[Database]) -> None:
+async def test_backlog_is_counted_per_destination(connection: Connection, connections: list[Database]) -> None:
     await insert(
         connection,
         f"""('a', 't', '{{}}', 0, 0, NULL, 'pending', true, now(), NULL, {AN_HOUR_AGO}),
@@ -109,7 +107,7 @@ async def test_the_backlog_is_counted_for_each_destination(connection: Connectio
             ('a', 't', '{{}}', 1, 1, NULL, 'pending', true, now() + interval '1 d', NULL, now()),
             ('b', 't', '{{}}', 1, 1, NULL, 'dead', false, now(), now(), now())""",
     )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     assert gauges["relay.backlog.due", "a", ""] == 2
     assert 3600 <= gauges["relay.backlog.age", "a", ""] < 3700
     assert gauges["relay.backlog.later", "a", ""] == 1
@@ -126,7 +124,7 @@ async def test_the_backlog_is_counted_for_each_destination(connection: Connectio
         ("paused", f"('a', 't', '{{}}', 0, 0, 'e', 'pending', true, now(), NULL, {AN_HOUR_AGO})"),
     ],
 )
-async def test_a_blocked_lane_is_counted_by_reason(
+async def test_blocked_lane_is_counted_by_reason(
     connection: Connection, connections: list[Database], reason: str, holder: str
 ) -> None:
     behind = "('a', 't', '{}', 0, 0, 'e', 'blocked', true, now(), NULL, now())"
@@ -136,7 +134,7 @@ async def test_a_blocked_lane_is_counted_by_reason(
         await connection.execute(
             "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
         )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     lanes = {key[2]: value for key, value in gauges.items() if key[:2] == ("relay.lanes.blocked", "a")}
     assert lanes == {reason: 1}
     assert gauges["relay.lanes.waiting", "a", reason] == 2
@@ -145,23 +143,25 @@ async def test_a_blocked_lane_is_counted_by_reason(
     assert gauges["relay.destination.paused", "a", ""] == (reason == "paused")
 
 
-async def test_a_lane_with_a_scheduled_job_has_the_age_0(connection: Connection, connections: list[Database]) -> None:
+async def test_lane_blocked_by_a_scheduled_job_has_age_zero(
+    connection: Connection, connections: list[Database]
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, entity_key, payload, run_at)"
         " VALUES ('a', 't', 'e', '{}', now() + interval '1 d'), ('a', 't', 'e', '{}', now())"
     )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     assert gauges["relay.lanes.blocked", "a", "scheduled"] == gauges["relay.lanes.waiting", "a", "scheduled"] == 1
     assert gauges["relay.lanes.age", "a", "scheduled"] == 0
 
 
-async def test_a_lane_whose_holder_is_due_is_not_blocked(connection: Connection, connections: list[Database]) -> None:
+async def test_lane_whose_first_job_is_due_is_not_blocked(connection: Connection, connections: list[Database]) -> None:
     await insert(
         connection,
         """('a', 't', '{}', 0, 0, 'e', 'pending', true, now(), NULL, now()),
            ('a', 't', '{}', 0, 0, 'e', 'blocked', true, now(), NULL, now())""",
     )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     assert [gauges["relay.lanes.blocked", "a", reason] for reason in LANE_BLOCK_REASONS] == [0, 0, 0, 0]
 
 
@@ -174,13 +174,13 @@ async def test_unrouted_and_orphaned_jobs_are_counted(connection: Connection, co
            ('never', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now()),
            (NULL, 't', '{}', 0, 0, NULL, 'unrouted', true, now(), NULL, now())""",
     )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     orphaned = {key[1]: value for key, value in gauges.items() if key[0] == "relay.jobs.orphaned"}
     assert orphaned == {"left": 1, "never": 1}
     assert gauges["relay.jobs.unrouted", "", ""] == 1
 
 
-async def test_a_sample_has_at_most_100_unregistered_destinations(
+async def test_sample_has_at_most_100_unregistered_destinations(
     connection: Connection, connections: list[Database]
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('zebra')")
@@ -188,7 +188,7 @@ async def test_a_sample_has_at_most_100_unregistered_destinations(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'a' || n, 't', '{}' FROM generate_series(1, 150) n"
     )
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('zebra', 't', '{}')")
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     assert len({destination for _, destination, _ in gauges if destination.startswith("a")}) == 100
     assert gauges["relay.backlog.due", "zebra", ""] == 1
 
@@ -197,35 +197,35 @@ async def test_idle_destinations_are_not_in_the_sample(connection: Connection, c
     await connection.execute(
         "INSERT INTO outbox.destination (name) SELECT 'idle-' || n FROM generate_series(1, 3000) n"
     )
-    gauges = await taken(connections[0])
+    gauges = await take_sample(connections[0])
     assert {destination for _, destination, _ in gauges} == {""}
 
 
 @pytest.mark.parametrize(("registered", "cap"), [(0, 5_000), (8, 5_000), (9, 4_444), (400, 100), (4_000, 100)])
-def test_the_limit_of_counted_jobs_depends_on_the_destinations(registered: int, cap: int) -> None:
+def test_per_destination_count_cap_shrinks_with_more_destinations(registered: int, cap: int) -> None:
     assert sample.cap_per_destination(registered) == cap
 
 
 async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, connections: list[Database]) -> None:
     await connection.execute("INSERT INTO outbox.job (topic, payload) SELECT 't', '{}' FROM generate_series(1, 30)")
-    before = (await taken(connections[0]))["relay.table.dead_rows", "", ""]
+    before = (await take_sample(connections[0]))["relay.table.dead_rows", "", ""]
     await connection.execute("UPDATE outbox.job SET priority = 2")
     await connection.execute("SELECT pg_stat_force_next_flush()")
-    assert (await taken(connections[0]))["relay.table.dead_rows", "", ""] >= before + 30
+    assert (await take_sample(connections[0]))["relay.table.dead_rows", "", ""] >= before + 30
 
 
 async def until_nothing_holds_back_vacuum(database: Database) -> None:
-    """Takes samples until one is free of holders. A connection that opens, or an ANALYZE, is one for a moment."""
+    """Samples until nothing holds back vacuum. A new connection or an ANALYZE can hold it back briefly."""
 
     async def is_free() -> bool:
-        gauges = await taken(database)
+        gauges = await take_sample(database)
         return not (gauges["relay.vacuum.held", "", ""] or gauges["relay.vacuum.horizon", "", ""])
 
     await eventually(is_free)
 
 
 async def has_horizon(database: Database) -> bool:
-    return bool((await taken(database))["relay.vacuum.horizon", "", ""])
+    return bool((await take_sample(database))["relay.vacuum.horizon", "", ""])
 
 
 async def is_held_by_standby(database: Database) -> bool:
@@ -233,7 +233,7 @@ async def is_held_by_standby(database: Database) -> bool:
     return holder.kind == "standby"
 
 
-async def test_an_open_transaction_holds_back_vacuum(
+async def test_open_transaction_is_reported_as_holding_back_vacuum(
     connection: Connection, connections: list[Database], database: str
 ) -> None:
     await until_nothing_holds_back_vacuum(connections[0])
@@ -241,12 +241,12 @@ async def test_an_open_transaction_holds_back_vacuum(
         await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await other.execute("SELECT 1 FROM outbox.job")
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
-        gauges = await taken(connections[0])
+        gauges = await take_sample(connections[0])
     assert gauges["relay.vacuum.held", "", ""] > 0
     assert gauges["relay.vacuum.horizon", "", ""] >= 1
 
 
-async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
+async def test_standby_with_hot_standby_feedback_is_reported_as_holding_back_vacuum() -> None:
     with replication_pair(synchronous=False) as servers:
         await migrate(dsn := servers.primary.create_database("followed"))
         with psycopg.connect(servers.standby.dsn(), autocommit=True) as standby:
@@ -261,7 +261,7 @@ async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
                     await eventually(lambda: is_held_by_standby(database))
 
 
-async def test_a_running_vacuum_does_not_hold_back_vacuum(
+async def test_running_vacuum_is_not_reported_as_holding_back_vacuum(
     connection: Connection, connections: list[Database], database: str
 ) -> None:
     await connection.execute("CREATE TABLE public.large AS SELECT repeat('x', 2000) FROM generate_series(1, 2000)")
@@ -290,21 +290,23 @@ async def test_concurrent_replicas_share_one_sample(connection: Connection, conn
     assert max(each.age_s for each in samplers) < 3600
 
 
-async def test_a_sample_is_read_again_only_after_a_settle(connection: Connection, connections: list[Database]) -> None:
+async def test_cached_sample_is_reread_only_after_a_job_is_settled(
+    connection: Connection, connections: list[Database]
+) -> None:
     tally = Counters([])
-    one = Sampler(
+    gauge_sampler = Sampler(
         connections[0], tally, locked_by="first", clock=DatabaseClock(), every_s=lambda: 3600.0, rng=random.Random(1)
     )
-    await one.step()
+    await gauge_sampler.step()
     await connection.execute("UPDATE outbox.sample SET gauges = '[]'")
-    await one.step()
-    assert one.gauges
+    await gauge_sampler.step()
+    assert gauge_sampler.gauges
     tally.last_settle_s = time.monotonic()
-    await one.step()
-    assert not one.gauges
+    await gauge_sampler.step()
+    assert not gauge_sampler.gauges
 
 
-async def test_without_a_sample_its_age_is_that_of_the_replica(connections: list[Database]) -> None:
+async def test_sample_age_before_the_first_sample_is_the_time_since_startup(connections: list[Database]) -> None:
     began_s = time.monotonic()
     assert 0 <= sampler(connections[0]).age_s <= time.monotonic() - began_s
 
@@ -314,9 +316,12 @@ async def test_unknown_gauges_in_a_sample_are_accepted(connection: Connection, c
         """INSERT INTO outbox.sample (taken_by, gauges)
            VALUES ('other', '[["relay.unheard.of", "a", "", 1], ["relay.jobs.unrouted", "", "", 7]]')"""
     )
-    one = sampler(connections[0])
-    await one.step()
-    assert [(each.name, each.value) for each in one.gauges] == [("relay.unheard.of", 1), ("relay.jobs.unrouted", 7)]
+    gauge_sampler = sampler(connections[0])
+    await gauge_sampler.step()
+    assert [(each.name, each.value) for each in gauge_sampler.gauges] == [
+        ("relay.unheard.of", 1),
+        ("relay.jobs.unrouted", 7),
+    ]
 
 
 async def test_all_scrapes_of_an_interval_share_one_sample(
@@ -345,13 +350,13 @@ async def test_all_scrapes_of_an_interval_share_one_sample(
     assert executed.count(first_line("fingerprints")) == 0
 
 
-async def test_after_two_slow_samples_the_next_one_is_postponed(
+async def test_next_sample_is_postponed_after_two_slow_samples(
     connection: Connection, connections: list[Database], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "unrouted", b"SELECT 0 FROM pg_sleep(0.5)")
-    one, versions = sampler(connections[0], every_s=0.0), []
+    gauge_sampler, versions = sampler(connections[0], every_s=0.0), []
     for _ in range(3):
-        await one.step()
+        await gauge_sampler.step()
         versions.append(await (await connection.execute("SELECT xmin FROM outbox.sample")).fetchone())
     assert versions[0] != versions[1] == versions[2]
 
@@ -369,20 +374,20 @@ def first_line(name: str) -> bytes:
         ("ALTER TABLE {} ALTER id RESTART", "SELECT setval('outbox.job_id_seq', 9)", "`relay advance-ids`"),
     ],
 )
-async def test_an_obstacle_makes_the_schema_unusable_until_removed(
+async def test_sampler_reports_the_schema_unusable_until_a_harmful_change_is_undone(
     database: str, connection: Connection, change: str, undo: str, says: str
 ) -> None:
     await insert(connection, "('a', 't', '{}', 0, 0, NULL, 'pending', true, now(), NULL, now())")
     await connection.execute(b"DROP ROLE IF EXISTS sampling")
     await connection.execute(b"CREATE ROLE sampling LOGIN IN ROLE outbox_relay")
     async with Database(make_conninfo(database, user="sampling"), name="relay first") as mine:
-        one = sampler(mine)
+        gauge_sampler = sampler(mine)
         await connection.execute(change.format("outbox.job").encode())
         try:
-            await one.step()
-            assert one.schema is not None
-            assert (one.schema.usable, says in one.schema.message) == (False, True)
+            await gauge_sampler.step()
+            assert gauge_sampler.schema is not None
+            assert (gauge_sampler.schema.usable, says in gauge_sampler.schema.message) == (False, True)
         finally:
             await connection.execute(undo.format("outbox.job").encode())
-        await one.step()
-        assert one.schema.usable
+        await gauge_sampler.step()
+        assert gauge_sampler.schema.usable

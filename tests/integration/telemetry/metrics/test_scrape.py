@@ -1,4 +1,4 @@
-"""The page is written in a thread."""
+"""The `/metrics` response is rendered in a worker thread."""
 
 import asyncio
 import threading
@@ -8,7 +8,7 @@ from relay.web.server import serve
 from tests.support.telemetry.scrape import ReplicaClient
 
 
-async def test_writing_the_page_does_not_block_the_event_loop() -> None:
+async def test_rendering_metrics_does_not_block_the_event_loop() -> None:
     began, went_on = asyncio.Event(), threading.Event()
     loop = asyncio.get_running_loop()
 

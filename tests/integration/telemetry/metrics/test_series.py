@@ -1,4 +1,4 @@
-"""With thousands of destinations, the length of the page is bounded and the sums stay correct."""
+"""With thousands of destinations, the size of a scrape is bounded and the totals stay correct."""
 
 import pytest
 
@@ -24,7 +24,7 @@ SAMPLE = [
 
 
 def scraped(most: int) -> Scrape:
-    """Returns the page for three destinations with open breakers, of which `most` have series of their own."""
+    """Returns a scrape of three destinations with open breakers. The first `most` have their own series."""
     outbox = idle_outbox_sources(*NAMES, sample=SAMPLE)
     sources = multidb_sources({"": outbox}, [SlotStats(name, 1, 64, "open") for name in NAMES])
     for number, name in enumerate(NAMES, 1):
@@ -36,7 +36,7 @@ def scraped(most: int) -> Scrape:
     return Scrape(prometheus.render(SeriesCollector(sources, most)).decode())
 
 
-def test_destinations_beyond_the_limit_are_added_up() -> None:
+def test_destinations_beyond_the_label_limit_are_summed_as_others() -> None:
     scrape = scraped(1)
     assert scrape.value("relay_jobs_delivered_total", destination="a") == 1
     assert scrape.value("relay_jobs_delivered_total", destination="(others)") == 5
@@ -53,19 +53,19 @@ def test_destinations_beyond_the_limit_are_added_up() -> None:
     assert {dict(labels).get("destination") for _, labels in scrape.series} == {None, "a", "(others)"}
 
 
-def test_states_and_ages_beyond_the_limit_show_the_maximum() -> None:
+def test_others_label_reports_the_maximum_of_states_and_ages() -> None:
     scrape = scraped(1)
     assert scrape.value("relay_breaker_state", destination="(others)", reason="open") == 1
     assert scrape.value("relay_backlog_age_seconds", destination="(others)") == 60.5
     assert scrape.value("relay_destination_paused", destination="(others)") == 1
 
 
-def test_within_the_limit_each_destination_has_its_own_series() -> None:
+def test_destinations_within_the_label_limit_have_their_own_series() -> None:
     scrape = scraped(3)
     assert scrape.value("relay_backlog_due", destination="c") == 4
     assert scrape.value("relay_backlog_age_seconds", destination="a") == 0
     assert scrape.value("relay_lanes_blocked", destination="a", reason="dead") == 0
-    # An unregistered name from a producer does not use up the limit.
+    # An unregistered destination name from a producer is reported as "(others)" and takes no label.
     assert scrape.value("relay_jobs_orphaned", destination="(others)") == 9
 
 
@@ -75,26 +75,28 @@ def test_sampled_gauges_are_absent_before_the_first_sample() -> None:
     assert scrape.value("relay_jobs_delivered_total", destination="shop") == 0
 
 
-def test_the_length_of_the_page_is_bounded() -> None:
-    lines = [prometheus.render(SeriesCollector(many(number), 500)).count(b"\n") for number in (501, 5_000)]
+def test_scrape_size_does_not_grow_beyond_the_destination_limit() -> None:
+    lines = [
+        prometheus.render(SeriesCollector(sources_with_backlog(number), 500)).count(b"\n") for number in (501, 5_000)
+    ]
     assert lines[0] == lines[1]
 
 
-def test_the_calls_for_the_page_grow_linearly() -> None:
-    few, all_of_them = (SeriesCollector(many(number), 10_000) for number in (200, 2_000))
+def test_rendering_call_count_grows_linearly_with_destinations() -> None:
+    few, all_of_them = (SeriesCollector(sources_with_backlog(number), 10_000) for number in (200, 2_000))
     assert count_calls(lambda: prometheus.render(all_of_them)) < 12 * count_calls(lambda: prometheus.render(few))
 
 
 @pytest.mark.timed
-def test_the_cost_of_the_page_grows_linearly() -> None:
-    few, all_of_them = (SeriesCollector(many(number), 10_000) for number in (200, 2_000))
+def test_rendering_cpu_time_grows_linearly_with_destinations() -> None:
+    few, all_of_them = (SeriesCollector(sources_with_backlog(number), 10_000) for number in (200, 2_000))
     few_us, many_us = cpu_us(lambda: prometheus.render(few), 2), cpu_us(lambda: prometheus.render(all_of_them), 2)
     print(f"a page of 200 destinations: {few_us / 1000:.0f} ms; of 2,000: {many_us / 1000:.0f} ms")  # noqa: T201
-    # Ten times the destinations. A quadratic cost would be a hundred times as high.
+    # With 10 times as many destinations, a quadratic algorithm would take 100 times as long.
     assert many_us < 30 * few_us
 
 
-def many(number: int) -> MetricSources:
+def sources_with_backlog(number: int) -> MetricSources:
     """Returns the sources for this number of destinations, each with a backlog."""
     names = [f"d-{place}" for place in range(number)]
     sample = [Gauge("relay.backlog.due", name, "", 1) for name in names]

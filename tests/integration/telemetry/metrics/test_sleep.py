@@ -1,4 +1,4 @@
-"""The metrics, the alerts and the dashboard of databases that sleep."""
+"""Metrics, alerts and dashboard panels for sleeping databases."""
 
 import math
 from collections.abc import Mapping
@@ -32,12 +32,12 @@ from tests.integration.telemetry.metrics.series import (
 )
 from tests.support.telemetry.scrape import Scrape
 
-SLEEPS, WORKS = (
+ASLEEP_STATE, AWAKE_STATE = (
     SleepState(asleep=True, seen_age_s=200, next_visit_s=100),
     SleepState(asleep=False, seen_age_s=1, next_visit_s=300),
 )
 ALWAYS, ZERO = f"1x{MINUTES}", f"0x{MINUTES}"
-PASSING = (
+TRANSIENT_GAUGES = (
     Gauge("relay.vacuum.held", "", "", 1_000),
     Gauge("relay.vacuum.horizon", "", "", 2e6),
     Gauge("relay.table.dead_rows", "", "", 60_000),
@@ -49,56 +49,74 @@ def sleeping(*sample: Gauge) -> OutboxSources:
     return replace(idle_outbox_sources(sample=sample), pool=dict, listening=lambda: None)
 
 
-def page(outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, SleepState], most: int = 100) -> Scrape:
+def scrape_with_sleep(
+    outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, SleepState], most: int = 100
+) -> Scrape:
     return render_scrape(SeriesCollector(replace(multidb_sources(outboxes), sleep_states=lambda: rests), 500, most))
 
 
-def test_without_sleep_both_gauges_are_absent() -> None:
+def test_sleep_gauges_are_absent_when_sleep_is_disabled() -> None:
     assert (
         not {ASLEEP, SEEN_AGE}
         & render_scrape(SeriesCollector(multidb_sources({"a": idle_outbox_sources()}), 500, 100)).names
     )
 
 
-def test_a_single_database_has_both_gauges_without_a_label() -> None:
-    scrape = page({"": sleeping()}, {"": SLEEPS}, most=0)
+def test_sleep_gauges_of_a_single_database_have_no_database_label() -> None:
+    scrape = scrape_with_sleep({"": sleeping()}, {"": ASLEEP_STATE}, most=0)
     assert (by_database(scrape, ASLEEP), by_database(scrape, SEEN_AGE)) == ({None: 1}, {None: 200})
 
 
-def test_the_other_databases_have_the_number_that_sleep_and_the_longest_age() -> None:
-    rests = {"a": WORKS, "b": SLEEPS, "c": WORKS, "d": replace(SLEEPS, seen_age_s=250)}
-    scrape = page({name: idle_outbox_sources() for name in rests}, rests, most=1)
+def test_others_label_reports_the_number_asleep_and_the_maximum_seen_age() -> None:
+    rests = {"a": AWAKE_STATE, "b": ASLEEP_STATE, "c": AWAKE_STATE, "d": replace(ASLEEP_STATE, seen_age_s=250)}
+    scrape = scrape_with_sleep({name: idle_outbox_sources() for name in rests}, rests, most=1)
     assert by_database(scrape, ASLEEP) == {"a": 0, "(others)": 2}
     assert by_database(scrape, SEEN_AGE) == {"a": 1, "(others)": 250}
 
 
-def test_a_database_that_was_never_served_has_an_infinite_age() -> None:
-    assert by_database(page({"a": None}, {"a": replace(WORKS, seen_age_s=math.inf)}), SEEN_AGE) == {"a": math.inf}
+def test_never_served_database_has_an_infinite_seen_age() -> None:
+    assert by_database(scrape_with_sleep({"a": None}, {"a": replace(AWAKE_STATE, seen_age_s=math.inf)}), SEEN_AGE) == {
+        "a": math.inf
+    }
 
 
-def test_a_database_that_joins_or_leaves_during_a_scrape_is_left_out() -> None:
-    scrape = page({"a": sleeping(), "joins": None}, {"a": SLEEPS, "left": SLEEPS})
+def test_database_added_or_removed_during_a_scrape_has_no_asleep_gauge() -> None:
+    scrape = scrape_with_sleep({"a": sleeping(), "joins": None}, {"a": ASLEEP_STATE, "left": ASLEEP_STATE})
     assert by_database(scrape, ASLEEP) == {"a": 1}
 
 
 @pytest.mark.parametrize("metric", ["relay_pool_limit", "relay_listen_connected", "relay_vacuum_held_seconds"])
-def test_what_needs_a_connection_is_shown_only_for_a_database_that_is_awake(metric: str) -> None:
-    scrape = page({"a": sleeping(*PASSING), "b": idle_outbox_sources(sample=PASSING)}, {"a": SLEEPS, "b": WORKS})
+def test_gauges_that_need_a_connection_are_reported_only_for_awake_databases(metric: str) -> None:
+    scrape = scrape_with_sleep(
+        {"a": sleeping(*TRANSIENT_GAUGES), "b": idle_outbox_sources(sample=TRANSIENT_GAUGES)},
+        {"a": ASLEEP_STATE, "b": AWAKE_STATE},
+    )
     assert by_database(scrape, metric).keys() == {"b"}
 
 
 @pytest.mark.parametrize(("name", "most"), [("", 0), ("north", 1), ("north", 0)], ids=["single", "named", "others"])
 @pytest.mark.needs("promtool")
-async def test_only_what_lasts_keeps_its_alert_while_a_database_sleeps(tmp_path: Path, name: str, most: int) -> None:
-    outboxes = {name: sleeping(*PASSING, Gauge("relay.destination.paused", "shop", "", 1))}
+async def test_sleeping_database_fires_alerts_only_for_persistent_conditions(
+    tmp_path: Path, name: str, most: int
+) -> None:
+    outboxes = {name: sleeping(*TRANSIENT_GAUGES, Gauge("relay.destination.paused", "shop", "", 1))}
     lasting, passing = {"RelayDestinationPaused"}, {"RelayVacuumHeldBack", "RelayReplicasDisagree"}
-    assert await check_firing(tmp_path, constant_series(page(outboxes, {name: SLEEPS}, most)), lasting) == ""
-    assert await check_firing(tmp_path, constant_series(page(outboxes, {name: WORKS}, most)), lasting | passing) == ""
+    assert (
+        await check_firing(tmp_path, constant_series(scrape_with_sleep(outboxes, {name: ASLEEP_STATE}, most)), lasting)
+        == ""
+    )
+    assert (
+        await check_firing(
+            tmp_path, constant_series(scrape_with_sleep(outboxes, {name: AWAKE_STATE}, most)), lasting | passing
+        )
+        == ""
+    )
 
 
 @pytest.mark.needs("promtool")
-async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_replicas_fail(tmp_path: Path) -> None:
-    # For each replica: the seconds since it saw the database, and since a visit or a sample is due.
+async def test_unread_alert_fires_for_a_sleeping_database_only_if_all_replicas_are_overdue(tmp_path: Path) -> None:
+    # Each replica has two series: the seconds since it last saw the database, and the seconds by which a visit or
+    # sample is overdue.
     visited_daily = (f"0+60x{MINUTES}", ZERO)
     failing = (f"0+60x{MINUTES}", f"0x4 0+60x{MINUTES - 5}")
     cases = {
@@ -136,7 +154,7 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
 
 
 @pytest.mark.needs("promtool")
-async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_path: Path) -> None:
+async def test_polling_only_alert_ignores_just_woken_databases_in_the_others_label(tmp_path: Path) -> None:
     cases = {"waking": ("(others)", ZERO), "failing": ("(others)", f"0+1x{MINUTES}"), "deaf": ("north", ZERO)}
     series = [
         input_series(name, {"job": case, "database": database}, values)
@@ -153,7 +171,7 @@ async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_p
 
 
 @pytest.mark.needs("promtool")
-async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tmp_path: Path) -> None:
+async def test_lane_that_stays_blocked_during_sleep_fires_the_lanes_blocked_alert(tmp_path: Path) -> None:
     courses = {
         "": (ALWAYS, ALWAYS),
         "blocked": (ALWAYS, ALWAYS),
@@ -178,7 +196,12 @@ async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tm
 
 @pytest.mark.parametrize("name", ["", "north"])
 @pytest.mark.needs("promtool")
-async def test_the_panels_about_sleep_have_values(tmp_path: Path, name: str) -> None:
+async def test_sleep_panels_have_values(tmp_path: Path, name: str) -> None:
     shown = {f"group({each})": ["{}"] for each in all_panels() if ASLEEP in each or SEEN_AGE in each}
     assert len(shown) == 3
-    assert await check_expressions(tmp_path, constant_series(page({name: sleeping()}, {name: SLEEPS})), shown) == ""
+    assert (
+        await check_expressions(
+            tmp_path, constant_series(scrape_with_sleep({name: sleeping()}, {name: ASLEEP_STATE})), shown
+        )
+        == ""
+    )

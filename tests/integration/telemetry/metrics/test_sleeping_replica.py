@@ -1,4 +1,4 @@
-"""The alerts fire on what real replicas show of a database that sleeps only if something is wrong."""
+"""With real replicas and a sleeping database, alerts fire only if something is wrong."""
 
 import time
 from collections.abc import Callable
@@ -33,7 +33,7 @@ async def prepare(installation: Installation, receiver: Receiver, **groups: dict
 
 @pytest.mark.parametrize("is_named", [False, True], ids=["single", "named"])
 @pytest.mark.needs("promtool")
-async def test_a_database_that_sleeps_after_its_work_makes_no_alert_fire(
+async def test_database_that_sleeps_after_delivering_its_jobs_fires_no_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver, *, is_named: bool
 ) -> None:
     groups = {"databases": named_databases({"north": installation.dsn})} if is_named else {}
@@ -47,7 +47,7 @@ async def test_a_database_that_sleeps_after_its_work_makes_no_alert_fire(
 
 
 @pytest.mark.needs("promtool")
-async def test_the_jobs_of_a_paused_destination_are_not_orphaned_in_sleep(
+async def test_paused_jobs_in_a_sleeping_database_are_not_reported_as_orphaned(
     tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP)
@@ -58,7 +58,7 @@ async def test_the_jobs_of_a_paused_destination_are_not_orphaned_in_sleep(
     assert await check_firing(tmp_path, constant_series(scrape), {"RelayDestinationPaused"}) == ""
 
 
-async def test_a_replica_that_stays_asleep_learns_the_sample_of_another(
+async def test_resume_updates_the_paused_gauge_of_both_sleeping_replicas(
     installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP | {"visit_s": 1})
@@ -75,7 +75,7 @@ async def test_a_replica_that_stays_asleep_learns_the_sample_of_another(
 
 
 @pytest.mark.needs("promtool")
-async def test_a_single_database_whose_visits_fail_is_unread(
+async def test_failing_visits_to_the_only_database_fire_the_unread_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP | {"visit_s": 1})

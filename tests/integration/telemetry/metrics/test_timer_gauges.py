@@ -1,4 +1,4 @@
-"""The gauges of timers in a database that may sleep. test_alerts.py has those of one that is awake."""
+"""Timer gauges for a database that may sleep. test_alerts.py covers a database that stays awake."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def _sleeping(installation, receiver):
     installation.configure({"shop": {"url": receiver.url()}}, database=sleep, retention={"sweep_s": 0.25})
 
 
-async def test_a_timer_that_is_set_aside_counts_during_the_sleep_until_it_is_cancelled(installation, web, connection):
+async def test_set_aside_timer_is_counted_during_sleep_until_canceled(installation, web, connection):
     await connection.execute("ALTER TABLE outbox.job ADD CONSTRAINT mine CHECK (topic <> 't')")
     try:
         await connection.execute(SCHEDULE)
@@ -31,7 +31,9 @@ async def test_a_timer_that_is_set_aside_counts_during_the_sleep_until_it_is_can
     await web.wait_for_scrape(shows(relay_timers_set_aside=0))
 
 
-async def test_a_locked_timer_gets_later_and_keeps_its_database_awake(installation, web, connection, database):
+async def test_lateness_of_a_locked_timer_keeps_growing_although_sleep_is_enabled(
+    installation, web, connection, database
+):
     def is_late(seen):
         values.append(
             seen.value("relay_timers_lateness_seconds") if "relay_timers_lateness_seconds" in seen.names else 0

@@ -1,4 +1,4 @@
-"""outbox.traffic has what all replicas delivered, and stays small."""
+"""The `outbox.traffic` table, which sums the deliveries of all replicas and must stay small."""
 
 import random
 from contextlib import closing
@@ -16,7 +16,7 @@ from tests.support.queries import Connection
 
 
 def attempts(tally: Counters, delivered: int, failed: int, duration_s: float) -> None:
-    """Counts attempts for billing."""
+    """Adds successful and failed attempts to the counters of the `billing` destination."""
     counts = tally.by_destination["billing"]
     counts.delivered += delivered
     counts.failed["status"] += failed
@@ -24,7 +24,7 @@ def attempts(tally: Counters, delivered: int, failed: int, duration_s: float) ->
         counts.attempt_s.add(duration_s)
 
 
-async def test_replicas_add_up_what_they_deliver(database: str, connection: Connection) -> None:
+async def test_traffic_sums_the_deliveries_of_all_replicas(database: str, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('billing', 'a', '{}')")
     async with Database(database, name="relay") as pool:
@@ -60,8 +60,8 @@ async def test_replicas_add_up_what_they_deliver(database: str, connection: Conn
     assert rows == [("billing",)], "an idle destination costs nothing"
 
 
-async def test_a_week_of_50_destinations_takes_less_than_10_mb(connection: Connection) -> None:
-    # Each row is written six times, as by one replica that adds to it every 10 s.
+async def test_week_of_traffic_for_50_destinations_takes_less_than_10_mb(connection: Connection) -> None:
+    # Write each row six times, like a replica that updates a per-minute row every 10 s.
     for _ in range(6):
         await connection.execute(
             """
@@ -78,7 +78,7 @@ async def test_a_week_of_50_destinations_takes_less_than_10_mb(connection: Conne
     assert (await cursor.fetchone() or [0])[0] < 10_000_000
 
 
-async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: Connection) -> None:
+async def test_sampling_deletes_old_traffic_rows(database: str, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination) SELECT step, now() - age::interval, 'a'"
         " FROM (VALUES ('minute', '1 h'), ('minute', '3 h'), ('hour', '7 d'), ('hour', '9 d')) AS t (step, age)"
@@ -100,20 +100,22 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
         ("sample_write", {"locked_by": "a", "gauges": "[]", "mark": None}),
     ],
 )
-def test_traffic_is_read_by_its_index(migrated: str, statement: str, parameters: dict[str, object]) -> None:
+def test_traffic_statements_use_the_primary_key_index(
+    migrated: str, statement: str, parameters: dict[str, object]
+) -> None:
     with closing(Planner(migrated)) as planner, planner.use_statistics("analysed"):
         plan = planner.explain(statement, parameters, "generic")
-    # The table sample has one row.
+    # A sequential scan of outbox.sample is fine, because that table has only one row.
     assert (seq_scanned_tables(plan) - {"sample"}, "traffic_pkey" in indexes(plan)) == (set(), True)
 
 
 @pytest.mark.parametrize(("share", "low", "high"), [(0.5, 0.01, 0.025), (0.95, 2.5, 5.0)])
-def test_percentiles_lie_in_the_right_bucket(share: float, low: float, high: float) -> None:
+def test_percentile_falls_in_the_correct_bucket(share: float, low: float, high: float) -> None:
     buckets = [0] * (len(ATTEMPT_BUCKETS_S) + 1)
     buckets[2], buckets[9] = 90, 10
     assert low < (percentile(buckets, share) or 0.0) <= high
 
 
-def test_durations_above_every_bucket_count_as_the_last_bound() -> None:
+def test_percentile_above_all_buckets_is_the_last_bucket_bound() -> None:
     assert percentile([None] * len(ATTEMPT_BUCKETS_S) + [1], 0.95) == 30.0
     assert percentile([None] * 14, 0.5) is None

@@ -1,4 +1,4 @@
-"""Replicas that export traces to a collector, or none."""
+"""Fixtures for replicas with and without trace export."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -12,14 +12,14 @@ from tests.support.telemetry.collector import Collector
 
 @pytest.fixture
 async def collector() -> AsyncIterator[Collector]:
-    """A collector that accepts exports until a test changes that."""
+    """An OTLP collector that accepts exports unless the test makes it fail or hang."""
     async with Collector() as collector:
         yield collector
 
 
 @pytest.fixture
 async def untraced(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Processes without OpenTelemetry variables."""
+    """An installation whose replicas have no OpenTelemetry variables."""
     installation = Installation(sandbox, tmp_path, database)
     yield installation
     await installation.close()
@@ -27,7 +27,7 @@ async def untraced(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIter
 
 @pytest.fixture
 def traced(untraced: Installation, collector: Collector) -> Installation:
-    """Processes that export to the collector every 50 ms."""
+    """An installation whose replicas export traces to the collector every 50 ms."""
     untraced.environment |= {
         "OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint,
         "OTEL_METRICS_EXPORTER": "none",

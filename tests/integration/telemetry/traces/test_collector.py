@@ -6,7 +6,7 @@ from tests.support.receiver import Receiver
 from tests.support.telemetry.collector import Collector
 
 JOBS = 300
-# So small that the queue is full for most spans.
+# The span queue is so small that it overflows and drops most spans.
 QUEUE = {"OTEL_BSP_MAX_QUEUE_SIZE": "32", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "16"}
 INSERT = "INSERT INTO outbox.job (destination, topic, payload) SELECT 'shop', 't', '{}' FROM generate_series(1, %s)"
 
@@ -22,23 +22,23 @@ async def deliver(installation: Installation, connection: Connection, receiver: 
     return replica
 
 
-async def test_a_hanging_collector_delays_no_delivery(
+async def test_hanging_collector_does_not_block_deliveries_or_shutdown(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
     collector.hangs = True
-    # Much longer than a test may run.
+    # This is much longer than the test timeout.
     traced.environment["OTEL_EXPORTER_OTLP_TIMEOUT"] = "600"
     replica = await deliver(traced, connection, receiver)
-    # The exporter hangs since the first batch, and the other jobs were delivered nevertheless.
+    # The exporter has been stuck on its first batch, yet all jobs were delivered.
     await collector.wait_until(lambda: len(collector.headers) > 0)
     assert len(collector.headers) == 1
-    # A stop that waited for the export would outlast the test.
+    # If shutdown waited for the export, the test would time out.
     assert await replica.stop() == 0
     left = await connection.execute("SELECT count(*) FROM outbox.job WHERE status <> 'done'")
     assert await left.fetchone() == (0,)
 
 
-async def test_failing_exports_of_traces_are_logged_once(
+async def test_repeated_trace_export_failures_are_logged_once(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
     collector.status = 400

@@ -23,7 +23,7 @@ from tests.support.telemetry.collector import Collector, Link, Span
 
 
 def provider(collector: Collector, service: str) -> TracerProvider:
-    """Returns the SDK of another service, which exports to the same collector."""
+    """Returns a tracer provider for another service that exports to the same collector."""
     made = TracerProvider(resource=Resource({"service.name": service}), shutdown_on_exit=False)
     made.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(f"{collector.endpoint}/v1/traces")))
     return made
@@ -32,7 +32,7 @@ def provider(collector: Collector, service: str) -> TracerProvider:
 def produce(dsn: str, shop: TracerProvider) -> None:
     """Runs the example in docs/operate/tracing.md on an instrumented connection."""
     example: dict[str, Callable[..., None]] = {}
-    exec(snippet("docs/operate/tracing.md", "psycopg"), example)  # noqa: S102 - our own page
+    exec(snippet("docs/operate/tracing.md", "psycopg"), example)  # noqa: S102 - the code is from our own docs
     with psycopg.connect(dsn, autocommit=True) as connection:
         PsycopgInstrumentor().instrument_connection(connection, tracer_provider=shop)
         example["pay"](connection, shop.get_tracer("shop"), 42)
@@ -51,8 +51,8 @@ def failing_twice(billing: TracerProvider) -> Callable[[Arrival], Any]:
     return answer
 
 
-async def journey(collector: Collector, installation: Installation, receiver: Receiver) -> None:
-    """Runs all services until the collector has received all spans."""
+async def produce_and_deliver(collector: Collector, installation: Installation, receiver: Receiver) -> None:
+    """Runs the producer, the relay and the receiver until the collector has all their spans."""
     shop, billing = provider(collector, "shop"), provider(collector, "billing")
     receiver.answer = failing_twice(billing)
     retry = {"base_s": 0.05, "factor": 1, "cap_s": 1}
@@ -72,21 +72,21 @@ def claims(collector: Collector) -> list[Span]:
     return collector.named("claim")
 
 
-async def test_one_trace_has_the_insert_the_attempts_and_the_receiver(
+async def test_child_mode_puts_the_producer_attempt_and_receiver_spans_in_one_trace(
     collector: Collector, traced: Installation, receiver: Receiver
 ) -> None:
     traced.environment["RELAY_TRACING_ATTEMPTS"] = "child"
-    await journey(collector, traced, receiver)
+    await produce_and_deliver(collector, traced, receiver)
     [pay] = collector.named("pay")
     attempts, received = collector.named("deliver billing"), collector.named("POST /hook")
     assert [(span.trace_id, span.parent) for span in attempts] == [(pay.trace_id, pay.span_id)] * 3
     assert [(span.trace_id, span.parent) for span in received] == [(pay.trace_id, span.span_id) for span in attempts]
 
 
-async def test_traces_link_the_insert_the_attempts_and_the_receiver(
+async def test_by_default_each_attempt_has_its_own_trace_linked_to_the_producer(
     collector: Collector, traced: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    await journey(collector, traced, receiver)
+    await produce_and_deliver(collector, traced, receiver)
 
     [pay] = collector.named("pay")
     [insert] = [span for span in collector.named("INSERT") if span.resource["service.name"] == "shop"]

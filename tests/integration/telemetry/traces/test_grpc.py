@@ -24,13 +24,13 @@ from tests.support.receiver import Receiver
 
 @dataclass
 class Collector(TraceServiceServicer, MetricsServiceServicer):
-    """Keeps the names of received spans and metrics. Both services have the same method, with different requests."""
+    """A gRPC collector that records span and metric names. One `Export` method serves both services."""
 
     port: int = 0
     names: set[str] = field(default_factory=set)
     changed: asyncio.Condition = field(default_factory=asyncio.Condition)
 
-    async def Export(  # noqa: N802 - so the protocol calls it
+    async def Export(  # noqa: N802 - the gRPC service defines this name
         self,
         request: trace_pb.ExportTraceServiceRequest | metrics_pb.ExportMetricsServiceRequest,
         _context: object,
@@ -62,7 +62,7 @@ async def collector() -> AsyncIterator[Collector]:
 
 @pytest.fixture
 def exporting(untraced: Installation, receiver: Receiver) -> Installation:
-    """Processes that export often over gRPC, by default to port 1, where nothing listens."""
+    """An installation whose replicas export frequently over gRPC, by default to port 1, where nothing listens."""
     untraced.configure({"shop": {"url": receiver.url()}})
     untraced.environment |= {
         "OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:1",

@@ -1,4 +1,4 @@
-"""The events in the log: their format, and what they never contain."""
+"""Log events: their format, and the sensitive data that they must never contain."""
 
 import contextvars
 import io
@@ -30,7 +30,7 @@ SELECT query_start
 
 
 class Terminal(io.StringIO):
-    """Standard error that is a terminal."""
+    """A fake stderr that claims to be a terminal."""
 
     def isatty(self) -> bool:
         return True
@@ -54,7 +54,7 @@ def printed(monkeypatch: pytest.MonkeyPatch, stream: io.StringIO, form: LogForma
     return stream
 
 
-def test_the_log_is_text_on_a_terminal_and_json_otherwise(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_format_is_text_on_a_terminal_and_json_otherwise(monkeypatch: pytest.MonkeyPatch) -> None:
     text, lines = printed(monkeypatch, Terminal()), io.StringIO()
     event(logging.WARNING, "job_dead", job=7, why="503 Service Unavailable")
     assert text.getvalue()[13:] == 'warning job_dead job=7 why="503 Service Unavailable"\n'
@@ -66,7 +66,7 @@ def test_the_log_is_text_on_a_terminal_and_json_otherwise(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("form", ["json", "text"])
-def test_an_event_is_always_one_line(monkeypatch: pytest.MonkeyPatch, form: LogFormat) -> None:
+def test_log_event_is_always_one_line(monkeypatch: pytest.MonkeyPatch, form: LogFormat) -> None:
     lines = printed(monkeypatch, io.StringIO(), form)
     event(logging.INFO, "conflict", why="two\nlines \x1b[31mand red", trace_id=None)
     [line] = lines.getvalue().splitlines()
@@ -75,7 +75,9 @@ def test_an_event_is_always_one_line(monkeypatch: pytest.MonkeyPatch, form: LogF
 
 
 @pytest.mark.parametrize("form", ["json", "text"])
-def test_neither_a_field_nor_a_traceback_has_raw_controls(monkeypatch: pytest.MonkeyPatch, form: LogFormat) -> None:
+def test_control_characters_are_escaped_in_fields_and_tracebacks(
+    monkeypatch: pytest.MonkeyPatch, form: LogFormat
+) -> None:
     lines = printed(monkeypatch, io.StringIO(), form)
     event(logging.ERROR, "loop_crashed", exc_info=ValueError("Grüße\x9b\u202e"), why="Grüße\x9b\u202e")
     assert lines.getvalue().count("Grüße") == 2
@@ -90,7 +92,7 @@ def test_library_messages_are_logged_without_credentials(monkeypatch: pytest.Mon
     assert line["text"] == "no http://…@host/path?… (again)"
 
 
-def test_a_library_message_names_the_database_of_its_task(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_library_log_message_includes_the_database_of_the_current_task(monkeypatch: pytest.MonkeyPatch) -> None:
     lines, context = printed(monkeypatch, io.StringIO()), contextvars.copy_context()
     context.run(CURRENT_DATABASE.set, "north")
     context.run(logging.getLogger("some.library").warning, "of one database")
@@ -98,7 +100,7 @@ def test_a_library_message_names_the_database_of_its_task(monkeypatch: pytest.Mo
     assert [json.loads(line).get("database") for line in lines.getvalue().splitlines()] == ["north", None]
 
 
-async def test_an_invalid_collector_header_is_logged_without_its_value(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_invalid_collector_header_is_logged_without_its_value(monkeypatch: pytest.MonkeyPatch) -> None:
     lines = printed(monkeypatch, io.StringIO())
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", "authorization: Bearer the-token")
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:9")
@@ -108,7 +110,7 @@ async def test_an_invalid_collector_header_is_logged_without_its_value(monkeypat
 
 
 @pytest.mark.parametrize("form", ["json", "text"])
-async def test_a_traceback_does_not_contain_the_failing_row(
+async def test_logged_traceback_omits_the_row_that_violated_a_constraint(
     monkeypatch: pytest.MonkeyPatch, connection: Connection, form: LogFormat
 ) -> None:
     lines = printed(monkeypatch, io.StringIO(), form)
@@ -126,7 +128,7 @@ async def test_a_traceback_does_not_contain_the_failing_row(
     assert PAYLOAD not in found
 
 
-async def test_a_crashed_attempt_is_logged_with_its_trace_id(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_crashed_attempt_is_logged_with_its_trace_id(monkeypatch: pytest.MonkeyPatch) -> None:
     lines = printed(monkeypatch, io.StringIO())
     exported = InMemorySpanExporter()
     traces = Traces(exported, replica="one")
@@ -135,7 +137,7 @@ async def test_a_crashed_attempt_is_logged_with_its_trace_id(monkeypatch: pytest
         raise RuntimeError("a bug")
 
     job = Job(7, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1)
-    deliverer = new_deliverer(crash, traces)  # type: ignore[arg-type]  # it returns nothing at all
+    deliverer = new_deliverer(crash, traces)  # type: ignore[arg-type]  # `crash` never returns a response
     ended = await deliverer.deliver(job, Destination("shop", "http://shop.example/"))
     await traces.close()
     [span] = exported.get_finished_spans()
@@ -163,7 +165,7 @@ async def test_dead_letters_and_pauses_are_logged_with_the_trace_id(
     assert [dead["trace_id"]] == [span.trace_id for span in collector.named("deliver failing")]
 
 
-async def test_the_breaker_logs_once_when_it_opens_and_when_it_closes(
+async def test_breaker_opening_and_closing_are_each_logged_once(
     untraced: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     receiver.answer = status(500)
@@ -180,7 +182,7 @@ async def test_the_breaker_logs_once_when_it_opens_and_when_it_closes(
     assert (len(replica.logged("breaker_opened")), len(replica.logged("breaker_closed"))) == (1, 1)
 
 
-async def test_an_idle_replica_logs_nothing(
+async def test_idle_polling_produces_no_log_events_or_spans(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
     traced.environment["RELAY_LOG_LEVEL"] = "debug"

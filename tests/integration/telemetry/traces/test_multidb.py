@@ -1,4 +1,4 @@
-"""With several databases, spans, log lines and events about the relay name their own."""
+"""With multiple databases, spans, log lines and `relay.*` events identify the job's database."""
 
 import json
 from collections import Counter
@@ -19,7 +19,7 @@ async def refuse_orders(arrival: Arrival) -> web.Response:
     return web.Response(status=400 if arrival.path == "/shop" else 204)
 
 
-async def test_dead_jobs_that_share_one_slot_are_reported_for_their_own_database(
+async def test_dead_letters_sent_through_one_slot_are_attributed_to_the_right_database(
     traced: Installation, collector: Collector, receiver: Receiver, several: Callable[..., dict[str, str]]
 ) -> None:
     dsns, receiver.answer = several(*JOBS), refuse_orders

@@ -1,4 +1,4 @@
-"""Without an exporter, tracing costs nothing."""
+"""Enabling and disabling tracing. Without an exporter, tracing has no overhead."""
 
 import sys
 from collections.abc import Iterator
@@ -76,7 +76,7 @@ async def test_without_tracing_no_span_objects_are_created(made: list[str]) -> N
     await traces.close()
 
 
-async def test_without_tracing_the_producers_context_is_passed_on() -> None:
+async def test_without_tracing_the_producers_trace_context_is_forwarded() -> None:
     sent: dict[str, str] = {}
 
     async def keep(_destination: Destination, headers: list[tuple[str, str]], *_: object) -> Response:
@@ -88,7 +88,7 @@ async def test_without_tracing_the_producers_context_is_passed_on() -> None:
     assert (sent["traceparent"], sent["tracestate"]) == (TRACEPARENT, "congo=t61rcWkgMzE")
 
 
-async def test_a_replica_without_an_endpoint_imports_neither_the_sdk_nor_an_exporter(untraced: Installation) -> None:
+async def test_replica_without_an_otlp_endpoint_imports_no_opentelemetry_module(untraced: Installation) -> None:
     untraced.environment["PYTHONPROFILEIMPORTTIME"] = "1"
     untraced.configure({"shop": {"url": "http://127.0.0.1:9/"}})
     replica = await untraced.start()
@@ -112,7 +112,7 @@ async def test_a_replica_without_an_endpoint_imports_neither_the_sdk_nor_an_expo
         ({"OTEL_EXPORTER_OTLP_ENDPOINT": "http://127.0.0.1:9", "OTEL_SDK_DISABLED": "true"}, False),
     ],
 )
-async def test_the_standard_variables_turn_tracing_on_and_off(
+async def test_standard_otel_variables_enable_and_disable_tracing(
     monkeypatch: pytest.MonkeyPatch, variables: dict[str, str], *, on: bool
 ) -> None:
     for name, value in variables.items():
@@ -123,7 +123,7 @@ async def test_the_standard_variables_turn_tracing_on_and_off(
         await traces.close()
 
 
-def test_a_missing_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_grpc_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_TRACES_EXPORTER", "otlp")
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.grpc", None)

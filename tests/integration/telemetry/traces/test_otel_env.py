@@ -1,4 +1,4 @@
-"""No value of a standard OTEL_* variable keeps a replica from starting: an invalid one is logged and ignored."""
+"""Invalid values of standard OTEL_* variables are logged and ignored, so they do not prevent startup."""
 
 import logging
 import os
@@ -14,7 +14,7 @@ from tests.support.telemetry.collector import Collector
 
 Start = Callable[[Mapping[str, str]], Awaitable[list[tuple[str, str]]]]
 
-# The specification gives these no type whose invalid values are to be ignored.
+# The OpenTelemetry specification does not require invalid values of these variables to be ignored.
 UNTYPED = ("_ENDPOINT", "_CERTIFICATE", "_KEY", "OTEL_PYTHON_")
 STANDARD = [
     name for name in dir(environment_variables) if name.startswith("OTEL_") and not any(map(name.count, UNTYPED))
@@ -23,7 +23,7 @@ STANDARD = [
 
 @pytest.fixture
 async def start(collector: Collector, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Start]:
-    """Starts and closes the traces with only these variables and an endpoint. Returns the values that were ignored."""
+    """Starts and stops tracing with only the given OTEL_* variables and an endpoint. Returns the ignored values."""
     others = {name: text for name, text in os.environ.items() if not name.startswith("OTEL_")}
 
     async def start(given: Mapping[str, str]) -> list[tuple[str, str]]:
@@ -43,7 +43,9 @@ async def start(collector: Collector, caplog: pytest.LogCaptureFixture) -> Async
 
 @pytest.mark.parametrize("protocol", ["http/protobuf", "grpc"])
 @pytest.mark.parametrize("value", ["", " ", "x", "-1", "0", "1.5", "5s", "nan", "inf", "9" * 30, "none", "NONE"])
-async def test_no_value_of_any_variable_of_the_sdk_prevents_the_start(start: Start, protocol: str, value: str) -> None:
+async def test_tracing_starts_with_any_value_in_the_standard_otel_variables(
+    start: Start, protocol: str, value: str
+) -> None:
     await start(dict.fromkeys(STANDARD, value) | {"OTEL_EXPORTER_OTLP_PROTOCOL": protocol})
     assert otel_env.is_exported("traces")
 
@@ -61,7 +63,7 @@ async def test_no_value_of_any_variable_of_the_sdk_prevents_the_start(start: Sta
         ("OTEL_TRACES_SAMPLER_ARG", "50"),
     ],
 )
-async def test_an_invalid_value_is_logged_and_spans_arrive(
+async def test_invalid_otel_value_is_logged_and_spans_are_still_exported(
     start: Start, collector: Collector, name: str, value: str
 ) -> None:
     assert await start({name: value}) == [(name, value)]
@@ -80,7 +82,7 @@ async def test_an_invalid_value_is_logged_and_spans_arrive(
     ],
     ids=str,
 )
-async def test_a_valid_value_is_not_logged_and_spans_arrive(
+async def test_valid_otel_value_is_not_logged_and_spans_are_exported(
     start: Start, collector: Collector, given: dict[str, str]
 ) -> None:
     assert await start(given) == []
@@ -88,7 +90,7 @@ async def test_a_valid_value_is_not_logged_and_spans_arrive(
 
 
 @pytest.mark.parametrize(("exporters", "spans"), [("console,otlp", 1), ("console,none", 0)])
-async def test_the_known_exporters_of_a_list_count(
+async def test_unsupported_exporter_in_a_list_is_ignored_and_the_rest_apply(
     start: Start, collector: Collector, exporters: str, spans: int
 ) -> None:
     assert await start({"OTEL_TRACES_EXPORTER": exporters}) == [("OTEL_TRACES_EXPORTER", "console")]
@@ -96,19 +98,19 @@ async def test_the_known_exporters_of_a_list_count(
 
 
 @pytest.mark.parametrize(("own", "encoding"), [("", "gzip"), ("zip", "gzip"), ("none", None)])
-async def test_only_a_valid_value_for_one_signal_overrides_that_for_all(
+async def test_traces_compression_overrides_the_general_setting_only_if_valid(
     start: Start, collector: Collector, own: str, encoding: str | None
 ) -> None:
     await start({"OTEL_EXPORTER_OTLP_COMPRESSION": "gzip", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": own})
     assert [each.get("Content-Encoding") for each in collector.headers] == [encoding]
 
 
-async def test_an_invalid_boolean_does_not_switch_tls_off(start: Start) -> None:
+async def test_invalid_otlp_insecure_value_does_not_disable_tls(start: Start) -> None:
     await start({"OTEL_EXPORTER_OTLP_INSECURE": "no"})
     assert os.environ["OTEL_EXPORTER_OTLP_INSECURE"] == "false"
 
 
-async def test_an_exporter_that_cannot_be_created_is_a_configuration_error(start: Start) -> None:
+async def test_exporter_that_cannot_be_created_is_a_configuration_error(start: Start) -> None:
     with pytest.raises(
         ConfigError, match=r"^invalid OpenTelemetry configuration in the OTEL_\* variables: Invalid IPv6 URL"
     ):
@@ -116,7 +118,7 @@ async def test_an_exporter_that_cannot_be_created_is_a_configuration_error(start
 
 
 @pytest.mark.parametrize(("value", "logged"), [("2000", [2000]), ("30", []), ("0", [])])
-async def test_a_timeout_that_looks_like_milliseconds_is_logged(
+async def test_otlp_timeout_that_looks_like_milliseconds_is_logged(
     start: Start, caplog: pytest.LogCaptureFixture, value: str, logged: list[int]
 ) -> None:
     await start({"OTEL_EXPORTER_OTLP_TIMEOUT": value})

@@ -43,13 +43,13 @@ async def spans(*, keys: bool = True) -> list[ReadableSpan]:
     return list(exported.get_finished_spans())
 
 
-async def test_the_page_lists_every_span() -> None:
+async def test_tracing_doc_lists_every_span() -> None:
     names = {span.name.replace("shop", "<destination>") for span in await spans()}
     assert {row[0].strip("`") for row in table(PAGE, "span")} == names
     assert {f"{row[1].upper()}" for row in table(PAGE, "span")} == {span.kind.name for span in await spans()}
 
 
-async def test_the_page_lists_every_attribute_with_its_spans() -> None:
+async def test_tracing_doc_lists_every_attribute_with_its_spans() -> None:
     found: dict[str, set[str]] = {}
     for span in await spans():
         for attribute in span.attributes or {}:
@@ -69,7 +69,7 @@ async def test_spans_contain_no_secrets() -> None:
         assert secret not in text.replace("messaging.message.body.size", "")
 
 
-async def test_the_sql_example_sets_the_context_for_one_transaction(connection: Connection) -> None:
+async def test_documented_sql_example_sets_the_trace_context_for_one_transaction(connection: Connection) -> None:
     await connection.execute(snippet(PAGE, "sql setting").encode())
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
     found = await connection.execute("SELECT traceparent, tracestate FROM outbox.job ORDER BY id")

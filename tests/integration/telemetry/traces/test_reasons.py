@@ -1,4 +1,4 @@
-"""The spans of a replica say which event they are about, and why each attempt came when it did."""
+"""Span attributes that identify the job and explain the kind and timing of each attempt."""
 
 import pytest
 
@@ -15,19 +15,19 @@ DUE_IN_S = "SELECT date_part('epoch', run_at - now()) FROM outbox.job"
 
 @pytest.fixture
 def installation(traced):
-    """Lets `mode` start replicas that have the settings of the manual."""
+    """Makes the `mode` fixture start traced replicas, with the tracing settings shown in the manual."""
     traced.environment |= {"RELAY_TRACING_KEYS": "true", "RELAY_TRACING_STATEMENTS": "false"}
     return traced
 
 
 async def exported(collector: Collector, count: int) -> list[Attributes]:
-    """Waits for so many spans, and returns the attributes of all, in the order of their start."""
+    """Waits for at least `count` spans, and returns the attributes of all spans, ordered by start time."""
     await collector.wait_until(lambda: len(collector.spans) >= count)
     return [span.attributes for span in sorted(collector.spans, key=lambda span: span.began_ns)]
 
 
 @modes("single")
-async def test_each_job_has_one_span_with_its_keys_its_priority_and_its_wait(mode: Mode, collector, connection):
+async def test_each_delivered_job_has_one_span_with_keys_priority_and_wait_time(mode: Mode, collector, connection):
     await mode.configure("shop")
     await mode.insert("shop", 3, entities=1, priority=2)
     await mode.insert("shop", priority=0)
@@ -44,7 +44,7 @@ async def test_each_job_has_one_span_with_its_keys_its_priority_and_its_wait(mod
 
 
 @modes("single")
-async def test_a_discarded_job_is_found_by_its_keys(mode: Mode, collector, connection):
+async def test_span_of_a_discarded_job_has_the_entity_and_idempotency_keys(mode: Mode, collector, connection):
     await mode.configure("shop")
     await mode.insert("shop", entity_key="order-42", idempotency_key="paid-42")
     await connection.execute("UPDATE outbox.job SET expires_at = now()")
@@ -57,7 +57,7 @@ async def test_a_discarded_job_is_found_by_its_keys(mode: Mode, collector, conne
 
 @pytest.mark.long
 @modes("single", without=["endpoint", "run"])
-async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
+async def test_span_of_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(422)
     await mode.insert("shop", priority=3)
@@ -73,7 +73,7 @@ async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: 
 
 @pytest.mark.long
 @modes("single", without=["run"])
-async def test_the_attempts_at_a_failing_destination_are_probes_and_extra_ones(mode: Mode, collector):
+async def test_attempt_kinds_at_a_failing_destination_are_first_probe_and_extra(mode: Mode, collector):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(500)
     await mode.insert("shop", 500)
@@ -84,7 +84,7 @@ async def test_the_attempts_at_a_failing_destination_are_probes_and_extra_ones(m
 
 
 @modes("single", without=["run"])
-async def test_a_dead_letter_has_no_next_attempt_until_a_redrive(mode: Mode, collector, connection):
+async def test_final_attempt_span_has_no_retry_delay_and_a_redrive_has_kind_redrive(mode: Mode, collector, connection):
     await mode.configure("shop")
     mode.receiver.answer = status(422)
     [job] = await mode.insert("shop", max_attempts=1)
@@ -98,7 +98,7 @@ async def test_a_dead_letter_has_no_next_attempt_until_a_redrive(mode: Mode, col
 
 
 @modes("several", without=["endpoint", "sleeping", "run"])
-async def test_job_show_names_the_attributes_that_find_a_delivery(mode: Mode, collector):
+async def test_job_show_prints_span_attributes_that_identify_the_delivery(mode: Mode, collector):
     await mode.configure("shop")
     for each in mode.connections[1:]:
         await mode.insert("shop", into=each)

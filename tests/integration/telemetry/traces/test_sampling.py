@@ -1,4 +1,4 @@
-"""Which attempts are sampled, and the trace context that the receiver gets."""
+"""Which attempts are sampled, and which trace context is sent to the receiver."""
 
 import asyncio
 import random
@@ -39,7 +39,7 @@ INSERT = "INSERT INTO outbox.job (destination, topic, payload, traceparent) VALU
 
 
 class Lab:
-    """A deliverer whose receiver responds with `status`, with the sent headers and the exported spans."""
+    """Delivers jobs to a fake receiver that returns `status`, and records the request headers and exported spans."""
 
     def __init__(self, traces: Traces, exported: InMemorySpanExporter) -> None:
         self.status = 204
@@ -48,7 +48,7 @@ class Lab:
         self._exported = exported
 
     async def deliver(self, *traceparents: str | None, send: Send | None = None) -> list[Settlement]:
-        """Delivers a job for each of these trace contexts."""
+        """Delivers one job for each traceparent."""
         deliverer = new_deliverer(send or self._send, self._traces)
         return [
             (await deliverer.deliver(traced_job(number, each), SHOP)).settlement
@@ -70,7 +70,7 @@ Sampling = Callable[..., Lab]
 
 @pytest.fixture
 async def sampling(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sampling]:
-    """Creates a lab with the sampler that the environment variables specify."""
+    """Returns a factory that sets OTEL_TRACES_SAMPLER and OTEL_TRACES_SAMPLER_ARG, and creates a `Lab`."""
     labs: list[Lab] = []
 
     def make(sampler: str = "", argument: str = "", *, continued: bool = False) -> Lab:
@@ -86,13 +86,13 @@ async def sampling(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sampling]:
 
 
 def sampled_flag(headers: dict[str, str]) -> bool:
-    """Whether the trace context for the receiver has the sampled flag."""
+    """Returns whether the `traceparent` request header has the sampled flag."""
     assert valid_traceparent(headers["traceparent"])
     return bool(int(headers["traceparent"][-2:], 16) & 1)
 
 
 def ids(spans: list[ReadableSpan]) -> list[object]:
-    """Returns the ids of the jobs whose attempts are in the spans."""
+    """Returns the job id of each span."""
     return [(span.attributes or {})["messaging.message.id"] for span in spans]
 
 
@@ -106,7 +106,7 @@ def ids(spans: list[ReadableSpan]) -> list[object]:
         ("parentbased_traceidratio", "1", True),
     ],
 )
-async def test_the_producers_sampling_decision_comes_first(
+async def test_parent_based_samplers_follow_the_producers_sampling_decision(
     sampling: Sampling, sampler: str, argument: str, *, alone: bool
 ) -> None:
     lab = sampling(sampler, argument)
@@ -117,7 +117,7 @@ async def test_the_producers_sampling_decision_comes_first(
 
 @pytest.mark.parametrize("sampler", ["always_on", "always_off", "traceidratio"])
 @pytest.mark.parametrize("prefix", ["", "parentbased_"])
-async def test_a_child_has_the_headers_that_the_sdk_would_give_it(sampling, prefix, sampler):
+async def test_trace_headers_of_a_child_span_match_those_from_the_otel_sdk(sampling, prefix, sampler):
     def without_span_id(headers):
         return headers["traceparent"][:36], headers["traceparent"][52:], headers["tracestate"]
 
@@ -135,7 +135,7 @@ async def test_a_child_has_the_headers_that_the_sdk_would_give_it(sampling, pref
     assert list(map(without_span_id, lab.sent)) == expected
 
 
-async def test_a_new_trace_is_sampled_by_its_own_id_and_has_the_same_other_flags_if_not(sampling):
+async def test_new_trace_is_sampled_by_its_own_id_and_only_the_sampled_flag_varies(sampling):
     lab = sampling("traceidratio", "0.5")
     await lab.deliver(*[None, UNSAMPLED] * 50)
     sent = [headers["traceparent"] for headers in lab.sent]
@@ -143,16 +143,16 @@ async def test_a_new_trace_is_sampled_by_its_own_id_and_has_the_same_other_flags
     assert len({int(each[-2:], 16) | 1 for each in sent}) == 1
 
 
-async def test_jobs_without_a_context_are_sampled_by_ratio(sampling: Sampling) -> None:
+async def test_jobs_without_a_trace_context_are_sampled_by_ratio(sampling: Sampling) -> None:
     lab = sampling("parentbased_traceidratio", "0.5")
     await lab.deliver(*[None] * 400)
     spans = await lab.spans()
     assert ids(spans) == [str(number) for number, headers in enumerate(lab.sent) if sampled_flag(headers)]
-    # By chance, this fails less than once in 10^15 runs.
+    # The probability that this assertion fails by chance is less than 1 in 10^15.
     assert 120 < len(spans) < 280
 
 
-async def test_the_attempt_has_a_link_to_the_producers_span(sampling: Sampling) -> None:
+async def test_attempt_span_links_to_the_producers_span(sampling: Sampling) -> None:
     lab = sampling()
     await lab.deliver(SAMPLED)
     [span] = await lab.spans()
@@ -166,7 +166,7 @@ async def test_the_attempt_has_a_link_to_the_producers_span(sampling: Sampling) 
     assert "tracestate" not in lab.sent[0]
 
 
-async def test_a_child_continues_the_producers_trace_and_its_sampling(sampling: Sampling) -> None:
+async def test_child_span_inherits_the_producers_trace_and_sampling_decision(sampling: Sampling) -> None:
     lab = sampling(continued=True)
     await lab.deliver(SAMPLED, UNSAMPLED, MALFORMED[0])
     child, alone = await lab.spans()
@@ -181,7 +181,7 @@ async def test_a_child_continues_the_producers_trace_and_its_sampling(sampling: 
     assert alone.parent is None
 
 
-async def test_an_invalid_context_makes_a_span_without_a_link(sampling: Sampling) -> None:
+async def test_invalid_traceparent_produces_a_span_without_a_link(sampling: Sampling) -> None:
     lab = sampling()
     await lab.deliver(*MALFORMED)
     assert [span.links for span in await lab.spans()] == [()] * len(MALFORMED)
@@ -197,7 +197,7 @@ async def test_only_sampled_failures_have_a_trace_id(sampling: Sampling) -> None
     assert [failure and failure.trace_id for failure in failures] == [f"{span.context.trace_id:032x}", None]
 
 
-async def test_an_attempt_that_a_stop_keeps_from_being_sent_has_the_outcome_released(sampling: Sampling) -> None:
+async def test_span_outcome_is_released_if_shutdown_prevents_the_request(sampling: Sampling) -> None:
     lab = sampling()
     async with Sender() as sender, Receiver() as provider:
         sender.authenticators.stop()
@@ -207,7 +207,7 @@ async def test_an_attempt_that_a_stop_keeps_from_being_sent_has_the_outcome_rele
     assert (settlement.counts_as_attempt, (span.attributes or {})["outbox.outcome"]) == (False, "released")
 
 
-async def test_a_cancelled_attempt_has_the_outcome_released(sampling: Sampling) -> None:
+async def test_span_outcome_is_released_if_the_attempt_is_canceled(sampling: Sampling) -> None:
     lab, begun = sampling(), asyncio.Event()
 
     async def hang(*_: object) -> Response:
@@ -224,7 +224,7 @@ async def test_a_cancelled_attempt_has_the_outcome_released(sampling: Sampling) 
     assert (span.attributes or {})["outbox.outcome"] == "released"
 
 
-async def test_a_replica_counts_each_job_with_an_invalid_context_once(
+async def test_job_with_an_invalid_traceparent_is_counted_once_even_if_retried(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
     web = ReplicaClient(free_port())
@@ -248,7 +248,7 @@ async def test_a_replica_counts_each_job_with_an_invalid_context_once(
     assert [link.trace_id for link in attempt.links] == [TRACE_ID]
 
 
-async def test_the_span_has_the_method_of_its_job() -> None:
+async def test_span_has_the_http_method_from_the_jobs_request_template() -> None:
     exported = InMemorySpanExporter()
     traces = Traces(exported, replica="one")
     hidden = RequestTemplate(

@@ -1,4 +1,4 @@
-"""A replica logs no secrets, even if they are everywhere and receivers echo them."""
+"""Secrets never appear in logs or command output, even if a receiver echoes them back."""
 
 import json
 
@@ -10,7 +10,7 @@ from tests.support.queries import Connection, until
 from tests.support.receiver import Arrival, Receiver, raw_receiver
 from tests.support.receiver import Connection as RawConnection
 
-# None of these may be logged. Receivers also have tokens in the path of a URL.
+# None of these values may be logged. The URL path is included because some receivers put a token there.
 SECRETS = {
     "signing": SECRET.removeprefix("whsec_"),
     "header": "token-of-a-header",
@@ -31,15 +31,15 @@ INSERT = (
     "        jsonb_build_object('X-Row', %(row_header)s::text)"
     "   FROM unnest(%(destinations)s::text[]) d"
 )
-# The destination `gone` is paused, and its job waits.
+# Counts the jobs that have not reached their expected state: dead, or for `gone`, waiting at a paused destination.
 UNFINISHED = (
     "SELECT count(*) FROM outbox.job j JOIN outbox.destination d ON d.name = j.destination"
     " WHERE CASE d.name WHEN 'gone' THEN d.paused_at IS NULL ELSE j.status <> 'dead' END"
 )
 
 
-async def worst(arrival: Arrival) -> web.StreamResponse:
-    """Echo the request, or redirect it."""
+async def echo_or_redirect(arrival: Arrival) -> web.StreamResponse:
+    """Echoes the request in an error response, or redirects to a URL that contains secrets."""
     match arrival.path.split("/")[1]:
         case "moved":
             location = (
@@ -53,17 +53,17 @@ async def worst(arrival: Arrival) -> web.StreamResponse:
             return web.Response(status=500, reason=SECRETS["reason"], headers=headers, body=arrival.body)
 
 
-async def repeat(connection: RawConnection) -> None:
-    """Is not HTTP, and echoes every byte."""
+async def echo_raw_bytes(connection: RawConnection) -> None:
+    """Echoes the raw request bytes instead of sending an HTTP response."""
     await connection.write(await connection.reader.read(65536))
 
 
-async def test_a_replica_logs_no_secrets_and_no_payloads(
+async def test_replica_logs_no_secrets_and_no_payloads(
     untraced: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = worst
+    receiver.answer = echo_or_redirect
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
-    async with raw_receiver(repeat) as parrot:
+    async with raw_receiver(echo_raw_bytes) as parrot:
         urls = {
             "echo": receiver.url(f"/echo/{end}"),
             "moved": receiver.url(f"/moved/{end}"),
@@ -79,7 +79,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
             "TOKEN": f"Bearer {SECRETS['header']}",
             "RELAY_LOG_LEVEL": "debug",
             "RELAY_DATABASE_DSN": make_conninfo(untraced.dsn, password=SECRETS["password"]),
-            # Nothing listens there, so the log has the reason.
+            # Nothing listens on this port, so the replica logs an export error, which could leak the URL.
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"http://user:{SECRETS['endpoint']}@127.0.0.1:1/v1?{SECRETS['endpoint']}",
             "OTEL_EXPORTER_OTLP_HEADERS": f"authorization=Bearer {SECRETS['collector']}",
             "OTEL_EXPORTER_OTLP_TIMEOUT": "3",
@@ -99,7 +99,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
 
 
 async def test_check_and_ping_print_no_secrets(untraced: Installation, receiver: Receiver) -> None:
-    receiver.answer = worst
+    receiver.answer = echo_or_redirect
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
     headers = {"Authorization": {"env": "TOKEN"}}
     untraced.configure({"echo": {"url": receiver.url(f"/echo/{end}"), "headers": headers}})

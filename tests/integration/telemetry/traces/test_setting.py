@@ -1,4 +1,4 @@
-"""A transaction can set the trace context for all its jobs."""
+"""The `outbox.traceparent` and `outbox.tracestate` settings, which set the trace context of a transaction's jobs."""
 
 import pytest
 
@@ -16,7 +16,7 @@ async def set_local(connection: Connection, traceparent: str, tracestate: str = 
 
 
 async def contexts(connection: Connection) -> list[tuple[str | None, str | None]]:
-    """Returns the trace contexts of all jobs, by id."""
+    """Returns (traceparent, tracestate) for every job, ordered by id."""
     found = await connection.execute("SELECT traceparent, tracestate FROM outbox.job ORDER BY id")
     return [(row[0], row[1]) for row in await found.fetchall()]
 
@@ -31,14 +31,16 @@ async def contexts(connection: Connection) -> list[tuple[str | None, str | None]
     ],
     ids=["left out", "null", "scheduled", "enqueue_ordered"],
 )
-async def test_a_job_without_a_context_gets_that_of_the_transaction(connection: Connection, statement: str) -> None:
+async def test_job_without_a_trace_context_inherits_the_transactions_context(
+    connection: Connection, statement: str
+) -> None:
     async with connection.transaction():
         await set_local(connection, TRACEPARENT, "congo=t61rcWkgMzE")
         await connection.execute(statement.encode())
     assert await contexts(connection) == [(TRACEPARENT, "congo=t61rcWkgMzE")]
 
 
-async def test_copied_jobs_get_the_context_of_the_transaction(connection: Connection) -> None:
+async def test_jobs_inserted_by_copy_inherit_the_transactions_trace_context(connection: Connection) -> None:
     async with connection.transaction(), connection.cursor() as cursor:
         await set_local(connection, TRACEPARENT)
         async with cursor.copy("COPY outbox.job (topic, payload) FROM STDIN") as copy:
@@ -46,7 +48,7 @@ async def test_copied_jobs_get_the_context_of_the_transaction(connection: Connec
     assert await contexts(connection) == [(TRACEPARENT, None)] * 2
 
 
-async def test_the_job_of_every_subscriber_has_the_context(connection: Connection) -> None:
+async def test_every_fanned_out_job_inherits_the_transactions_trace_context(connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{t}'), ('b', '{t}')")
     async with connection.transaction():
         await set_local(connection, TRACEPARENT)
@@ -54,7 +56,7 @@ async def test_the_job_of_every_subscriber_has_the_context(connection: Connectio
     assert await contexts(connection) == [(TRACEPARENT, None)] * 2
 
 
-async def test_a_jobs_own_context_overrides_the_setting(connection: Connection) -> None:
+async def test_explicit_traceparent_of_a_job_overrides_the_transactions_setting(connection: Connection) -> None:
     async with connection.transaction():
         await set_local(connection, TRACEPARENT, "congo=t61rcWkgMzE")
         await connection.execute(
@@ -63,16 +65,16 @@ async def test_a_jobs_own_context_overrides_the_setting(connection: Connection) 
     assert await contexts(connection) == [(OTHER, None)]
 
 
-async def test_the_setting_applies_to_one_transaction(connection: Connection) -> None:
+async def test_trace_context_setting_does_not_outlive_its_transaction(connection: Connection) -> None:
     async with connection.transaction():
         await set_local(connection, TRACEPARENT, "congo=t61rcWkgMzE")
     await connection.execute(INSERT)
-    # The trigger also runs for this job, for another reason.
+    # Setting `run_at` makes the insert trigger run even though no trace context is set.
     await connection.execute("INSERT INTO outbox.job (topic, payload, run_at) VALUES ('t', '{}', 'tomorrow')")
     assert await contexts(connection) == [(None, None)] * 2
 
 
-async def test_an_invalid_setting_does_not_fail_the_transaction(connection: Connection) -> None:
+async def test_invalid_traceparent_setting_does_not_fail_the_transaction(connection: Connection) -> None:
     async with connection.transaction():
         await set_local(connection, "nonsense \U0001f600" * 1000, "=")
         await connection.execute(INSERT)
