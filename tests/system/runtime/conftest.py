@@ -1,3 +1,3 @@
-"""Replicas as real processes, with the tests' PostgreSQL and a receiver on a real socket."""
+"""Fixtures for tests that run replicas as real processes, against PostgreSQL and a real HTTP receiver."""
 
 from tests.support.database_list import control  # noqa: F401 - a fixture

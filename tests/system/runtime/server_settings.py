@@ -1,13 +1,17 @@
-"""Other values for the settings that an administrator may give a role or a database. pg_settings has their list."""
+"""Unusual values for the PostgreSQL settings that an administrator can set on a role or a database.
+
+The list of settings comes from pg_settings, so a new setting must be added to VALUES or explicitly left out.
+"""
 
 from tests.support.queries import Connection, rows
 
-#: How long the timeouts below are. A statement that comes before the relay's own settings must still fit in.
+#: The value of the timeout settings below. It must allow for the statements that run before the relay overrides them.
 TIMEOUT_S = 1
 _TIMEOUT = f"{TIMEOUT_S}s"
 
 _LISTED = "SELECT name, category, vartype = 'bool', setting FROM pg_settings WHERE context IN ('user', 'superuser')"
-# These change what the server logs, counts or spends, and not what a statement does. VALUES has the exceptions.
+# Settings in these categories affect logging, statistics or resource usage, but not the result of a statement. They are
+# skipped unless they are listed in VALUES.
 _OTHER_CATEGORIES = (
     "Connections and Authentication",
     "Developer Options",
@@ -19,16 +23,16 @@ _OTHER_CATEGORIES = (
     "Vacuuming",
 )
 _LEFT_OUT = {
-    # They name files or objects that this server does not have.
+    # These settings refer to files or objects that the test server does not have.
     *("default_table_access_method", "default_tablespace", "temp_tablespaces", "dynamic_library_path"),
     *("extension_control_path", "extension_destdir", "local_preload_libraries", "session_preload_libraries"),
     *("lc_messages", "lc_monetary", "lc_numeric", "lc_time", "default_toast_compression"),
-    # Each transaction takes them from their default_ namesakes.
+    # Each transaction initializes these settings from the corresponding default_* setting.
     *("transaction_deferrable", "transaction_isolation", "transaction_read_only"),
-    # They only tune the write-ahead log.
+    # These settings only tune the write-ahead log.
     *("commit_delay", "commit_siblings", "wal_compression", "wal_skip_threshold"),
 }
-#: The values of each setting that is not a boolean, one for each round. Each boolean is inverted in the first round.
+#: The test values of each non-boolean setting, one per test round. Boolean settings are inverted in the first round.
 VALUES = {
     "DateStyle": ("SQL, DMY", "German"),
     "IntervalStyle": ("sql_standard", "iso_8601"),
@@ -68,7 +72,7 @@ VALUES = {
     "maintenance_work_mem": ("1MB",),
     "min_parallel_index_scan_size": ("0",),
     "min_parallel_table_scan_size": ("0",),
-    "parallel_setup_cost": ("100",),  # with 0, each query of the catalog starts workers, and a round takes minutes
+    "parallel_setup_cost": ("100",),  # with 0, every catalog query starts workers and a round takes minutes
     "parallel_tuple_cost": ("0",),
     "plan_cache_mode": ("force_custom_plan", "force_generic_plan"),
     "random_page_cost": ("1000", "0"),
@@ -92,10 +96,10 @@ ROUNDS = range(max(map(len, VALUES.values())))
 
 
 async def settings_for_round(connection: Connection, number: int) -> dict[str, str]:
-    """Returns the settings of a round. Raises KeyError for a setting of this server on which nobody has decided."""
+    """Returns the settings for a test round. Raises KeyError for a setting that is neither in VALUES nor left out."""
     settings = {}
     for name, category, is_boolean, setting in await rows(connection, _LISTED):
-        # Before PostgreSQL 18, some settings of vacuum are in another category.
+        # Before PostgreSQL 18, some vacuum settings are outside the "Vacuuming" category.
         is_left_out = name in _LEFT_OUT or name.startswith("vacuum_") or category.startswith(_OTHER_CATEGORIES)
         if name in VALUES or not is_left_out:
             values = ("off" if setting == "on" else "on",) if is_boolean else VALUES[name]

@@ -1,4 +1,4 @@
-"""A log whose reader hangs holds up nothing, and says how many lines it has lost."""
+"""Logging never blocks the process when nothing reads the log, and dropped lines are counted."""
 
 import json
 import os
@@ -25,7 +25,7 @@ print(log.LOG_STREAM.dropped, flush=True)
 
 @contextmanager
 def logging(lines: int, size: int, *, blocking: bool = True) -> Iterator[tuple[subprocess.Popen[str], int]]:
-    """Yields a process that has logged the lines while nobody read them, and how many it has dropped."""
+    """Yields a process that has logged `lines` lines to an unread pipe, and the number of lines it dropped."""
     argv = [sys.executable, "-c", PROGRAM.format(lines=lines, size=size, blocking=blocking)]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
@@ -44,12 +44,12 @@ def test_lines_beyond_the_buffer_are_dropped_whole_and_counted(size: int, blocki
     assert (last["event"], last["lines"]) == ("log_lines_dropped", dropped)
 
 
-def test_a_process_ends_although_its_log_is_never_read() -> None:
+def test_process_exits_even_if_its_log_is_never_read() -> None:
     with logging(200, 1_000) as (process, dropped):
         assert (process.wait(WAIT_TIMEOUT_S), dropped) == (0, 0)
 
 
-def test_a_terminal_that_is_never_read_holds_up_nothing() -> None:
+def test_logging_to_an_unread_terminal_does_not_block_the_process() -> None:
     argv = [sys.executable, "-c", PROGRAM.format(lines=200, size=3_000, blocking=True)]
     reader, terminal = os.openpty()
     try:

@@ -1,4 +1,4 @@
-"""A replica sends the body of an entry of `requests` in place of the payload."""
+"""Request body templates (`requests.*.body`), which a replica sends instead of the job's payload."""
 
 import json
 import signal
@@ -15,7 +15,7 @@ INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUE
 DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
 
 
-async def test_each_attempt_has_the_same_signed_body_and_no_row_changes_or_gets_its_secret(
+async def test_retry_sends_the_same_signed_body_and_the_body_secret_is_never_stored(
     installation, connection, receiver, mode
 ):
     async def echo_once(arrival):
@@ -44,7 +44,7 @@ async def test_each_attempt_has_the_same_signed_body_and_no_row_changes_or_gets_
     assert "hunter2" not in str(replica.events)
 
 
-async def test_a_missing_value_makes_a_dead_letter_that_a_redrive_sends_after_a_correction(
+async def test_missing_template_value_causes_dead_letters_that_can_be_redriven_after_a_fix(
     installation, connection, receiver
 ):
     def configure(field):
@@ -69,9 +69,7 @@ async def test_a_missing_value_makes_a_dead_letter_that_a_redrive_sends_after_a_
     assert [each.body for each in receiver.arrivals] == [b'{"text":"hello"}'] * 20
 
 
-async def test_a_dead_letter_reaches_each_service_of_the_recipes_without_a_program_in_between(
-    installation, connection, receiver
-):
+async def test_documented_chat_and_pager_recipes_deliver_a_dead_letter_notification(installation, connection, receiver):
     async def refuse_billing(arrival):
         return web.Response(status=422 if arrival.path == "/billing" else 204)
 
@@ -87,8 +85,10 @@ async def test_a_dead_letter_reaches_each_service_of_the_recipes_without_a_progr
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('paid', '{}')")
     await installation.start()
 
-    def told(arrivals):
+    def notification_bodies(arrivals):
         return {each.path[1:]: each.body.decode() for each in arrivals if each.headers["Relay-Topic"].endswith(".dead")}
 
-    bodies = told(await receiver.wait_until(lambda arrivals: len(told(arrivals)) == len(services)))
+    bodies = notification_bodies(
+        await receiver.wait_until(lambda arrivals: len(notification_bodies(arrivals)) == len(services))
+    )
     assert [name for name in services if "billing" in bodies[name] and "422" in bodies[name]] == list(services)

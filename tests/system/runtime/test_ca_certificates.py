@@ -1,4 +1,4 @@
-"""Certificates are verified on a machine that sets no SSL_CERT_* variable, even if its Python knows no authority."""
+"""How CA certificates are found when Python has no default CA store and no SSL_CERT_* variable is set."""
 
 import asyncio
 import ssl
@@ -18,7 +18,7 @@ from tests.support.receiver import HEADERS, Receiver
 
 @pytest.fixture
 def authority(tmp_path, monkeypatch):
-    """A new authority, on a machine that has none until a test writes `system.pem` or `certifi.pem`."""
+    """A new CA. The process trusts no CA until the test writes `system.pem` or `certifi.pem`."""
     for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.delenv(name, raising=False)
     paths = ssl.get_default_verify_paths()._replace(cafile=None, capath=None)
@@ -46,25 +46,25 @@ async def send(receiver):
 
 
 @pytest.mark.parametrize("file", ["system.pem", "certifi.pem"])
-async def test_a_python_without_authorities_takes_known_ones(authority, secure, tmp_path, file):
+async def test_system_or_certifi_ca_bundle_is_used_if_python_has_none(authority, secure, tmp_path, file):
     authority.cert_pem.write_to_path(tmp_path / file)
     assert isinstance(await send(secure), Response)
 
 
-async def test_certifi_adds_nothing_to_the_systems_authorities(authority, secure, tmp_path):
+async def test_certifi_is_ignored_if_a_system_ca_bundle_exists(authority, secure, tmp_path):
     trustme.CA().cert_pem.write_to_path(tmp_path / "system.pem")
     authority.cert_pem.write_to_path(tmp_path / "certifi.pem")
     assert "unable to get local issuer" in (await send(secure)).detail
 
 
 @pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "SSL_CERT_DIR"])
-async def test_nothing_is_added_to_what_a_variable_names(authority, secure, tmp_path, monkeypatch, variable):
+async def test_ssl_cert_variable_disables_the_fallback_ca_bundle(authority, secure, tmp_path, monkeypatch, variable):
     authority.cert_pem.write_to_path(tmp_path / "system.pem")
     monkeypatch.setenv(variable, str(tmp_path / "missing"))
     assert isinstance(await send(secure), RequestError)
 
 
-async def test_spans_are_exported_with_known_authorities(authority, secure, tmp_path, monkeypatch):
+async def test_span_exporter_uses_the_fallback_ca_bundle(authority, secure, tmp_path, monkeypatch):
     authority.cert_pem.write_to_path(tmp_path / "system.pem")
     for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(name, raising=False)
@@ -75,13 +75,13 @@ async def test_spans_are_exported_with_known_authorities(authority, secure, tmp_
     await secure.wait_for(1)
 
 
-async def test_relay_listen_forwards_with_known_authorities(authority, secure, tmp_path):
+async def test_relay_listen_forwards_with_the_fallback_ca_bundle(authority, secure, tmp_path):
     authority.cert_pem.write_to_path(tmp_path / "system.pem")
     answer = await asyncio.to_thread(listen._forward, urlsplit(url_of(secure)), "POST", "/", listen.Message(), b"{}")
     assert answer.status < 300
 
 
-async def test_without_any_authority_check_and_ping_name_this_machine(installation, secure, receiver, tmp_path):
+async def test_check_and_ping_report_that_the_machine_has_no_ca_certificates(installation, secure, receiver, tmp_path):
     installation.fresh = True
     installation.environment |= {"SSL_CERT_FILE": str(tmp_path / "missing.pem"), "SSL_CERT_DIR": str(tmp_path)}
     installation.configure({"shop": {"url": url_of(secure)}, "plain": {"url": receiver.url()}})

@@ -1,4 +1,4 @@
-"""A replica's connection budget, and what happens when it runs out of file descriptors all the same."""
+"""A replica's connection and payload budgets, and its behavior when it runs out of file descriptors."""
 
 import asyncio
 import json
@@ -17,7 +17,7 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
 
 
-async def test_with_endpoints_the_replica_and_check_warn_of_a_destination_that_needs_more_than_its_half(
+async def test_replica_and_check_warn_if_max_in_flight_exceeds_the_budget_with_endpoints(
     installation: Installation, receiver: Receiver
 ) -> None:
     shop = {"url": receiver.url(), "max_in_flight": 71}
@@ -29,7 +29,7 @@ async def test_with_endpoints_the_replica_and_check_warn_of_a_destination_that_n
 
 
 @pytest.mark.linux
-async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_needs(
+async def test_replica_raises_its_soft_open_file_limit_to_fit_the_connection_budget(
     installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"connection_budget": 640})
@@ -51,7 +51,7 @@ async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_nee
 
 
 @pytest.mark.linux
-async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logged_once(
+async def test_running_out_of_file_descriptors_counts_no_attempt_and_is_logged_once(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "failing_after_s": 0.001}})
@@ -72,14 +72,14 @@ async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logge
 
 
 @pytest.mark.linux
-async def test_a_replica_without_descriptors_stops_with_code_0(installation, receiver):
+async def test_replica_without_free_file_descriptors_shuts_down_with_exit_code_0(installation, receiver):
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()
     resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE, (3, 3))
     assert await replica.stop() == 0
 
 
-async def test_the_replica_and_check_warn_of_a_payload_budget_that_does_not_fit_in_memory(
+async def test_replica_and_check_warn_if_the_payload_budget_exceeds_memory(
     installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"payload_budget_bytes": 1 << 40})

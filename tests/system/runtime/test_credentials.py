@@ -1,4 +1,4 @@
-"""Passwords and tokens that change while a replica runs."""
+"""Rotating the database password while a replica is running."""
 
 import asyncio
 from collections.abc import Iterator
@@ -27,21 +27,21 @@ pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler has passwords o
 
 @pytest.fixture
 def rotation(database: str, tmp_path: Path) -> Iterator[PasswordRotation]:
-    """The server asks this user for a password, and trusts all others."""
+    """A database user that must log in with a password. All other users keep `trust` authentication."""
     with rotating_password(database, tmp_path / "password") as rotation:
         yield rotation
 
 
 @pytest.fixture
 def configured(installation: Installation, rotation: PasswordRotation, receiver: Receiver) -> Installation:
-    """An installation that reads the password from the file."""
+    """An installation that reads the database password from a file."""
     dsn = rotation.dsn(installation.dsn)
     database = {"dsn": dsn, "password": {"file": str(rotation.file)}}
     installation.configure({"shop": {"url": receiver.url()}}, database=database)
     return installation
 
 
-async def test_a_rotated_password_needs_no_restart(
+async def test_rotated_database_password_needs_no_restart(
     configured: Installation, rotation: PasswordRotation, connection: Connection, receiver: Receiver
 ) -> None:
     replica = await configured.start()
@@ -59,10 +59,11 @@ async def test_a_rotated_password_needs_no_restart(
     assert await replica.stop() == 0
 
 
-async def test_a_refused_password_is_not_reported_as_an_outage(
+async def test_rejected_password_is_reported_as_a_login_error_and_not_an_outage(
     configured: Installation, rotation: PasswordRotation, connection: Connection, receiver: Receiver
 ) -> None:
-    # A loop reports the refusal when its wait for a connection ends. The command has to get its answer in time.
+    # A background loop reports the rejected login only after its connect timeout, so the replica gets a short one. The
+    # `status` command gets a long one, so that it sees the rejection before timing out.
     configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "1"
     replica = await configured.start()
     configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "60"
@@ -80,12 +81,14 @@ async def test_a_refused_password_is_not_reported_as_an_outage(
     rotation.file.write_text(password)
     await connection.execute(INSERT)
     await receiver.wait_for(1)
-    # A session that was ended, and not used since, may have been the last fault.
+    # Match only on the loop: its last error may have come from a terminated idle session instead of the login.
     await replica.event("database_back", loop="scout")
     assert await replica.stop() == 0
 
 
-async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: PasswordRotation, database: str) -> None:
+async def test_rejected_login_is_retried_immediately_if_the_password_has_changed(
+    rotation: PasswordRotation, database: str
+) -> None:
     old = rotation.file.read_text()
     new = rotation.change()
     dsn = rotation.dsn(database)
@@ -98,7 +101,7 @@ async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: Pass
         await Login_Connection.connect(login=login)
 
 
-async def test_a_missing_password_file_is_a_refused_login() -> None:
+async def test_missing_password_file_is_reported_as_an_invalid_password() -> None:
     def read() -> str:
         start_clock()
         raise ConfigError("database: file /run/password cannot be read: No such file or directory")

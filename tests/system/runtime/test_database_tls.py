@@ -1,6 +1,6 @@
-"""A database that requires TLS. The relay verifies its name, and logs in with a password file or a certificate.
+"""A database that requires TLS: host name verification, and login by password file or client certificate.
 
-Uses Debian's PostgreSQL, since not every build has TLS.
+These tests use Debian's PostgreSQL, because not every build supports TLS.
 """
 
 import os
@@ -29,7 +29,7 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("postgresql-15")
 
-# The tests' superuser needs no TLS. The relay does, and has two ways to log in.
+# pg_hba.conf: the test superuser connects without TLS. The relay needs TLS, and a password or a client certificate.
 ACCESS = """\
 host    all   postgres    127.0.0.1/32 trust
 hostssl relay by_password 127.0.0.1/32 scram-sha-256
@@ -53,13 +53,13 @@ async def check(file: Path) -> list[CheckResult]:
 
 @dataclass(frozen=True)
 class Secured:
-    """A server with a certificate for `localhost`, and the files of its clients."""
+    """A PostgreSQL server with a certificate for `localhost`, and the directory with the client's TLS files."""
 
     postgres: Postgres
     folder: Path
 
     def dsn(self, user: str, *, host: str = "localhost", ca: str = "ca.pem", **more: str) -> str:
-        """A connection string that verifies the server's name."""
+        """Returns a connection string that verifies the server's host name."""
         parts = {"sslmode": "verify-full", "sslrootcert": str(self.folder / ca), **more}
         query = "&".join(f"{key}={value}" for key, value in parts.items())
         return f"postgresql://{user}@{host}:{self.postgres.port}/relay?{query}"
@@ -77,7 +77,7 @@ class Secured:
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two certificate authorities, and a server's and a client's certificate from the first one."""
+    """A directory with two CAs, plus a server and a client certificate issued by the first CA."""
     folder = tmp_path_factory.mktemp("tls")
     authority, other = trustme.CA(), trustme.CA()
     authority.cert_pem.write_to_path(str(folder / "ca.pem"))
@@ -94,7 +94,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def restrict_access(connection: psycopg.Connection) -> None:
-    """Replaces the server's access rules by ACCESS."""
+    """Replaces the server's pg_hba.conf with ACCESS."""
     [[access]] = connection.execute("SHOW hba_file").fetchall()
     Path(access).write_text(ACCESS)
     connection.execute("SELECT pg_reload_conf()")
@@ -102,7 +102,7 @@ def restrict_access(connection: psycopg.Connection) -> None:
 
 @pytest.fixture(scope="module")
 async def secured(files: Path) -> AsyncIterator[Secured]:
-    """The server, with a migrated database."""
+    """A PostgreSQL server with TLS and a migrated database."""
     with Sandbox() as sandbox:
         tls = {"ssl": "on", "ssl_ca_file": "ca.pem", "ssl_cert_file": "server.pem", "ssl_key_file": "server.key"}
         for name in ("ca.pem", "server/server.pem", "server/server.key"):
@@ -126,7 +126,7 @@ async def secured(files: Path) -> AsyncIterator[Secured]:
 
 @pytest.fixture
 def superuser(secured: Secured) -> Iterator[psycopg.Connection]:
-    """The tests' own connection; the job table is empty."""
+    """A superuser connection for the test. The job table is truncated first."""
     with psycopg.connect(secured.postgres.dsn("relay"), autocommit=True) as connection:
         connection.execute("TRUNCATE outbox.job")
         yield connection
@@ -134,7 +134,7 @@ def superuser(secured: Secured) -> Iterator[psycopg.Connection]:
 
 @pytest.fixture
 async def relay(sandbox: Sandbox, tmp_path: Path) -> AsyncIterator[Installation]:
-    """An installation that still needs a connection string."""
+    """An installation without a DSN. The test must set `dsn`."""
     installation = Installation(sandbox, tmp_path, "")
     yield installation
     await installation.close()
@@ -155,7 +155,7 @@ async def test_every_connection_to_a_verified_database_is_encrypted(
         assert encrypted
         return number
 
-    # The pool's and the listener's, which may be opened later.
+    # Expect a pool connection and the LISTEN connection, which may open later.
     await eventually(lambda: connections() >= 2)
     assert await replica.stop() == 0
 
@@ -170,7 +170,7 @@ async def test_every_connection_to_a_verified_database_is_encrypted(
     ],
     ids=["authority", "name", "plain", "password"],
 )
-async def test_without_trust_on_both_sides_a_command_fails(
+async def test_command_exits_with_3_if_tls_verification_or_login_fails(
     relay: Installation, secured: Secured, receiver: Receiver, changed: dict[str, str], why: str
 ) -> None:
     relay.dsn = secured.dsn("by_password", **{"passfile": str(secured.folder / "passfile"), **changed})
@@ -181,7 +181,7 @@ async def test_without_trust_on_both_sides_a_command_fails(
     assert "Traceback" not in refused.error
 
 
-async def test_a_user_without_the_required_certificate_is_refused(
+async def test_login_without_the_required_client_certificate_is_rejected(
     relay: Installation, secured: Secured, receiver: Receiver
 ) -> None:
     relay.dsn = secured.dsn("by_certificate", sslcert="/nowhere")
@@ -191,7 +191,7 @@ async def test_a_user_without_the_required_certificate_is_refused(
     assert "requires a valid client certificate" in refused.error
 
 
-async def test_a_password_file_readable_by_others_is_not_used(
+async def test_password_file_readable_by_others_is_not_used(
     relay: Installation, secured: Secured, receiver: Receiver, tmp_path: Path
 ) -> None:
     copy = tmp_path / "passfile"
@@ -212,7 +212,7 @@ async def test_a_password_file_readable_by_others_is_not_used(
         ("by_certificate", "sslkey", "client.key", "utf-16", "is saved as UTF-16"),
     ],
 )
-async def test_check_names_the_file_that_libpq_cannot_read(
+async def test_check_reports_a_file_whose_encoding_libpq_cannot_read(
     secured: Secured,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -240,7 +240,7 @@ async def test_libpq_reads_pem_files_with_a_byte_order_mark_and_crlf(
     assert [each.level for each in await check(Path(os.devnull)) if each.subject == "database"] == ["ok"]
 
 
-async def test_check_faults_on_a_destinations_authority_in_utf_16(
+async def test_check_fails_for_a_destination_ca_file_in_utf_16(
     secured: Secured, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ca, file = tmp_path / "ca.pem", tmp_path / "relay.yaml"
@@ -261,7 +261,7 @@ def _trusted_by_the_system(files: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 @pytest.mark.usefixtures("_trusted_by_the_system")
 @pytest.mark.parametrize("named_in", ["dsn", "variable"])
-async def test_the_systems_authorities_need_no_variable_of_openssl(
+async def test_sslrootcert_system_works_without_ssl_cert_variables(
     secured: Secured, monkeypatch: pytest.MonkeyPatch, named_in: str
 ) -> None:
     dsn = f"host=localhost port={secured.postgres.port} dbname=relay user=postgres"
@@ -274,7 +274,7 @@ async def test_the_systems_authorities_need_no_variable_of_openssl(
 @pytest.mark.parametrize(
     ("more", "refusal"), [("host=127.0.0.1", "does not match host name"), ("host=localhost sslmode=require", "weak")]
 )
-async def test_the_systems_authorities_demand_the_servers_name(secured: Secured, more: str, refusal: str) -> None:
+async def test_sslrootcert_system_requires_host_name_verification(secured: Secured, more: str, refusal: str) -> None:
     with pytest.raises(DatabaseUnavailableError, match=refusal):
         await compare_schema_version(
             f"port={secured.postgres.port} dbname=relay user=postgres sslrootcert=system {more}"

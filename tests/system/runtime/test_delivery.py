@@ -1,4 +1,4 @@
-"""What a receiver gets when a row is inserted, and what becomes of the row."""
+"""End-to-end delivery: the requests that an inserted job causes, and the job's final state."""
 
 from itertools import pairwise
 
@@ -12,7 +12,7 @@ from tests.support.receiver import Arrival, Receiver
 OTHER_SECRET = "whsec_" + "REVG" * 8
 
 
-async def test_every_subscriber_gets_a_row_without_destination(
+async def test_job_without_a_destination_is_delivered_to_every_subscriber(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.environment["OTHER"] = OTHER_SECRET
@@ -34,7 +34,7 @@ async def test_every_subscriber_gets_a_row_without_destination(
     await until(connection, "SELECT count(*) = 2 FROM outbox.job WHERE status = 'done'")
 
 
-async def test_a_retry_comes_after_its_backoff_with_a_new_signature(
+async def test_retry_waits_for_its_backoff_and_has_a_new_signature(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     async def fail_twice(arrival: Arrival) -> web.StreamResponse:
@@ -50,7 +50,7 @@ async def test_a_retry_comes_after_its_backoff_with_a_new_signature(
     for before, after in pairwise(arrivals):
         assert int(after.headers["webhook-timestamp"]) > int(before.headers["webhook-timestamp"])
         assert after.headers["webhook-signature"] != before.headers["webhook-signature"]
-    # Never sooner than the backoff.
+    # A retry never starts before its backoff delay has passed.
     waits_s = [after.started - before.started for before, after in pairwise(arrivals)]
     assert waits_s[0] >= 1.0
     assert waits_s[1] >= 1.5
@@ -59,7 +59,7 @@ async def test_a_retry_comes_after_its_backoff_with_a_new_signature(
     assert kept == [(1, "status", 500, b"not yet"), (2, "status", 500, b"not yet")]
 
 
-async def test_a_dead_job_blocks_its_lane_unless_on_dead_is_skip(
+async def test_dead_job_blocks_its_lane_unless_on_dead_is_skip(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     async def refuse_poison(arrival: Arrival) -> web.StreamResponse:
@@ -96,7 +96,7 @@ async def test_a_dead_job_blocks_its_lane_unless_on_dead_is_skip(
     assert await rows(connection, blocked) == [("dead", True), ("blocked", True), ("blocked", True)]
 
 
-async def test_a_replica_routes_a_job_whose_routing_failed(
+async def test_replica_routes_a_job_whose_routing_failed(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}})

@@ -1,4 +1,4 @@
-"""A replica that is built from the engine and the packages below it: no runtime, no feature and no maintenance."""
+"""The engine works on its own, without the runtime, feature and maintenance packages."""
 
 import asyncio
 import json
@@ -10,7 +10,7 @@ from aiohttp import web
 from tests.support import oracle
 from tests.support.queries import until
 
-# It runs as a process of its own, so that it can say which packages it has imported.
+# This program runs in a subprocess, so that it can report which `relay` packages it imported.
 REPLICA = """
 import asyncio, json, random, sys
 
@@ -85,7 +85,7 @@ async def main(dsn, url):
 
 asyncio.run(main(*sys.argv[1:]))
 """
-BELOW = {
+LOWER_LAYERS = {
     "config",
     "telemetry",
     "http",
@@ -104,7 +104,7 @@ SELECT 't', 'shop', 'entity-' || mod(n, 5), to_json(n) FROM generate_series(1, 1
 """
 
 
-async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(database, connection, receiver):
+async def test_standalone_engine_keeps_per_entity_order_despite_failures(database, connection, receiver):
     rng = random.Random(1)
 
     async def answer(_arrival):
@@ -124,4 +124,4 @@ async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(d
     assert len(receiver.arrivals) > 100
     requests = oracle.from_arrivals(receiver.arrivals)
     assert (oracle.find_violations(requests, range(1, 101)), oracle.duplicates(requests)) == ([], [])
-    assert set(json.loads(imported)) - BELOW == {"engine"}
+    assert set(json.loads(imported)) - LOWER_LAYERS == {"engine"}

@@ -1,4 +1,4 @@
-"""A destination that has no delivery for a while causes an event, and after `pause_after_s` a pause."""
+"""A destination that keeps failing triggers a `relay.destination.failing` event, and a pause after `pause_after_s`."""
 
 import json
 
@@ -10,11 +10,11 @@ from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver, accept, status
 
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
-#: A database can sleep between two attempts.
+#: The delay between attempts is long enough for the database to fall asleep.
 RETRY = {"base_s": 1, "cap_s": 1, "max_attempts": 1_000}
 
 
-async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume(
+async def test_destination_that_fails_for_pause_after_s_is_paused_until_resumed(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)
@@ -33,7 +33,7 @@ async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume
 
 
 @pytest.mark.long
-async def test_an_outage_causes_one_event_when_it_has_lasted_and_one_when_it_ends(
+async def test_lasting_outage_emits_a_failing_event_and_then_a_recovered_event(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async with Receiver() as ops:

@@ -1,4 +1,4 @@
-"""A 2xx that is not the receiver's success fails the attempt, or is at least noticed."""
+"""A 2xx response that is not a real success, such as a firewall challenge, fails the attempt or is reported."""
 
 import json
 import re
@@ -22,7 +22,7 @@ async def page(_arrival):
 
 
 @modes("endpoint")
-async def test_jobs_wait_behind_a_firewalls_challenge_and_arrive_after_it(mode, receiver, connection):
+async def test_aws_waf_challenge_with_status_202_fails_the_attempt_and_is_retried(mode, receiver, connection):
     await mode.configure("shop", retry=SLOW_RETRIES)
     receiver.answer = status(202, x_amzn_waf_action="challenge")
     jobs = await mode.insert("shop", 3)
@@ -37,7 +37,7 @@ async def test_jobs_wait_behind_a_firewalls_challenge_and_arrive_after_it(mode, 
 
 
 @modes("single", without=["endpoint"])
-async def test_a_2xx_that_is_not_in_success_statuses_fails(mode, receiver, connection):
+async def test_response_2xx_outside_success_statuses_fails_the_attempt(mode, receiver, connection):
     await mode.configure("shop", success_statuses=[204], retry=SLOW_RETRIES)
     receiver.answer = status(200)
     await mode.insert("shop", 3)
@@ -50,7 +50,7 @@ async def test_a_2xx_that_is_not_in_success_statuses_fails(mode, receiver, conne
 
 
 @modes("single", without=["run"])
-async def test_web_pages_are_counted_and_the_first_is_logged(mode, receiver):
+async def test_html_success_responses_are_counted_and_only_the_first_is_logged(mode, receiver):
     server = ReplicaClient(free_port())
     await mode.configure("shop", max_in_flight=1, groups={"web": {"port": server.port}})
     receiver.answer = page
@@ -65,13 +65,13 @@ async def test_web_pages_are_counted_and_the_first_is_logged(mode, receiver):
 
 
 @modes("run", without=["endpoint"])
-async def test_a_finding_lasts_from_the_turn_to_pages_until_a_plain_success_whichever_replica_sees_them(mode, receiver):
+async def test_switch_to_html_responses_causes_a_finding_until_the_next_plain_success(mode, receiver):
     installation = mode.installation
     await mode.configure("shop")
     await installation.succeed("sync")
 
     async def findings_after(answer):
-        """Has a new process deliver a job."""
+        """Delivers one job with a new process. Returns the job id and any `answers_are_web_pages` findings."""
         receiver.answer = answer
         [job] = await mode.insert("shop")
         replica = await mode.start()

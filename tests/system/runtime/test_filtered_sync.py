@@ -1,4 +1,4 @@
-"""A replica syncs only the rows that match `when`, with the configuration from the guide."""
+"""Syncing only the table rows that match `when`, using the configuration from docs/produce/mirroring.md."""
 
 import signal
 
@@ -38,7 +38,7 @@ async def replica(installation, connection, receiver):
     await connection.execute("DROP TABLE products; DROP SCHEMA outbox_capture CASCADE")
 
 
-async def test_a_document_exists_only_while_its_row_matches(connection, receiver):
+async def test_row_is_upserted_if_it_matches_when_and_deleted_otherwise(connection, receiver):
     await connection.execute("INSERT INTO products VALUES (1, true)")
     await connection.cursor().executemany("UPDATE products SET is_public = %s", [[False], [None], [True]])
     await connection.execute("DELETE FROM products")
@@ -46,7 +46,9 @@ async def test_a_document_exists_only_while_its_row_matches(connection, receiver
     assert sent(receiver) == [UPSERT, DELETE, DELETE, UPSERT, DELETE]
 
 
-async def test_a_renamed_column_sends_nothing_until_when_is_updated(installation, connection, receiver, replica):
+async def test_renamed_column_causes_a_dead_letter_until_the_when_path_is_updated(
+    installation, connection, receiver, replica
+):
     await connection.execute("ALTER TABLE products RENAME is_public TO visible; INSERT INTO products VALUES (1, true)")
     await until(connection, DEAD)
     detail = "`when` cannot be evaluated: the payload has no value at $.is_public"
@@ -60,7 +62,7 @@ async def test_a_renamed_column_sends_nothing_until_when_is_updated(installation
     assert sent(receiver) == [UPSERT]
 
 
-async def test_an_omitted_row_becomes_a_dead_letter(connection, receiver):
+async def test_event_whose_oversized_row_was_omitted_becomes_a_dead_letter(connection, receiver):
     await connection.execute("SELECT outbox.capture('products', shape => 'change')")
     await connection.execute("INSERT INTO products VALUES (1, true, repeat('x', 1100000))")
     await until(connection, DEAD)
@@ -79,7 +81,7 @@ async def test_neither_a_redrive_nor_a_replay_publishes_a_private_row(installati
     assert sent(receiver) == [DELETE] * 3
 
 
-async def test_otherwise_has_its_own_response_check(installation, connection, receiver, replica):
+async def test_otherwise_branch_has_its_own_success_when_check(installation, connection, receiver, replica):
     async def proxy_then_receiver(_arrival):
         return web.Response(status=404, text="no route" if len(receiver.arrivals) == 1 else "no document")
 

@@ -1,4 +1,4 @@
-"""A replica that is suspended for longer than its leases last."""
+"""A replica that is frozen by SIGSTOP until its leases expire."""
 
 import asyncio
 import signal
@@ -11,7 +11,7 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
 from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 
-# The claim of job 1, if the job is running and no other session is in the middle of a transaction.
+# Returns the claim number of job 1, but only if the job is running and every other session is idle.
 UNLOCKED_CLAIM = """
     SELECT max(claims) FROM outbox.job
      WHERE id = 1 AND status = 'running'
@@ -22,10 +22,10 @@ UNLOCKED_CLAIM = """
 
 
 async def suspend_between_transactions(replica, connection):
-    """Suspends the replica while it runs job 1, and returns the claim.
+    """Suspends the replica while it runs job 1 but has no open transaction. Returns the job's claim number.
 
-    A replica that is suspended during a renewal keeps the row locked, and a locked job is not reclaimed. On a slow
-    machine, the first attempt may also have timed out already, so the claim is not always the first.
+    A replica that is suspended during a lease renewal keeps the row locked, and a locked job is not reclaimed. On a
+    slow machine, the first attempt may have timed out already, so the claim number is not always 1.
     """
 
     async def attempt():
@@ -37,10 +37,10 @@ async def suspend_between_transactions(replica, connection):
     return await eventually(attempt)
 
 
-async def test_a_suspended_replica_cannot_write_its_late_outcome(
+async def test_frozen_replica_cannot_settle_a_job_after_losing_its_lease(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    # Only the first replica needs a short lease, and so a short deadline.
+    # Only the replica that gets suspended needs a short lease, which requires a short deadline.
     installation.configure_one(
         "suspended",
         {"shop": {"url": receiver.url("/suspended")}},

@@ -1,4 +1,4 @@
-"""A replica whose requests wait in line for their TLS handshakes."""
+"""Requests that are queued for a TLS handshake, and the warning about slow TLS in `relay check`."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S, eventually_sync
 pytestmark = pytest.mark.slow
 
 JOBS = 2_000
-# A request may wait in line until what is left of its lease (90 s) only just covers its deadline (60 s) and its settle.
+# A request may stay queued until the rest of its lease (90 s) barely covers the deadline (60 s) and the settle.
 MAY_WAIT = dt.timedelta(seconds=25)
 
 
@@ -48,7 +48,7 @@ class Storm:
         return sum(map(float, re.findall(r"^relay_handshakes_waiting\S* (\S+)$", page, re.MULTILINE)))
 
     def stop_when_in_line(self, least: int) -> None:
-        """Sends SIGTERM as soon as so many requests wait. It runs in a thread, since the receiver fills the loop."""
+        """Sends SIGTERM once `least` requests are queued. Needs a thread, as the receiver saturates the event loop."""
         eventually_sync(lambda: self.in_line() >= least, f"{least} requests in line", every_s=0)
         self.replica.signal(signal.SIGTERM)
 
@@ -67,7 +67,9 @@ async def storm(installation: Installation, connection: Connection, tmp_path: Pa
         yield storm
 
 
-async def test_a_stop_releases_the_jobs_in_line_uncharged_and_unsent(storm: Storm, connection: Connection) -> None:
+async def test_shutdown_releases_jobs_queued_for_a_handshake_without_counting_an_attempt(
+    storm: Storm, connection: Connection
+) -> None:
     await asyncio.to_thread(storm.stop_when_in_line, 200)
     assert await storm.replica.ended() == 0
     done = await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'done'")
@@ -77,7 +79,8 @@ async def test_a_stop_releases_the_jobs_in_line_uncharged_and_unsent(storm: Stor
     assert done == storm.requests > 0
     assert released > 0
     assert await value(connection, "SELECT sum(attempts) FROM outbox.job") == done
-    # The stop is no shortage. A machine that stands still for longer than a request may wait does cause one.
+    # Shutdown must not be logged as resource exhaustion. That event is legitimate only if the machine stalled for
+    # longer than a request may stay queued.
     justified_from = dt.datetime.fromisoformat((await storm.replica.event("replica_started"))["at"]) + MAY_WAIT
     shortages = storm.replica.logged("resources_exhausted")
     assert [each for each in shortages if dt.datetime.fromisoformat(each["at"]) < justified_from] == []

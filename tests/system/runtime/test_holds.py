@@ -1,4 +1,4 @@
-"""A 410, a Retry-After or an open breaker holds back a whole destination, and its waiting jobs lose no attempt."""
+"""A 410, a Retry-After or an open breaker stops requests to a whole destination. Waiting jobs use no attempts."""
 
 from aiohttp import web
 
@@ -10,7 +10,7 @@ from tests.support.receiver import Arrival, Receiver, accept, status
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 
 
-async def test_a_410_pauses_the_destination_until_resume(
+async def test_response_410_pauses_the_destination_until_resumed(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def gone(arrival: Arrival) -> web.StreamResponse:
@@ -47,7 +47,7 @@ async def test_a_410_pauses_the_destination_until_resume(
     assert {arrival.headers["Relay-Attempt"] for arrival in receiver.arrivals} == {"1"}
 
 
-async def test_a_retry_after_holds_the_destination_and_charges_one_job(
+async def test_retry_after_delays_the_destination_and_counts_an_attempt_for_one_job_only(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy_at_first(_arrival: Arrival) -> web.StreamResponse:
@@ -70,7 +70,7 @@ async def test_a_retry_after_holds_the_destination_and_charges_one_job(
     assert charged[1][1] == 1
 
 
-async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
+async def test_open_breaker_does_not_use_up_the_attempts_of_waiting_jobs(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503)
@@ -99,7 +99,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     assert len(refused) < 40
 
 
-async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
+async def test_job_retry_and_resume_now_deliver_the_backlog_despite_a_retry_after(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy(_arrival: Arrival) -> web.StreamResponse:
@@ -120,7 +120,7 @@ async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
     await until(connection, "SELECT count(*) = 20 FROM outbox.job WHERE status = 'done'")
 
 
-async def test_an_operators_pause_holds_the_destination_until_resume(
+async def test_pause_command_stops_deliveries_to_the_destination_until_resumed(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     installation.configure({name: {"url": receiver.url(f"/{name}")} for name in ("shop", "fine")})
@@ -137,7 +137,7 @@ async def test_an_operators_pause_holds_the_destination_until_resume(
     await until(connection, "SELECT count(*) = 6 FROM outbox.job WHERE status = 'done' AND attempts = 1")
 
 
-async def test_failures_in_a_row_open_the_breaker_although_they_come_one_by_one(
+async def test_consecutive_failures_open_the_breaker_even_with_idle_periods_between(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)

@@ -21,7 +21,7 @@ async def configure(mode, failing_after_s):
 
 @pytest.mark.slow
 @modes("run", without=["endpoint"])
-async def test_an_incident_is_reported_once_by_two_replicas_and_across_a_restart(mode, connection, receiver):
+async def test_incident_is_reported_once_by_two_replicas_and_across_a_restart(mode, connection, receiver):
     async def has_received(number):
         await mode.restart_if_run()
         return len({each.key for each in receiver.answered}) >= number
@@ -41,7 +41,7 @@ async def test_an_incident_is_reported_once_by_two_replicas_and_across_a_restart
 
 @pytest.mark.slow
 @modes("sleeping", without=["single", "endpoint", "several", "run"])
-async def test_a_visit_checks_an_incident_and_only_its_event_wakes_the_database(mode, connection, receiver):
+async def test_visit_checks_incidents_and_wakes_the_database_only_to_send_an_event(mode, connection, receiver):
     await configure(mode, 3_600)
     await connection.execute(UNROUTED)
     replica = await mode.start()
@@ -62,7 +62,7 @@ async def test_a_visit_checks_an_incident_and_only_its_event_wakes_the_database(
 @pytest.mark.long
 @pytest.mark.timeout(300)
 @modes("single", without=["endpoint"])
-async def test_a_topic_that_fails_while_others_are_delivered_is_reported(mode, receiver):
+async def test_failing_topic_is_reported_as_an_incident_while_other_topics_succeed(mode, receiver):
     def events():
         return [json.loads(each.body) for each in receiver.answered if each.path == "/ops"]
 

@@ -1,11 +1,12 @@
-"""What an ordered, signed job costs a replica: Python calls, statements and connections. `pytest -s` prints them.
+"""The cost of an ordered, signed job in Python calls, SQL statements and connections. `pytest -s` prints them.
 
-A replica under cProfile delivers a backlog with one job in each lane. Every call of its event loop counts, built-in
-ones too, and a coroutine that continues after a wait counts as called again.
+A replica running under cProfile delivers a backlog with one job per lane. Every call in its event loop is counted,
+including built-in functions. Resuming a coroutine counts as another call.
 
-The size of batches would depend on the machine's load. So the receiver waits until all slots are in use, and answers
-this wave of requests while the replica is stopped. Each wave is counted by itself. Polls and beats follow the clock,
-and add to more waves on a busy machine, so a figure is the first quartile of the waves.
+Batch sizes would normally depend on the machine's load. To keep them constant, the receiver waits until all slots are
+in use, and then responds to this "wave" of requests while the replica is paused by SIGSTOP. Each wave is measured
+separately. Polls and heartbeats run on a timer and inflate more waves on a busy machine, so the result is the first
+quartile over all waves.
 """
 
 import asyncio
@@ -28,9 +29,10 @@ from tests.support.receiver import Arrival, Receiver
 pytestmark = pytest.mark.slow
 
 WAVES = 20
-# About a seventh more than a job takes.
-MOST_CALLS = 285
-# For a sitecustomize.py. pstats would lose calls: of functions with the same file, line and name, it keeps one.
+# About 15% more than the measured number of calls per job.
+MAX_CALLS = 285
+# The contents of a sitecustomize.py. It avoids pstats, which keeps only one of several functions that share a file,
+# line and name, and so would undercount.
 _PROFILED = """
 import cProfile, itertools, signal
 profile, waves = cProfile.Profile(), itertools.count()
@@ -51,7 +53,7 @@ _SESSIONS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 
 
 @dataclass(frozen=True)
 class Cost:
-    """Calls and statements for each job, and the most connections that the replica had to the database."""
+    """Python calls and SQL statements per job, and the replica's peak number of database connections."""
 
     calls: float
     statements: float
@@ -60,11 +62,11 @@ class Cost:
 
 @pytest.fixture(scope="module")
 def stage() -> Iterator[SideRunner]:
-    """The backlog, on a server that counts statements."""
+    """A PostgreSQL server that counts statements, with the backlog already inserted."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox, options=OPTIONS | {"fsync": "off"}) as postgres:
         stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
         with stage.connect() as connection:
-            # Some jobs remain, so that no wave sees the end of the backlog.
+            # Insert extra jobs, so that no measured wave reaches the end of the backlog.
             connection.execute(_BACKLOG, [(WAVES + 5) * SLOTS])
             connection.execute("ANALYZE outbox.job")
         yield stage
@@ -79,7 +81,7 @@ async def cost(stage: SideRunner, sandbox: Sandbox, tmp_path_factory: pytest.Tem
         return web.Response(status=204)
 
     async def wave() -> None:
-        """Answers the open requests, and waits for the next ones."""
+        """Responds to all requests in flight, and waits until the replica has filled its slots again."""
         arrived = len(receiver.arrivals)
         replica.signal(signal.SIGSTOP)
         for _ in range(SLOTS):
@@ -107,20 +109,20 @@ async def cost(stage: SideRunner, sandbox: Sandbox, tmp_path_factory: pytest.Tem
                     sessions.extend(watcher.execute(_SESSIONS).fetchone())
         finally:
             await installation.close()
-    # The profile begins after the first wave.
+    # Skip the first wave, because profiling starts only after it.
     found = Cost(*(statistics.quantiles(each[1:])[0] / SLOTS for each in (calls, statements)), max(sessions))
     print(found)  # noqa: T201
     return found
 
 
-def test_a_job_takes_few_python_calls(cost: Cost) -> None:
-    assert MOST_CALLS / 2 < cost.calls <= MOST_CALLS
+def test_python_calls_per_job_stay_within_the_limit(cost: Cost) -> None:
+    assert MAX_CALLS / 2 < cost.calls <= MAX_CALLS
 
 
-def test_many_jobs_share_a_statement(cost: Cost) -> None:
+def test_statements_per_job_stay_within_the_baseline(cost: Cost) -> None:
     usual, times = BASELINE["statements_per_job"]
     assert 0 < cost.statements <= usual * times
 
 
-def test_a_busy_replica_has_only_the_connections_of_its_pool_and_its_listener(cost: Cost) -> None:
+def test_busy_replica_uses_at_most_its_pool_plus_one_listen_connection(cost: Cost) -> None:
     assert 0 < cost.connections <= DatabaseSection.model_fields["pool_size"].default + 1

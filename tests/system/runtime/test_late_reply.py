@@ -1,4 +1,4 @@
-"""A settle is committed, but its reply reaches the replica after that of a later statement."""
+"""A race in which a settle commits, but its reply reaches the replica after the reply to a later lease check."""
 
 import asyncio
 import signal
@@ -11,9 +11,7 @@ from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 
 
 @pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")
-async def test_a_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(
-    installation, postgres, connection, receiver
-):
+async def test_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(installation, postgres, connection, receiver):
     checked = asyncio.Event()
     answered = []
 
@@ -22,7 +20,7 @@ async def test_a_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(
             await checked.wait()
         elif reply and link.count("lost_leases"):
             answered.append(link)
-        elif link in answered:  # the next statement shows that the replica has read that reply
+        elif link in answered:  # another statement on this connection means that the replica has read the reply
             checked.set()
 
     async with CountingProxy(postgres.port) as proxy:

@@ -1,4 +1,4 @@
-"""Jobs that a replica had claimed ahead when its machine was suspended, and that another has delivered meanwhile."""
+"""A replica that resumes from a machine suspend must not send prefetched jobs that another replica has delivered."""
 
 import asyncio
 from pathlib import Path
@@ -25,7 +25,7 @@ RETURNING id
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
 
 
-async def test_they_are_not_sent_although_the_clock_was_compared_again(
+async def test_jobs_claimed_before_a_suspend_are_not_sent_even_after_the_clock_is_resynced(
     database: str, connection: Connection, receiver: Receiver, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     destinations = {"shop": {"url": receiver.url(), "max_in_flight": 1}, "other": {"url": receiver.url()}}
@@ -51,7 +51,7 @@ async def test_they_are_not_sent_although_the_clock_was_compared_again(
     async with process.senders.open(), background_task(Replica(process).run(), "replica"):
         await found.wait()
         jump_wall_clock(monkeypatch)
-        # The claim of this job first compares the clock.
+        # Claiming this job makes the replica resynchronize its clock with the database.
         await connection.execute(INSERT, ("other", 1))
         await until(connection, f"{ALL_DONE} WHERE destination = 'other'")
         compared.set()

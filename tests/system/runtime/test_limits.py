@@ -1,4 +1,4 @@
-"""The limits of one destination: its slots, those for retries, its rate, and the growing window after an outage."""
+"""Per-destination limits: concurrency, the share of slots for retries, the rate, and slow start after an outage."""
 
 import asyncio
 import time
@@ -16,7 +16,7 @@ RETRIES = 3_000
 
 
 async def refuse_retries(arrival: Arrival) -> web.StreamResponse:
-    """Accepts first attempts and refuses retries."""
+    """Accepts first attempts and rejects retries."""
     return web.Response(status=204 if arrival.headers["Relay-Attempt"] == "1" else 400)
 
 
@@ -37,7 +37,7 @@ async def retry_all(connection: Connection) -> None:
 async def test_thousands_of_due_retries_hardly_delay_a_new_job(
     installation: Installation, connection: Connection, receiver: Receiver, limit: dict[str, int]
 ) -> None:
-    """Fails if jobs are claimed only in the order in which they became due: then new ones come last."""
+    """This would fail if jobs were claimed strictly in order of due time, because new jobs would then come last."""
     receiver.answer = refuse_retries
     endless = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.05}
     installation.configure({"shop": {"url": receiver.url(), "retry": endless, **limit}})
@@ -48,12 +48,12 @@ async def test_thousands_of_due_retries_hardly_delay_a_new_job(
         new = await value(connection, INSERT + " RETURNING id", "shop", 1)
         before = len(receiver.arrivals)
         await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", new)
-        # The job can arrive before the INSERT returns, and then its place is negative.
+        # The job can arrive before the INSERT returns, in which case `place` is negative.
         place = [each.sequence for each in receiver.arrivals].index(new) - before
         assert place < RETRIES / 20
 
 
-async def test_a_recovering_receiver_gets_gradually_more_requests(
+async def test_concurrency_ramps_up_gradually_after_an_outage(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503)
@@ -62,7 +62,7 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
     await installation.start()
     await connection.execute(INSERT, ("shop", 300))
     await receiver.wait_for(10)
-    # No request is open while the breaker is.
+    # No requests are in flight while the breaker is open.
     await until(
         connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 AND max(attempts) > 0 FROM outbox.job"
     )
@@ -78,10 +78,10 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
         together.append((open_now, answered))
         if open_now == 32:
             full.set()
-        # By now the window is whole, but a slow replica fills it only if no request ends meanwhile.
+        # By now the concurrency limit is back at 32, but a slow replica reaches it only if the responses are held back.
         if answered >= 100:
             await full.wait()
-        # Requests that arrive together are answered together.
+        # A short delay makes requests that arrive together overlap.
         await asyncio.sleep(0.02)
         open_now -= 1
         answered += 1
@@ -94,7 +94,7 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_two_replicas_send_twice_as_many_requests_at_once(
+async def test_max_in_flight_applies_per_replica(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     advance = asyncio.Event()
@@ -108,13 +108,13 @@ async def test_two_replicas_send_twice_as_many_requests_at_once(
     await installation.start_two()
     await connection.execute(INSERT, ("shop", 50))
     await receiver.wait_arrived(6)
-    # Both have filled their slots, so no further request can arrive.
+    # Both replicas have filled their slots, so no more requests can arrive.
     assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'running'") == 6
     advance.set()
     await until(connection, "SELECT count(*) = 50 FROM outbox.job WHERE status = 'done'")
 
 
-async def test_a_rate_holds_however_long_the_pauses_between_its_requests_are(
+async def test_rate_limit_is_enforced_even_if_the_database_sleeps_between_requests(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 1}})

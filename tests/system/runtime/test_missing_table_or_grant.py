@@ -1,4 +1,4 @@
-"""A running replica logs once if a table or a privilege is missing, and goes on when it is restored."""
+"""A running replica logs a missing schema object or privilege once, and recovers when it is restored."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,7 +14,7 @@ from tests.support.receiver import Receiver
 
 @asynccontextmanager
 async def withdrawn(connection: Connection, away: str, back: str) -> AsyncIterator[None]:
-    """Runs the statement `away`, and in the end `back`, which undoes it."""
+    """Runs the statement `away` on entry, and the statement `back`, which undoes it, on exit."""
     await connection.execute(away.encode())
     try:
         yield
@@ -37,7 +37,7 @@ async def assert_delivers(connection: Connection) -> None:
 
 
 async def assert_logged_once(replica: Replica, event: str, loop: str) -> None:
-    """Asserts that the loop logs a fault once, with advice."""
+    """Asserts that the loop logs the error event exactly once, with advice."""
     logged = await replica.event(event, loop=loop)
     assert logged["level"] == "error"
     assert "relay check" in logged["advice"]
@@ -59,7 +59,7 @@ async def assert_logged_once(replica: Replica, event: str, loop: str) -> None:
     ],
     ids=["a table", "the schema", "a sequence", "a key"],
 )
-async def test_a_missing_object_is_logged_once_and_when_restored(
+async def test_missing_schema_object_is_logged_once_and_the_replica_recovers(
     away: str, back: str, loop: str, installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.heartbeat_s = 0.5
@@ -82,7 +82,7 @@ async def test_a_missing_object_is_logged_once_and_when_restored(
     ids=["a grant", "the role"],
 )
 @pytest.mark.skipif(bool(POOLER), reason="the pooler's users are not the role that loses its privilege")
-async def test_a_missing_privilege_is_logged_once_and_when_restored(
+async def test_missing_privilege_is_logged_once_and_the_replica_recovers(
     away: str, back: str, installation: Installation, connection: Connection, receiver: Receiver, login: str
 ) -> None:
     installation.dsn = make_conninfo(installation.dsn, user=login)
@@ -109,7 +109,7 @@ IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
     ids=["the flag of idle replicas", "the schema", "a locked sequence"],
 )
 @pytest.mark.skipif(POOLER == "poll", reason="a replica that hears no NOTIFY raises no idle flag")
-async def test_a_replica_stops_in_order_without_its_idle_flag(
+async def test_replica_shuts_down_cleanly_if_the_idle_sequence_is_missing_or_locked(
     away: str, back: str, installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -120,7 +120,7 @@ async def test_a_replica_stops_in_order_without_its_idle_flag(
 
 
 @pytest.mark.skipif(bool(POOLER), reason="the pooler's users are not the role that loses its privilege")
-async def test_a_replica_stops_in_order_without_a_privilege(
+async def test_replica_shuts_down_cleanly_without_update_privilege_on_the_idle_sequence(
     installation: Installation, connection: Connection, receiver: Receiver, login: str
 ) -> None:
     installation.dsn = make_conninfo(installation.dsn, user=login)

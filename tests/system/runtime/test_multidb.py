@@ -1,4 +1,4 @@
-"""Follows docs/deploy/several-databases.md, with two replicas."""
+"""Runs the examples in docs/deploy/several-databases.md with two replicas."""
 
 import json
 import re
@@ -75,7 +75,7 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
             assert f"for-{name}" in await customer.read(event)
 
 
-async def test_a_listed_database_is_added_and_removed_without_a_restart(installation, receiver: Receiver, empty):
+async def test_listed_database_is_added_and_removed_without_a_restart(installation, receiver: Receiver, empty):
     control = installation.environment["CONTROL_DSN"] = empty("control")
     await run(control, snippet(PAGE, "table"))
     databases = yaml.safe_load(snippet(PAGE, "listed"))["databases"]

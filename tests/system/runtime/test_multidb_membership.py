@@ -1,4 +1,4 @@
-"""Databases join and leave a running replica, and one that cannot be used harms no other."""
+"""Adding and removing databases while a replica runs. An unusable database does not affect the other databases."""
 
 import asyncio
 import signal
@@ -29,7 +29,7 @@ def shop(receiver, **more):
     return {"shop": {"url": receiver.url(), "topics": ["order.*"], **more}}
 
 
-async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_or_a_restart(
+async def test_first_jobs_of_a_new_database_arrive_in_order_without_manual_sync_or_restart(
     installation, receiver: Receiver, control, new_database
 ):
     both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
@@ -38,7 +38,7 @@ async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_o
     await control.add("acme", new_database)
     refusal = await replica.event("database_unserved", database="acme", state="unusable")
     assert "`relay migrate --database acme`" in refusal["why"]
-    # The replica must not sync the database before the jobs are there.
+    # Freeze the replica, so that it cannot sync the database before the jobs are inserted.
     replica.signal(signal.SIGSTOP)
     await migrate(new_database)
     await insert(new_database, 3, entities=1)
@@ -51,7 +51,7 @@ async def test_the_first_jobs_of_a_new_database_arrive_in_order_without_a_sync_o
         assert [each.key for each in arrivals if each.path == path] == ["key-1", "key-2", "key-3", "key-4"]
 
 
-async def test_a_job_whose_transaction_is_open_during_the_first_sync_arrives(installation, receiver: Receiver, several):
+async def test_job_in_a_transaction_open_during_the_first_sync_is_delivered(installation, receiver: Receiver, several):
     dsn = several("acme")["acme"]
     installation.configure(shop(receiver), databases=named_databases({"acme": dsn}))
     async with await psycopg.AsyncConnection.connect(dsn) as producer:
@@ -61,7 +61,9 @@ async def test_a_job_whose_transaction_is_open_during_the_first_sync_arrives(ins
     assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
-async def test_a_forgotten_transaction_does_not_keep_a_new_database_unserved(installation, receiver: Receiver, several):
+async def test_long_running_transaction_does_not_block_deliveries_from_a_new_database(
+    installation, receiver: Receiver, several
+):
     dsn = several("acme")["acme"]
     installation.configure(shop(receiver), databases=named_databases({"acme": dsn}))
     await insert(dsn)
@@ -72,7 +74,9 @@ async def test_a_forgotten_transaction_does_not_keep_a_new_database_unserved(ins
 
 
 @pytest.mark.parametrize("lock", ["LOCK outbox.destination IN SHARE MODE", "SELECT FROM outbox.destination FOR UPDATE"])
-async def test_a_locked_registry_is_synced_once_the_lock_is_gone(installation, receiver: Receiver, several, lock):
+async def test_locked_destination_table_is_synced_after_the_lock_is_released(
+    installation, receiver: Receiver, several, lock
+):
     dsn = several("acme")["acme"]
     both = {**shop(receiver), "search": {"url": receiver.url("/search"), "topics": ["*"]}}
     installation.configure(both, databases=named_databases({"acme": dsn}))
@@ -87,7 +91,7 @@ async def test_a_locked_registry_is_synced_once_the_lock_is_gone(installation, r
     assert {each.path for each in await receiver.wait_for(2)} == {"/hook", "/search"}
 
 
-async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation, receiver: Receiver, control, several):
+async def test_removed_database_is_drained_and_can_then_be_dropped(installation, receiver: Receiver, control, several):
     dsns, answer = several("stays", "leaves"), asyncio.Event()
 
     async def held(_arrival):
@@ -121,7 +125,7 @@ async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation
     ],
     ids=["job", "timer"],
 )
-async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_return(
+async def test_database_removed_with_unfinished_work_is_logged_and_can_be_added_again(
     installation, receiver: Receiver, control, several, later
 ):
     dsns = several("stays", "leaves")
@@ -138,7 +142,7 @@ async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_r
     assert database_headers(await receiver.wait_for(1)) == ["leaves"]
 
 
-async def test_a_second_signal_cuts_off_the_requests_of_every_database(installation, receiver: Receiver, several):
+async def test_second_stop_signal_aborts_the_requests_of_every_database(installation, receiver: Receiver, several):
     dsns, answer = several("stays", "leaves"), asyncio.Event()
 
     async def held(_arrival):
@@ -165,7 +169,7 @@ async def test_a_second_signal_cuts_off_the_requests_of_every_database(installat
     ("change", "why"),
     [("DELETE FROM tenants", "has become empty"), ("ALTER TABLE tenants RENAME TO gone", '"tenants" does not exist')],
 )
-async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
+async def test_empty_or_unreadable_database_list_keeps_the_current_databases(
     installation, receiver: Receiver, control, several, change, why
 ):
     [dsn] = several("acme").values()
@@ -181,7 +185,7 @@ async def test_a_list_that_is_empty_or_cannot_be_read_changes_nothing(
 
 
 @pytest.mark.parametrize("begins_with_several", [True, False])
-async def test_a_reload_between_one_database_and_several_is_refused_and_deliveries_go_on(
+async def test_reload_between_single_and_multi_database_mode_is_rejected(
     installation, receiver: Receiver, begins_with_several
 ):
     one, many = {}, {"databases": named_databases({"acme": installation.dsn})}
@@ -196,7 +200,7 @@ async def test_a_reload_between_one_database_and_several_is_refused_and_deliveri
     await receiver.wait_for(1)
 
 
-async def test_a_reload_from_named_databases_to_an_empty_list_keeps_them(
+async def test_reload_to_an_empty_database_list_keeps_the_named_databases(
     installation, receiver: Receiver, control, several
 ):
     dsns = several("acme")
@@ -211,7 +215,7 @@ async def test_a_reload_from_named_databases_to_an_empty_list_keeps_them(
     assert replica.logged("database_left") == []
 
 
-async def test_a_silent_database_and_an_unreachable_one_fail_neither_the_start_nor_a_probe(
+async def test_unresponsive_or_unreachable_database_fails_neither_startup_nor_health_probes(
     installation, receiver: Receiver, several
 ):
     port = free_port()
@@ -232,7 +236,7 @@ async def test_a_silent_database_and_an_unreachable_one_fail_neither_the_start_n
         assert await replica.stop() == 0
 
 
-async def test_the_same_database_under_two_names_is_served_under_the_first(
+async def test_database_listed_under_two_names_is_served_under_the_first_name(
     installation, receiver: Receiver, control, several
 ):
     [dsn] = several("acme").values()
@@ -251,7 +255,9 @@ async def test_the_same_database_under_two_names_is_served_under_the_first(
     assert database_headers(await receiver.wait_for(2)) == ["first", "alias"]
 
 
-async def test_a_name_that_is_put_before_another_takes_its_database_over(installation, receiver: Receiver, several):
+async def test_reload_that_lists_a_new_name_first_serves_the_database_under_that_name(
+    installation, receiver: Receiver, several
+):
     [dsn] = several("acme").values()
     installation.configure(shop(receiver), databases=named_databases({"old": dsn}))
     replica = await installation.start()
@@ -263,7 +269,7 @@ async def test_a_name_that_is_put_before_another_takes_its_database_over(install
     assert database_headers(await receiver.wait_for(1)) == ["new"]
 
 
-async def test_a_reload_adds_a_database_and_a_destination(installation, receiver: Receiver, several):
+async def test_reload_adds_a_database_and_a_destination(installation, receiver: Receiver, several):
     dsns = several("north", "south")
     installation.configure(shop(receiver), databases=named_databases({"north": dsns["north"]}))
     replica = await installation.start()
@@ -281,7 +287,7 @@ async def test_a_reload_adds_a_database_and_a_destination(installation, receiver
 
 
 @pytest.mark.parametrize(("generation", "expected"), [(4, ["old"]), (5, ["old"]), (6, ["old", "shop"])])
-async def test_a_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
+async def test_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
     installation, receiver: Receiver, several, generation, expected
 ):
     dsns = several("acme")
@@ -293,7 +299,7 @@ async def test_a_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
     assert [name for (name,) in found] == expected
 
 
-async def test_a_database_whose_sync_is_refused_is_synced_once_the_cause_is_gone(
+async def test_failed_sync_of_a_database_succeeds_after_the_missing_indexes_are_created(
     installation, receiver: Receiver, several
 ):
     dsns = several("acme")
@@ -306,7 +312,7 @@ async def test_a_database_whose_sync_is_refused_is_synced_once_the_cause_is_gone
     assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
-async def test_a_missing_catalogue_is_written_at_the_same_generation(installation, receiver: Receiver, several):
+async def test_missing_topic_catalog_is_written_without_a_new_generation(installation, receiver: Receiver, several):
     dsns = several("acme")
     await migrate(dsns["acme"], endpoints=True)
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{other}')")
@@ -317,7 +323,7 @@ async def test_a_missing_catalogue_is_written_at_the_same_generation(installatio
     assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
 
 
-async def test_a_reloaded_generation_is_synced_with_the_reloaded_catalogue(installation, receiver: Receiver, several):
+async def test_reload_with_a_new_generation_syncs_the_new_topic_catalog(installation, receiver: Receiver, several):
     dsns = several("acme")
     await migrate(dsns["acme"], endpoints=True)
     installation.environment["ENDPOINT_KEY"] = KEY
@@ -335,7 +341,7 @@ async def test_a_reloaded_generation_is_synced_with_the_reloaded_catalogue(insta
     assert await run(dsns["acme"], "SELECT max_per_tenant FROM outbox.endpoint_setting") == [(77,)]
 
 
-async def test_a_file_with_another_address_drains_the_database_and_connects_anew(
+async def test_changed_dsn_file_disconnects_the_old_database_and_serves_the_new_one(
     installation, receiver: Receiver, several, tmp_path
 ):
     dsns, file = several("old", "new"), tmp_path / "dsn"
@@ -351,7 +357,7 @@ async def test_a_file_with_another_address_drains_the_database_and_connects_anew
     await run(dsns["new"], f'DROP DATABASE "{dbname(dsns["old"])}"')
 
 
-async def test_a_database_that_is_dropped_and_created_again_is_synced(
+async def test_database_that_is_dropped_and_created_again_is_synced(
     installation, receiver: Receiver, several, postgres, template
 ):
     dsns = several("acme")
@@ -366,7 +372,7 @@ async def test_a_database_that_is_dropped_and_created_again_is_synced(
     assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
-async def test_a_replica_names_the_topics_that_its_sync_drops(installation, receiver: Receiver, several):
+async def test_replica_logs_the_topic_subscriptions_that_its_sync_drops(installation, receiver: Receiver, several):
     dsns = several("acme")
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{a.b, c}')")
     destinations = {"shop": {"url": receiver.url(), "topics": ["a.*"]}}

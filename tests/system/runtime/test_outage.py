@@ -1,4 +1,4 @@
-"""During an outage of the database nothing is lost or reordered, and the replicas recover without help."""
+"""No job is lost or reordered during a database outage, and the replicas recover automatically."""
 
 import asyncio
 import time
@@ -28,7 +28,7 @@ async def stopped_for_ten_seconds(postgres: Postgres, replicas: Sequence[Replica
     await asyncio.to_thread(postgres.stop)
     for replica in replicas:
         await replica.event("database_away")
-    # The test needs an outage of this length.
+    # A real sleep is needed here, because the length of the outage is what is being tested.
     await asyncio.sleep(OUTAGE_S - (time.monotonic() - since_s))
     await asyncio.to_thread(postgres.start)
     for replica in replicas:
@@ -36,7 +36,7 @@ async def stopped_for_ten_seconds(postgres: Postgres, replicas: Sequence[Replica
 
 
 async def demoted(postgres: Postgres, replicas: Sequence[Replica]) -> None:
-    """A failover: the server returns as a standby and is promoted later."""
+    """Simulates a failover: the server restarts as a standby and is promoted later."""
     await asyncio.to_thread(postgres.stop)
     await asyncio.to_thread(postgres.start, standby=True)
     for replica in replicas:
@@ -67,7 +67,7 @@ async def backends_terminated(postgres: Postgres, _replicas: Sequence[Replica]) 
             )
             assert found
             ended += [pid for pid, _ in found]
-            # The replicas have connected again. An ended backend may still be listed for a while.
+            # Wait until the replicas have reconnected. A terminated backend may stay listed for a while.
             await until(
                 connection,
                 "SELECT count(*) >= 2 FROM pg_stat_activity"
@@ -79,7 +79,7 @@ async def backends_terminated(postgres: Postgres, _replicas: Sequence[Replica]) 
 @pytest.mark.parametrize(
     "outage", long_except([stopped_for_ten_seconds, crashed, demoted, backends_terminated], crashed, demoted)
 )
-async def test_an_outage_loses_and_reorders_nothing(
+async def test_database_outage_loses_and_reorders_no_jobs(
     outage: Outage, installation: Installation, database: str, receiver: Receiver, postgres: Postgres
 ) -> None:
     async def work(_arrival: Arrival) -> web.StreamResponse:
@@ -107,11 +107,11 @@ async def test_an_outage_loses_and_reorders_nothing(
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
         await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS)
         assert await counts(connection) == {"done": JOBS}
-        # NOTIFYs arrive again, except behind a pooler that swallows them.
+        # Both replicas are listening again, unless the pooler does not forward NOTIFY.
         if POOLER != "poll":
             await until(
                 connection,
-                # pgpool-II resets the session of a client that has left, and keeps it under the same name.
+                # pgpool-II resets the session of a disconnected client, but keeps its application_name.
                 "SELECT count(*) = 2 FROM pg_stat_activity WHERE query <> 'DISCARD ALL'"
                 " AND datname = current_database() AND application_name LIKE 'relay % listen'",
             )
@@ -120,6 +120,6 @@ async def test_an_outage_loses_and_reorders_nothing(
     assert [replica.process.poll() for replica in replicas] == [None, None]
     requests = oracle.from_arrivals(receiver.arrivals)
     assert (oracle.lost(requests, range(1, JOBS + 1)), oracle.inversions(requests)) == ([], [])
-    # No more jobs arrive twice than were in flight.
+    # Only jobs in flight can be duplicated: SLOTS for each of 2 replicas, in up to 5 interruptions.
     assert len(requests) - (JOBS + 1) <= 2 * SLOTS * 5
     assert [await replica.stop() for replica in replicas] == [0, 0]

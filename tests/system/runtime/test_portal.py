@@ -1,4 +1,4 @@
-"""The portal in real processes: in a replica, and alone as `relay portal`."""
+"""The portal in real processes: embedded in a replica, and standalone as `relay portal`."""
 
 import json
 
@@ -10,7 +10,7 @@ from tests.support.ports import free_port
 TOKEN = "endpoints-token-0123456789"
 
 
-async def test_a_link_from_the_api_opens_a_session_that_each_process_accepts_until_it_is_revoked(installation):
+async def test_portal_session_works_in_embedded_and_standalone_portals_until_revoked(installation):
     api, beside, alone = free_port(), free_port(), free_port()
     installation.environment["TOKEN"] = TOKEN
     await enable(
@@ -46,13 +46,13 @@ async def test_a_link_from_the_api_opens_a_session_that_each_process_accepts_unt
     assert [each for each in (token, opened.cookies["portal_session"]) if each in logs] == []
 
 
-async def test_the_command_names_what_it_lacks(installation):
+async def test_portal_command_exits_with_2_without_portal_url(installation):
     installation.configure({})
     done = await installation.command("portal")
     assert (done.code, "portal.url" in done.error) == (2, True)
 
 
-async def test_the_command_asks_for_a_port_if_it_has_none(installation):
+async def test_portal_command_exits_with_2_without_a_port(installation):
     installation.environment["ENDPOINT_KEY"] = KEY
     installation.configure({}, endpoints=SECTION, portal={"url": "http://127.0.0.1/hooks"})
     done = await installation.command("portal")

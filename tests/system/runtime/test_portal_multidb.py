@@ -1,4 +1,4 @@
-"""The portal with several databases, each of which has a tenant acme."""
+"""The portal with multiple databases, each of which has a tenant named `acme`."""
 
 import asyncio
 import contextlib
@@ -30,8 +30,8 @@ CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal
 
 
 @dataclasses.dataclass
-class Running:
-    """The process, and a client of its port."""
+class RunningPortal:
+    """A portal process and an HTTP client for it."""
 
     process: Replica
     client: httpx.AsyncClient
@@ -46,7 +46,7 @@ class Running:
 
     @contextlib.asynccontextmanager
     async def site(self, name: str, dsn: str) -> AsyncIterator[ServedPortal]:
-        """Stores links in the database at `dsn`, and gives them the name of a database."""
+        """Yields a helper that stores portal links in the database at `dsn`, with tokens for the database `name`."""
         async with Database(dsn, name="test") as pool:
             yield ServedPortal(
                 None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client
@@ -68,13 +68,13 @@ async def dsns(installation, several):
 async def start(installation):
     async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False, limits=httpx.Limits()) as client:
 
-        async def started(databases, database={}, **portal) -> Running:  # noqa: B006 - never changed
+        async def started(databases, database={}, **portal) -> RunningPortal:  # noqa: B006 - never changed
             port, section = free_port(), {"url": ORIGIN + BASE, "name": "Shop", **portal}
             installation.configure({}, endpoints=SECTION, portal=section, databases=databases, database=database)
             process = await installation.spawn("portal", ["portal", "--port", str(port)])
             await process.event("portal_started")
             client.base_url = f"http://127.0.0.1:{port}"
-            return Running(process, client, installation)
+            return RunningPortal(process, client, installation)
 
         yield started
 
@@ -83,7 +83,7 @@ async def connect(dsn):
     return await psycopg.AsyncConnection.connect(dsn, autocommit=True)
 
 
-async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, receiver):
+async def test_portal_session_accesses_only_the_database_of_its_link(start, dsns, receiver):
     portal = await start(named_databases(dsns))
     north, south = [await portal.enter(*each) for each in dsns.items()]
     fields = {"url": receiver.url("/n"), "topics": "*", "description": "the first one", "database": "south"}
@@ -104,7 +104,7 @@ async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, rece
     ]
 
 
-async def test_the_url_of_an_event_opens_nothing_in_another_database(start, dsns, receiver):
+async def test_event_url_from_one_database_returns_404_in_another(start, dsns, receiver):
     portal, customers, ids = await start(named_databases(dsns)), {}, set()
     for name, dsn in dsns.items():
         customers[name] = await portal.enter(name, dsn)
@@ -118,7 +118,7 @@ async def test_the_url_of_an_event_opens_nothing_in_another_database(start, dsns
     assert (await customers["north"].get(event(same_id))).status_code == 404
 
 
-async def test_a_tenant_does_not_use_up_the_rate_of_its_namesake(start, dsns):
+async def test_same_tenant_name_in_two_databases_has_separate_rate_limits(start, dsns):
     portal = await start(named_databases(dsns), requests_per_minute=10)
     north, south = [await portal.enter(*each) for each in dsns.items()]
     while (await north.get("/topics")).status_code != 429:
@@ -126,7 +126,7 @@ async def test_a_tenant_does_not_use_up_the_rate_of_its_namesake(start, dsns):
     assert [(await south.get("/topics")).status_code for _ in range(5)] == [200] * 5
 
 
-async def test_a_link_for_an_unknown_database_looks_like_an_invented_one(start, dsns):
+async def test_token_for_an_unknown_database_is_indistinguishable_from_an_invalid_token(start, dsns):
     portal = await start(named_databases(dsns))
     async with portal.site("north", dsns["north"]) as site:
         customer, tokens = await site.enter(), ["invented", portal.keys.token("west"), portal.keys.token()]
@@ -136,7 +136,7 @@ async def test_a_link_for_an_unknown_database_looks_like_an_invented_one(start, 
     assert {(each.status_code, each.text) for each in pages} == {(403, pages[0].text)}
 
 
-async def test_a_silent_database_holds_few_connections_and_delays_no_other(start, dsns):
+async def test_flood_to_an_unresponsive_database_gets_503_and_does_not_block_other_databases(start, dsns):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         west = f"host=127.0.0.1 port={silent.getsockname()[1]} dbname=west"
         portal = await start(
@@ -156,7 +156,7 @@ async def test_a_silent_database_holds_few_connections_and_delays_no_other(start
             await asyncio.wait(flood)
 
 
-async def test_old_sessions_are_forgotten_in_every_database_and_no_connection_stays(start, dsns):
+async def test_expired_sessions_are_deleted_in_every_database_and_connections_are_closed(start, dsns):
     async with await connect(dsns["north"]) as north, await connect(dsns["south"]) as south:
         for each in (north, south):
             await each.execute(
@@ -174,7 +174,7 @@ async def test_old_sessions_are_forgotten_in_every_database_and_no_connection_st
         await eventually(all_gone)
 
 
-async def test_a_listed_database_joins_and_leaves_without_a_restart(start, dsns):
+async def test_portal_picks_up_added_and_removed_databases_without_a_restart(start, dsns):
     async with await connect(dsns["north"]) as control, await connect(dsns["south"]) as south:
         north_name, south_name = (conninfo_to_dict(each)["dbname"] for each in dsns.values())
         await control.execute("CREATE TABLE listed (name text, dbname text)")
@@ -196,9 +196,7 @@ async def test_a_listed_database_joins_and_leaves_without_a_restart(start, dsns)
         assert await portal.process.stop() == 0
 
 
-async def test_a_replica_issues_links_and_serves_the_portal_and_the_endpoints_of_each_database(
-    installation, dsns, receiver
-):
+async def test_replica_serves_portal_links_and_endpoints_separately_for_each_database(installation, dsns, receiver):
     api, port = free_port(), free_port()
     installation.environment["TOKEN"] = TOKEN
     web, portal = {"port": api, "endpoints_token": {"env": "TOKEN"}}, {"url": ORIGIN + BASE, "port": port}

@@ -1,4 +1,4 @@
-"""Three databases, each with a relay of its own and the same destination (docs/deploy/several-databases.md)."""
+"""Three databases with one relay each, all delivering to the same destination (docs/deploy/several-databases.md)."""
 
 import asyncio
 import json
@@ -51,11 +51,11 @@ async def test_three_databases_share_a_destination(relays: list[Installation], r
             await connection.execute(INSERT)
     await asyncio.gather(*(relay.start() for relay in relays))
 
-    # Limits add up: one request from each relay.
+    # `max_in_flight` applies per relay, so the receiver gets one concurrent request from each.
     assert {json.loads(arrival.body) for arrival in await receiver.wait_arrived(3)} == {"north", "south", "west"}
     release.set()
     arrivals = await receiver.wait_for(27)
 
-    # Ids repeat, and keys do not.
+    # Job ids repeat across databases, but idempotency keys are unique.
     assert {arrival.sequence for arrival in arrivals} == set(range(1, 10))
     assert len({arrival.key for arrival in arrivals}) == 27

@@ -1,4 +1,4 @@
-"""A running replica applies a changed configuration as a whole, or not at all."""
+"""A running replica applies a changed configuration atomically, or rejects it and keeps the old one."""
 
 import asyncio
 import os
@@ -40,12 +40,12 @@ def verifies(arrival: Arrival, secret: str) -> bool:
 
 
 async def reloaded(replica: Replica, *changed: str) -> None:
-    """Sends SIGHUP, and waits until exactly these keys have changed."""
+    """Sends SIGHUP, and waits until the replica logs that exactly the given configuration keys changed."""
     replica.signal(signal.SIGHUP)
     await replica.event("configuration_read", changed=sorted(changed))
 
 
-async def test_a_rotated_secret_is_used_without_a_signal(
+async def test_rotated_secret_file_is_reloaded_without_sighup(
     installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path, mode: Mode
 ) -> None:
     file = tmp_path / "secret"
@@ -64,7 +64,7 @@ async def test_a_rotated_secret_is_used_without_a_signal(
     assert "REVG" not in repr(replica.events)
 
 
-async def test_a_configmap_whose_symlink_is_swapped_is_reloaded(
+async def test_configmap_whose_symlink_is_swapped_is_reloaded(
     installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
 ) -> None:
     mounted = tmp_path / "mounted"
@@ -86,7 +86,7 @@ async def test_a_configmap_whose_symlink_is_swapped_is_reloaded(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_the_next_attempt_trusts_a_replaced_authority(
+async def test_replaced_ca_file_is_used_for_the_next_attempt(
     installation: Installation, connection: Connection, tmp_path: Path
 ) -> None:
     old, new = (CertificateAuthority(tmp_path / name) for name in ("old", "new"))
@@ -107,7 +107,7 @@ async def test_the_next_attempt_trusts_a_replaced_authority(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
+async def test_invalid_configuration_is_rejected_and_the_previous_one_stays_in_use(
     installation: Installation, connection: Connection, receiver: Receiver, tmp_path: Path
 ) -> None:
     port = free_port()
@@ -127,11 +127,11 @@ async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
         installation.configure({"shop": {"url": receiver.url("/changed")}})
         await reloaded(replica, "destinations.shop.url")
         assert "\nrelay_config_outdated 0.0\n" in (await client.get("/metrics")).text
-    # Once, not with every poll.
+    # The rejection is logged once, not each time the file is polled.
     assert len(replica.logged("configuration_refused")) == 1
 
 
-async def test_a_file_that_cannot_be_parsed_is_refused(
+async def test_unparsable_configuration_file_is_rejected(
     installation: Installation, receiver: Receiver, tmp_path: Path
 ) -> None:
     port = free_port()
@@ -162,14 +162,14 @@ async def test_a_file_that_cannot_be_parsed_is_refused(
     assert replica.logged("loop_crashed") == []
 
 
-async def test_a_sighup_without_a_change_is_logged(installation: Installation, receiver: Receiver) -> None:
+async def test_sighup_without_a_change_is_logged(installation: Installation, receiver: Receiver) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()
     replica.signal(signal.SIGHUP)
     await replica.event("configuration_read", changed=[], needs_restart=[])
 
 
-async def test_keys_that_need_a_restart_are_named_and_the_rest_applied(
+async def test_reload_logs_which_changed_settings_need_a_restart(
     installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -186,7 +186,7 @@ async def test_keys_that_need_a_restart_are_named_and_the_rest_applied(
     assert read["needs_restart"] == ["database.pool_size", "replica.poll_s"]
 
 
-async def test_a_deadline_longer_than_the_current_lease_is_refused(
+async def test_reload_with_a_deadline_longer_than_the_running_lease_is_rejected(
     installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -199,7 +199,7 @@ async def test_a_deadline_longer_than_the_current_lease_is_refused(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_a_removed_destination_finishes_its_open_requests_only(
+async def test_removed_destination_finishes_requests_in_flight_and_starts_no_more(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     answering = asyncio.Event()
@@ -236,7 +236,7 @@ async def test_a_removed_destination_finishes_its_open_requests_only(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_changes_under_load_lose_and_reorder_nothing(
+async def test_reloads_under_load_lose_and_reorder_no_jobs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     async def work(arrival: Arrival) -> web.StreamResponse:
@@ -275,7 +275,7 @@ async def test_changes_under_load_lose_and_reorder_nothing(
         assert replica.logged("configuration_refused") == replica.logged("job_reclaimed") == []
 
 
-async def test_a_changed_destination_keeps_its_retry_after(
+async def test_retry_after_stays_in_effect_when_a_reload_changes_the_destination(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503, Retry_After="3600")

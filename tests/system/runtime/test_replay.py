@@ -7,7 +7,7 @@ from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
 
 
-async def test_a_replay_sends_delivered_jobs_once_more(
+async def test_replay_sends_delivered_jobs_once_more(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})

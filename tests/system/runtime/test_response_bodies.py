@@ -1,4 +1,4 @@
-"""docs/receive/responses.md, with running replicas."""
+"""Runs the examples in docs/receive/responses.md with real replicas."""
 
 import json
 
@@ -28,7 +28,7 @@ def returning(text, status=200):
 
 
 @modes("single", without=["endpoint"])
-async def test_an_error_in_a_200_is_retried_and_both_responses_are_shown(mode, receiver, connection):
+async def test_response_200_that_fails_success_when_is_retried_and_job_show_has_both_bodies(mode, receiver, connection):
     await mode.configure("shop", **setting("ok", "success_when"), **setting("store", "store_responses"), retry=RETRIES)
     rejected, accepted = '{"ok": false, "error": "ledger locked"}', '{"ok": true, "ledger": 4100}'
     receiver.answer = returning(rejected)
@@ -43,7 +43,9 @@ async def test_an_error_in_a_200_is_retried_and_both_responses_are_shown(mode, r
 
 
 @pytest.mark.needs("nginx")
-async def test_deletes_wait_while_a_proxy_has_no_route(installation, receiver, connection, tmp_path):
+async def test_delete_is_retried_if_the_404_comes_from_a_proxy_instead_of_the_receiver(
+    installation, receiver, connection, tmp_path
+):
     receiver.answer = returning('{"result": "not_found"}', 404)
     route = tmp_path / "route"
     async with nginx(tmp_path, f"if (!-f {route}) {{ return 404; }} proxy_pass {receiver.url('')};") as origin:

@@ -1,4 +1,7 @@
-"""Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/guarantees shows that they recover."""
+"""How early tries (extra, uncounted retries) interact with `--until-idle` runs, Retry-After, expiry and shutdown.
+
+tests/guarantees shows that early tries speed up recovery.
+"""
 
 import json
 import re
@@ -33,7 +36,9 @@ async def run(installation):
 
 
 @pytest.mark.usefixtures("shop")
-async def test_a_run_tries_one_retry_of_an_earlier_release_and_ends(installation, connection, receiver):
+async def test_run_makes_one_early_try_for_retries_scheduled_by_an_older_release_and_exits(
+    installation, connection, receiver
+):
     receiver.answer = status(503)
     await insert_waiting(connection, jobs=5, status=503)
 
@@ -44,9 +49,7 @@ async def test_a_run_tries_one_retry_of_an_earlier_release_and_ends(installation
 
 
 @pytest.mark.usefixtures("shop")
-async def test_a_run_does_not_wait_for_early_tries_that_become_due_one_after_another(
-    installation, connection, receiver
-):
+async def test_run_does_not_wait_for_early_tries_that_become_due_one_after_another(installation, connection, receiver):
     receiver.answer = status(422)
     first, *_ = await insert_planned(connection, jobs=100, kind="rejected", failing_s=3_600)
     await connection.execute("UPDATE outbox.job SET run_at = now() + (id - %s) * interval '0.95 s'", [first])
@@ -56,7 +59,7 @@ async def test_a_run_does_not_wait_for_early_tries_that_become_due_one_after_ano
     assert 1 <= len(receiver.arrivals) < 100
 
 
-async def test_a_run_schedules_an_early_try_for_a_later_run(shop, installation, connection, receiver):
+async def test_run_schedules_an_early_try_for_a_later_run(shop, installation, connection, receiver):
     shop(retry={"base_s": 3_600, "early": True})
     receiver.answer = status(503)
     await connection.execute(INSERT, ["t", None, 1])
@@ -67,7 +70,7 @@ async def test_a_run_schedules_an_early_try_for_a_later_run(shop, installation, 
     assert (await run(installation))["delivered"] == 1
 
 
-async def test_a_run_brings_jobs_along_at_the_configured_rate(shop, installation, connection, receiver):
+async def test_run_expedites_waiting_retries_within_the_rate_limit(shop, installation, connection, receiver):
     shop(rate_per_s=1.5, max_in_flight=1)
     await insert_waiting(connection, jobs=4, status=503)
 
@@ -80,13 +83,15 @@ async def test_a_run_brings_jobs_along_at_the_configured_rate(shop, installation
 @pytest.mark.parametrize(
     ("retry", "delivered"), [({"base_s": 5}, 0), ({"early": False}, 0), ({"cap_s": 600, "early": True}, 3)]
 )
-async def test_own_delays_are_kept_unless_the_setting_says_otherwise(shop, installation, connection, retry, delivered):
+async def test_custom_retry_delays_disable_early_tries_unless_retry_early_is_true(
+    shop, installation, connection, retry, delivered
+):
     shop(retry=retry)
     await insert_waiting(connection, jobs=3, status=503)
     assert (await run(installation))["delivered"] == delivered
 
 
-async def test_no_early_try_passes_a_retry_after(shop, installation, connection, receiver):
+async def test_early_tries_respect_retry_after(shop, installation, connection, receiver):
     async def answer(arrival):
         return await (accept if len(receiver.arrivals) == 1 else status(429, Retry_After="600"))(arrival)
 
@@ -95,13 +100,13 @@ async def test_no_early_try_passes_a_retry_after(shop, installation, connection,
     await insert_waiting(connection, jobs=5, status=503)
 
     await run(installation)
-    await connection.execute("UPDATE outbox.sample SET taken_at = '-infinity'")  # the next run wakes for maintenance
+    await connection.execute("UPDATE outbox.sample SET taken_at = '-infinity'")  # forces maintenance in the next run
     await run(installation)
 
     assert [each.status for each in receiver.arrivals] == [204, 429]
 
 
-async def test_an_expired_job_is_not_sent(shop, installation, connection, receiver):
+async def test_expired_job_gets_no_early_try(shop, installation, connection, receiver):
     shop(max_age_s=60)
     [expired, _, due] = await insert_planned(connection, jobs=3)
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '1 day' WHERE id = %s", [expired])
@@ -114,7 +119,7 @@ async def test_an_expired_job_is_not_sent(shop, installation, connection, receiv
 
 
 @pytest.mark.usefixtures("shop")
-async def test_an_early_try_that_is_cut_off_keeps_its_plan_and_waits_out_the_deadline(
+async def test_aborted_early_try_keeps_the_planned_attempt_and_waits_for_the_deadline(
     installation, connection, receiver
 ):
     receiver.answer = never_respond
@@ -135,7 +140,7 @@ async def test_an_early_try_that_is_cut_off_keeps_its_plan_and_waits_out_the_dea
 
 
 @pytest.mark.parametrize(("jobs", "ends"), [(1, "dead"), (4, "done")])
-async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
+async def test_job_survives_429s_up_to_max_attempts_only_if_other_jobs_are_throttled_too(
     shop, installation, connection, receiver, jobs, ends
 ):
     async def answer(arrival):
@@ -153,7 +158,7 @@ async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
 
 
 @pytest.mark.usefixtures("shop")
-async def test_job_retry_makes_the_planned_attempt_at_once(installation, connection, receiver):
+async def test_job_retry_command_runs_the_planned_attempt_immediately(installation, connection, receiver):
     receiver.answer = status(500)
     [job] = await insert_planned(connection, attempts=11)
     await installation.succeed("job", "retry", str(job), "--yes")
@@ -163,7 +168,7 @@ async def test_job_retry_makes_the_planned_attempt_at_once(installation, connect
 
 @modes("single", "sleeping", "run", without=["endpoint"])
 @pytest.mark.parametrize("early", [True, False])
-async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connection, receiver, early):
+async def test_resume_now_sends_one_job_even_if_all_jobs_are_waiting_for_a_retry(mode, connection, receiver, early):
     await mode.configure("shop", retry={"early": early})
     receiver.answer = status(422)
     await insert_planned(connection, jobs=3, kind="rejected", failing_s=3_000)
@@ -183,7 +188,7 @@ async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connec
     ("retry", "why"),
     [({}, None), ({"early": False}, "retry.early is false"), ({"cap_s": 60}, "the configuration sets retry.cap_s")],
 )
-async def test_the_status_says_why_early_tries_are_off(shop, installation, retry, why):
+async def test_status_explains_why_early_tries_are_off(shop, installation, retry, why):
     shop(retry=retry)
     await installation.succeed("sync")
     found = re.search(r"early tries +off, because ([^;\n]+)", (await installation.command("status", "shop")).output)

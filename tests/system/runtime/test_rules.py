@@ -1,4 +1,4 @@
-"""Expiry, latest only and filters, from the INSERT to the receiver."""
+"""End-to-end tests of the discard rules: expiry, `latest_only` and `filter`."""
 
 import json
 from collections.abc import AsyncIterator
@@ -23,7 +23,7 @@ async def collector() -> AsyncIterator[Collector]:
         yield collector
 
 
-async def test_after_an_outage_each_entity_costs_one_request(
+async def test_latest_only_sends_one_request_per_entity_from_a_backlog(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "latest_only": ["price"], "max_in_flight": 8}})
@@ -40,7 +40,7 @@ async def test_after_an_outage_each_entity_costs_one_request(
     assert await value(connection, "SELECT sum(attempts) FROM outbox.job") == 20
 
 
-async def test_each_rule_ends_its_job_unsent_and_is_reported(
+async def test_jobs_discarded_by_each_rule_are_not_sent_and_appear_in_telemetry_and_status(
     collector: Collector, installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     rules = {"latest_only": ["price"], "filter": {"path": "$.total", "gte": 100}}
@@ -88,7 +88,7 @@ async def test_each_rule_ends_its_job_unsent_and_is_reported(
     assert lines[head + 1].split() == ["shop", "1", "1", "1"]
 
 
-async def test_jobs_expire_where_no_claim_reaches_them(
+async def test_jobs_expire_while_their_destination_is_paused_or_under_retry_after(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503, Retry_After="3600")

@@ -1,4 +1,4 @@
-"""Every kind of connection works on a server whose administrator has changed the defaults, direct and pooled."""
+"""Every kind of database connection works with non-default PostgreSQL settings, directly and through PgBouncer."""
 
 import asyncio
 import contextlib
@@ -27,8 +27,8 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 LONGER_S = 1.4 * TIMEOUT_S
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{\"name\": \"Grüße ☃\"}')"
 TIMER = "SELECT outbox.schedule('reminder', 'one', now() + '1 d', '{\"name\": \"Grüße ☃\"}')"
-# The lock of lock_database.sql.
-TURNS = """
+# Finds the advisory lock that lock_database.sql takes.
+ADVISORY_LOCK = """
 SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
  WHERE l.locktype = 'advisory' AND l.classid::bigint << 32 | l.objid::bigint = 123666946159476
    AND d.datname = current_database()
@@ -42,12 +42,12 @@ def number(request):
 
 @pytest.fixture(params=["direct", pytest.param("pooled", marks=pytest.mark.needs("pgbouncer"))])
 async def dsns(request, number, sandbox, new_database):
-    """How a role with the changed settings reaches an empty database: as the test asks, and directly."""
+    """Two DSNs for a role with unusual settings: the one under test (direct or pooled), and a direct one."""
     role = f"tuned_{uuid.uuid4().hex}"
     async with await Connection.connect(new_database, autocommit=True) as connection:
         settings = await settings_for_round(connection, number)
         if request.param == "pooled":
-            # It ends the pooler's own sessions, which no client can prevent.
+            # This setting would terminate the pooler's own server sessions, which no client can prevent.
             settings.pop("idle_session_timeout", None)
         await connection.execute(sql.SQL("CREATE ROLE {} LOGIN SUPERUSER").format(sql.Identifier(role)))
         for name, value in settings.items():
@@ -59,7 +59,7 @@ async def dsns(request, number, sandbox, new_database):
 
 
 async def run_as_recorded(outbox, lines):
-    """Each command must end with the exit code that it has on a server with the usual settings."""
+    """Runs the commands, and asserts that each has the exit code recorded for a server with default settings."""
     recorded = text("tests/release/upgrade/surfaces.txt").splitlines()
     for line in lines:
         code, output, error = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
@@ -69,7 +69,7 @@ async def run_as_recorded(outbox, lines):
 
 @contextlib.asynccontextmanager
 async def briefly_locked(dsn, table):
-    """Keeps a table locked for longer than the role's timeouts, from when the relay begins to wait for it."""
+    """Locks a table, and releases it LONGER_S after the relay starts waiting, which exceeds the role's timeouts."""
 
     async def release(connection):
         waits = "SELECT FROM pg_locks WHERE NOT granted AND relation = %s::regclass"
@@ -83,7 +83,9 @@ async def briefly_locked(dsn, table):
         yield
 
 
-async def test_a_migration_a_replica_its_listener_and_the_commands(dsns, sandbox, new_database, tmp_path, receiver):
+async def test_migration_replica_listener_and_commands_work_with_unusual_settings(
+    dsns, sandbox, new_database, tmp_path, receiver
+):
     dsn, direct = dsns
     async with (
         await Connection.connect(new_database, autocommit=True) as connection,
@@ -113,13 +115,13 @@ async def test_a_migration_a_replica_its_listener_and_the_commands(dsns, sandbox
         assert replica.logged(trouble) == []
 
 
-async def test_the_list_of_databases(dsns):
+async def test_database_list_query_works_with_unusual_settings(dsns):
     query = f"SELECT 'nörth ☃' AS name FROM pg_sleep({LONGER_S})"  # noqa: S608
     assert await read_list(dsns[0], query, limit=1, timeout_s=WAIT_TIMEOUT_S) == (["name"], [("nörth ☃",)])
 
 
-def test_the_plugin(dsns, new_database):
-    # Other files load it as a plugin, which pytest refuses once a module has imported it.
+def test_pytest_plugin_works_with_unusual_settings(dsns, new_database):
+    # Import late: other test files load this module as a plugin, which pytest rejects if it is already imported.
     from relay import testing  # noqa: PLC0415
     from relay.testing.database import database_lock  # noqa: PLC0415
 
@@ -141,5 +143,5 @@ def test_the_plugin(dsns, new_database):
             assert outbox.fire("reminder") == 1
             outbox.delivered("reminder")
             outbox.nothing_waits()
-            assert application.execute(TURNS).rowcount == 1
+            assert application.execute(ADVISORY_LOCK).rowcount == 1
         outbox.end()

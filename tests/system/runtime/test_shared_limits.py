@@ -1,4 +1,4 @@
-"""A receiver does not notice how many databases a replica serves, and no database delays another."""
+"""A destination's limits are shared by all databases of a replica, and no database can starve another."""
 
 import asyncio
 import time
@@ -16,8 +16,8 @@ from tests.support.receiver import Receiver, status
 FINISHED = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"
 
 
-class Gate:
-    """An answer that waits until it is let through, and counts the requests in flight."""
+class HeldResponses:
+    """A receiver handler that holds each response until `let` releases it, and tracks peak concurrency."""
 
     def __init__(self):
         self.passes = asyncio.Semaphore(0)
@@ -50,7 +50,7 @@ async def wait(dsn, query):
         await until(connection, query)
 
 
-async def test_jobs_with_the_same_ids_and_keys_arrive_under_the_names_of_their_databases(
+async def test_jobs_with_equal_ids_and_keys_are_distinguished_by_the_relay_database_header(
     installation, receiver: Receiver, several
 ):
     dsns = several("north", "south", "west")
@@ -64,9 +64,9 @@ async def test_jobs_with_the_same_ids_and_keys_arrive_under_the_names_of_their_d
         assert sorted(each.key for each in own) == sorted(f"key-{number}" for number in range(1, 41))
 
 
-async def test_max_in_flight_counts_for_all_databases_and_the_slots_go_round(installation, receiver: Receiver, several):
+async def test_max_in_flight_is_shared_fairly_by_all_databases(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west")
-    receiver.answer = gate = Gate()
+    receiver.answer = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     for dsn in dsns.values():
         await insert(dsn, 400)
@@ -80,7 +80,7 @@ async def test_max_in_flight_counts_for_all_databases_and_the_slots_go_round(ins
 
 async def test_backlogs_are_claimed_in_batches_and_not_job_by_job(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west", "east")
-    receiver.answer = gate = Gate()
+    receiver.answer = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=32)
     for dsn in dsns.values():
         await insert(dsn, 500)
@@ -91,11 +91,11 @@ async def test_backlogs_are_claimed_in_batches_and_not_job_by_job(installation, 
     assert sum(claims) < 2_000 * 1.5
 
 
-async def test_the_job_of_a_quiet_database_does_not_wait_for_the_backlog_of_another(
+async def test_job_in_a_quiet_database_does_not_wait_for_another_databases_backlog(
     installation, receiver: Receiver, several
 ):
     dsns = several("busy", "quiet")
-    receiver.answer = gate = Gate()
+    receiver.answer = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     await insert(dsns["busy"], 3_000)
     await receiver.wait_arrived(4)
@@ -107,17 +107,17 @@ async def test_the_job_of_a_quiet_database_does_not_wait_for_the_backlog_of_anot
     assert database_headers(arrivals).index("quiet") < 1_000
 
 
-async def test_the_rate_counts_for_all_databases(installation, receiver: Receiver, several):
+async def test_rate_limit_is_shared_by_all_databases(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west")
     await serve(installation, receiver, dsns, rate_per_s=20, max_in_flight=2)
     began_s = time.monotonic()
     await asyncio.gather(*(insert(dsn, 14) for dsn in dsns.values()))
     arrivals = await receiver.wait_for(42)
-    # A busy machine can only lower the rate. With a limit for each database it would be 60.
+    # A busy machine can only lower the rate. With a separate limit per database, the rate would be 60 per second.
     assert 40 / (arrivals[-1].started - began_s) < 21
 
 
-async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays_in_its_own(
+async def test_retry_after_applies_to_all_databases_but_the_error_is_stored_in_only_one(
     installation, receiver: Receiver, several
 ):
     dsns = several("north", "south")
@@ -134,9 +134,11 @@ async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays
     assert [await run(dsn, error) for dsn in dsns.values()] == [[(True,)], [(False,)]]
 
 
-async def test_a_locked_database_keeps_neither_its_turn_nor_slots(installation, receiver: Receiver, several):
+async def test_locked_database_does_not_block_deliveries_from_another_database(
+    installation, receiver: Receiver, several
+):
     dsns = several("locked", "free")
-    receiver.answer = gate = Gate()
+    receiver.answer = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     for dsn in dsns.values():
         await insert(dsn, 300)
@@ -150,7 +152,9 @@ async def test_a_locked_database_keeps_neither_its_turn_nor_slots(installation, 
     assert Counter(database_headers(receiver.arrivals)) == {"locked": 300, "free": 300}
 
 
-async def test_payloads_of_all_databases_arrive_through_a_budget_for_one(installation, receiver: Receiver, several):
+async def test_all_databases_deliver_when_the_payload_budget_fits_only_one_payload(
+    installation, receiver: Receiver, several
+):
     dsns = several("north", "south", "west")
     installation.environment["RELAY_REPLICA_PAYLOAD_BUDGET_BYTES"] = str(1 << 20)
     await serve(installation, receiver, dsns)
@@ -160,9 +164,9 @@ async def test_payloads_of_all_databases_arrive_through_a_budget_for_one(install
     assert Counter(database_headers(await receiver.wait_for(24))) == dict.fromkeys(dsns, 8)
 
 
-async def test_a_stop_releases_the_waiting_jobs_of_every_database(installation, receiver: Receiver, several):
+async def test_shutdown_releases_the_unsent_jobs_of_every_database(installation, receiver: Receiver, several):
     dsns = several("north", "south")
-    receiver.answer = gate = Gate()
+    receiver.answer = gate = HeldResponses()
     replica = await serve(installation, receiver, dsns, max_in_flight=4)
     await asyncio.gather(*(insert(dsn, 500) for dsn in dsns.values()))
     gate.let(200)

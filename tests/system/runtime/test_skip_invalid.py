@@ -1,4 +1,4 @@
-"""With an invalid destination a replica does not start, unless it is told to skip it."""
+"""An invalid destination prevents startup, unless `replica.skip_broken_destinations` is set."""
 
 import json
 import signal
@@ -12,16 +12,14 @@ REGISTERED = "SELECT name, topics, retired_at IS NULL FROM outbox.destination OR
 REPORTED = "SELECT array_agg(strpos(r::text, 'configuration_refused') > 0) = %s FROM outbox.replica r"
 
 
-async def test_an_invalid_destination_keeps_the_replica_from_starting(
-    installation: Installation, receiver: Receiver
-) -> None:
+async def test_invalid_destination_prevents_startup(installation: Installation, receiver: Receiver) -> None:
     installation.configure({"good": {"url": receiver.url()}, "bad": {"url": receiver.url(), **INVALID}})
     done = await installation.command("run")
     assert done.code == 2
     assert "destinations.bad.headers.Host: header 'Host' is set by the relay and cannot be replaced" in done.error
 
 
-async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
+async def test_jobs_of_a_skipped_destination_wait_while_other_destinations_deliver(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     valid = {"url": receiver.url(), "topics": ["t"]}
@@ -51,7 +49,7 @@ async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
     assert await rows(connection, REGISTERED) == before
 
 
-async def test_a_reload_that_breaks_a_destination_in_use_is_refused(
+async def test_reload_that_breaks_an_active_destination_is_rejected(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
@@ -64,7 +62,7 @@ async def test_a_reload_that_breaks_a_destination_in_use_is_refused(
     await until(connection, "SELECT status = 'done' FROM outbox.job")
 
 
-async def test_a_reload_skips_a_new_invalid_destination_and_says_so_once(
+async def test_reloads_skip_a_new_invalid_destination_and_log_it_once(
     installation: Installation, receiver: Receiver
 ) -> None:
     valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
@@ -79,7 +77,7 @@ async def test_a_reload_skips_a_new_invalid_destination_and_says_so_once(
     assert [each["destination"] for each in replica.logged("destination_skipped")] == ["bad"]
 
 
-async def test_a_reload_that_only_adds_an_invalid_destination_says_so(
+async def test_reload_that_only_adds_an_invalid_destination_logs_destination_skipped(
     installation: Installation, receiver: Receiver
 ) -> None:
     valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}
@@ -91,7 +89,7 @@ async def test_a_reload_that_only_adds_an_invalid_destination_says_so(
     assert [each["destination"] for each in replica.logged("destination_skipped")] == ["bad"]
 
 
-async def test_the_finding_about_a_skipped_destination_ends_when_it_is_removed(
+async def test_finding_about_a_skipped_destination_clears_when_the_destination_is_removed(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     valid, skip = {"url": receiver.url()}, {"skip_broken_destinations": True}

@@ -1,4 +1,4 @@
-"""A replica with `database.sleep_after_s`: what it does at a visit, and with a database that it cannot use."""
+"""A replica with `database.sleep_after_s`: periodic visits to a sleeping database, and unusable databases."""
 
 import signal
 
@@ -14,7 +14,9 @@ NO_VISIT = {"sleep_after_s": 0.1, "visit_s": 365 * 86_400}
 DEBUG = {"level": "debug"}
 
 
-async def test_a_visit_finds_a_job_and_the_replica_leaves_no_row_behind(installation, connection, receiver):
+async def test_visit_delivers_a_new_job_and_the_replica_then_deletes_its_replica_row(
+    installation, connection, receiver
+):
     installation.configure({"shop": {"url": receiver.url(), "topics": ["*"]}}, database=QUICK)
     await installation.command("sync")
     replica = await installation.start()
@@ -34,7 +36,7 @@ def shop(receiver):
     return {"shop": {"url": receiver.url(), "topics": ["*"]}}
 
 
-async def test_a_new_database_is_named_until_it_is_migrated_and_then_synced(
+async def test_unmigrated_database_is_logged_as_unusable_and_served_after_migration(
     installation, receiver, control, new_database
 ):
     installation.configure(shop(receiver), database=QUICK, databases=control.section)
@@ -51,7 +53,7 @@ async def test_a_new_database_is_named_until_it_is_migrated_and_then_synced(
 
 
 @pytest.mark.parametrize("jobs", [0, 1])
-async def test_a_database_that_leaves_in_its_sleep_is_reported_with_its_unfinished_jobs(
+async def test_removing_a_sleeping_database_logs_whether_it_has_unfinished_jobs(
     installation, receiver, control, several, jobs
 ):
     for name, dsn in (dsns := several("stays", "leaves")).items():
@@ -66,7 +68,7 @@ async def test_a_database_that_leaves_in_its_sleep_is_reported_with_its_unfinish
     assert (await replica.event("database_left", database="leaves"))["unfinished"] == bool(jobs)
 
 
-async def test_a_sleeping_database_with_two_names_is_served_under_the_first(installation, receiver, several):
+async def test_sleeping_database_listed_under_two_names_is_served_under_the_first_name(installation, receiver, several):
     dsn = several("one")["one"]
     installation.configure(
         shop(receiver), database=QUICK, databases=named_databases({"first": dsn, "second": dsn}), log=DEBUG
@@ -80,7 +82,7 @@ async def test_a_sleeping_database_with_two_names_is_served_under_the_first(inst
     assert database_headers(await receiver.wait_for(3)) == ["first"] * 3
 
 
-async def test_a_destination_that_a_reload_adds_gets_its_waiting_job_without_a_visit(installation, receiver):
+async def test_destination_added_by_a_reload_gets_its_waiting_job_before_the_next_visit(installation, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await run(installation.dsn, "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'new', '{}')")
     replica = await installation.start()
@@ -92,7 +94,7 @@ async def test_a_destination_that_a_reload_adds_gets_its_waiting_job_without_a_v
     assert [each.path for each in await receiver.wait_for(1)] == ["/new"]
 
 
-async def test_a_paused_destination_keeps_no_database_awake(installation, connection, receiver):
+async def test_jobs_of_a_paused_destination_do_not_keep_the_database_awake(installation, connection, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await installation.command("sync")
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'a test'")
@@ -104,7 +106,7 @@ async def test_a_paused_destination_keeps_no_database_awake(installation, connec
     assert await value(connection, "SELECT status FROM outbox.job") == "pending"
 
 
-async def test_the_limits_of_a_fleet_work_in_a_database_that_sleeps(installation, receiver):
+async def test_sleeping_database_delivers_jobs_with_fleet_wide_limits_configured(installation, receiver):
     limited = {"shop": {**shop(receiver)["shop"], "max_in_flight_total": 2, "rate_per_s_total": 50}}
     installation.heartbeat_s = 0.5
     installation.configure(limited, database=QUICK)
@@ -116,7 +118,7 @@ async def test_the_limits_of_a_fleet_work_in_a_database_that_sleeps(installation
     assert len({each.key for each in await receiver.wait_for(10)}) == 10
 
 
-async def test_a_database_that_has_never_had_a_job_is_not_woken_at_the_start(installation, receiver):
+async def test_database_that_never_had_a_job_is_not_woken_at_startup(installation, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await installation.command("sync")
     replica = await installation.start()

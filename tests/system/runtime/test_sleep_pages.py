@@ -1,4 +1,4 @@
-"""The dashboard and the portal of real processes, counted at a proxy before a database that sleeps."""
+"""Uses a counting proxy to check which dashboard and portal requests connect to a sleeping database."""
 
 import dataclasses
 
@@ -18,14 +18,14 @@ from tests.support.web.server import client, local_origin
 
 pytestmark = pytest.mark.slow
 
-# Within a test only a wake request leads to a visit.
+# The visit interval is so long that only a wake request causes a visit during a test.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}
-FORGOTTEN = "UPDATE outbox.portal_session SET expires_at = now() - interval '2 d'"
+EXPIRE_SESSIONS = "UPDATE outbox.portal_session SET expires_at = now() - interval '2 d'"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", long_except(["", "north"], "north"), ids=["single", "several"])
-async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake_it(
+async def test_page_refreshes_do_not_connect_to_a_sleeping_database_but_writes_wake_it(
     installation, postgres, several, receiver, name
 ):
     dsn, web, beside, alone = several("north")["north"], free_port(), free_port(), free_port()
@@ -59,7 +59,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
             return await open_session(port, link.json()["url"])
 
         await enter(at_replica)
-        await run(dsn, FORGOTTEN)
+        await run(dsn, EXPIRE_SESSIONS)
         customer = await enter(at_portal)
         assert (await admin.get(f"/admin{within}/")).status_code == 200
         await customer.read("/")
@@ -73,7 +73,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
                 assert (await each.get(f"{BASE}/open")).status_code == 200
             assert await sleeps()
         assert len(proxy.links) == before
-        # The portal has deleted the old session without a timer.
+        # The portal deleted the expired session while handling a request, so it needs no background timer.
         assert await run(dsn, "SELECT count(*) FROM outbox.portal_session") == [(1,)]
 
         async def delivered():

@@ -1,4 +1,4 @@
-"""A replica that cannot start says why in one sentence, and never logs a secret."""
+"""Replica startup: error messages, exit codes, early signals, and keeping secrets out of the log."""
 
 import json
 import signal
@@ -22,7 +22,8 @@ from tests.support.waiting import eventually
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}
 NUMBERS = count(1)
-# For a sitecustomize.py. Python ignores an exception in a finalizer, and every import runs one for its lock.
+# The contents of a sitecustomize.py that raises SIGTERM inside a finalizer. Python ignores exceptions in finalizers,
+# and every import runs a finalizer for its module lock.
 _SIGNAL_IN_A_FINALIZER = """
 import signal, sys
 
@@ -39,7 +40,7 @@ sys.addaudithook(on_event)
 
 
 def assert_refused(done: CommandResult, code: int, *words: str) -> None:
-    """Asserts the exit code, and exactly one line `relay: …` for each of `words`, which contains it."""
+    """Asserts the exit code, and that stderr has exactly one `relay: …` line per item of `words`, containing it."""
     lines = done.error.splitlines()
     assert (done.code, done.output, len(lines)) == (code, "", len(words)), done
     for line, word in zip(lines, words, strict=True):
@@ -47,7 +48,7 @@ def assert_refused(done: CommandResult, code: int, *words: str) -> None:
         assert word in line
 
 
-async def test_without_the_schema_the_exit_code_is_4(installation: Installation, new_database: str) -> None:
+async def test_run_exits_with_4_without_the_schema(installation: Installation, new_database: str) -> None:
     installation.dsn = new_database
     installation.configure(HOOK)
     assert_refused(await installation.command("run"), 4, "the database has no outbox schema; run `relay migrate`")
@@ -64,7 +65,7 @@ async def test_without_the_schema_the_exit_code_is_4(installation: Installation,
     ],
     ids=["behind", "ahead"],
 )
-async def test_with_another_versions_schema_the_exit_code_is_4(
+async def test_run_exits_with_4_if_the_schema_is_too_old_or_too_new(
     change: str, word: str, installation: Installation, connection: Connection, postgres: Postgres, template: str
 ) -> None:
     installation.dsn = postgres.create_database(f"other_{next(NUMBERS)}", template=template)
@@ -76,7 +77,7 @@ async def test_with_another_versions_schema_the_exit_code_is_4(
 
 @pytest.mark.slow
 @pytest.mark.long
-async def test_after_30_s_without_a_database_the_exit_code_is_3(installation: Installation) -> None:
+async def test_run_exits_with_3_after_30_s_without_a_database(installation: Installation) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
@@ -94,7 +95,7 @@ async def test_after_30_s_without_a_database_the_exit_code_is_3(installation: In
     assert "Traceback" not in done.error
 
 
-async def test_a_start_waits_for_the_database(installation: Installation, database: str) -> None:
+async def test_startup_waits_for_the_database(installation: Installation, database: str) -> None:
     parts = conninfo_to_dict(database)
     port = free_port()
     installation.dsn = make_conninfo(database, host="127.0.0.1", port=port)
@@ -106,7 +107,7 @@ async def test_a_start_waits_for_the_database(installation: Installation, databa
         assert await replica.stop() == 0
 
 
-async def test_a_start_waits_for_a_locked_table(
+async def test_startup_waits_for_a_locked_table(
     installation: Installation, connection: Connection, database: str
 ) -> None:
     installation.configure(HOOK)
@@ -118,7 +119,7 @@ async def test_a_start_waits_for_a_locked_table(
     assert await replica.stop() == 0
 
 
-async def test_a_start_without_destinations_is_logged_as_an_error(installation: Installation) -> None:
+async def test_startup_without_destinations_is_logged_as_an_error(installation: Installation) -> None:
     installation.configure({})
     replica = await installation.start()
     assert (await replica.event("no_destinations"))["level"] == "error"
@@ -133,9 +134,7 @@ async def test_removing_the_last_destination_is_logged_as_an_error(installation:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 @pytest.mark.linux
-async def test_after_a_signal_during_the_imports_the_exit_code_is_0(
-    number: signal.Signals, installation: Installation
-) -> None:
+async def test_stop_signal_during_imports_exits_with_0(number: signal.Signals, installation: Installation) -> None:
     installation.configure(HOOK)
     installation.fresh = True
     replica = await installation.spawn()
@@ -147,19 +146,19 @@ async def test_after_a_signal_during_the_imports_the_exit_code_is_0(
 
 
 @pytest.mark.parametrize("command", ["run", "portal"])
-async def test_a_signal_that_arrives_in_a_finalizer_is_not_lost(
+async def test_signal_that_arrives_in_a_finalizer_is_not_lost(
     command: str, installation: Installation, tmp_path: Path
 ) -> None:
     (tmp_path / "sitecustomize.py").write_text(_SIGNAL_IN_A_FINALIZER)
     installation.environment["PYTHONPATH"] += f":{tmp_path}"
-    # A command that goes on refuses this file, with the code 2.
+    # If the signal were lost, the command would reject this invalid configuration and exit with 2.
     installation.configure({"shop": {"url": "ftp://a/"}})
     done = await installation.command(command)
     assert (done.code, done.error) == (0, "")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-async def test_after_a_signal_while_it_waits_the_exit_code_is_0(
+async def test_stop_signal_while_waiting_for_the_database_exits_with_0(
     number: signal.Signals, installation: Installation
 ) -> None:
     installation.dsn = "postgresql://relay@127.0.0.1:1/app"
@@ -182,7 +181,7 @@ def _mask(pid: int) -> int:
     return int(line.split()[1], 16)
 
 
-async def test_with_an_invalid_configuration_the_exit_code_is_2(
+async def test_run_exits_with_2_if_the_configuration_is_invalid(
     installation: Installation,
 ) -> None:
     installation.configure(
@@ -194,7 +193,7 @@ async def test_with_an_invalid_configuration_the_exit_code_is_2(
     assert_refused(await installation.command("run"), 2, "environment variable UNSET is not set or empty")
 
 
-async def test_a_lease_shorter_than_a_delivery_is_refused(installation: Installation) -> None:
+async def test_lease_too_short_for_the_deadline_is_rejected(installation: Installation) -> None:
     installation.configure(HOOK, defaults={"deadline_s": 5}, replica={"lease_s": 10})
     done = await installation.command("run")
     assert (done.code, done.output) == (2, "")
@@ -204,7 +203,7 @@ async def test_a_lease_shorter_than_a_delivery_is_refused(installation: Installa
         assert "10 s" in line
 
 
-async def test_a_different_registry_is_logged_and_not_changed(
+async def test_differences_from_the_destination_registry_are_logged_but_not_synced(
     installation: Installation, connection: Connection
 ) -> None:
     await connection.execute(

@@ -1,4 +1,4 @@
-"""How a replica stops after one signal, after two, and while a receiver or the database does not answer."""
+"""Replica shutdown: after one signal, after a second signal, and while a receiver or the database is unresponsive."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ from tests.support.telemetry.collector import Collector
 from tests.support.waiting import eventually
 
 SLOTS = 8
-# For a sitecustomize.py: sends a signal after all of the relay's own code has ended.
+# The contents of a sitecustomize.py that sends a signal at exit, after all of the relay's own code has finished.
 _AT_EXIT = "import atexit, os\natexit.register(os.kill, os.getpid(), int(os.environ['AT_EXIT']))\n"
 _WITHOUT_UVLOOP = "import sys\nsys.modules['uvloop'] = None\n"
 
@@ -32,7 +32,7 @@ Busy = Callable[..., Awaitable[Replica]]
 
 @pytest.fixture
 def answering(receiver: Receiver) -> asyncio.Event:
-    """The receiver answers only once this is set."""
+    """An event that the receiver waits for before it responds to any request."""
     answering = asyncio.Event()
 
     async def wait(_arrival: Arrival) -> web.StreamResponse:
@@ -45,7 +45,7 @@ def answering(receiver: Receiver) -> asyncio.Event:
 
 @pytest.fixture
 def busy(installation: Installation, connection: Connection, receiver: Receiver, answering: asyncio.Event) -> Busy:
-    """Starts a replica whose slots are all taken by requests that wait for `answering`; more jobs are due."""
+    """Returns a function that starts a replica with a backlog and with every slot waiting for `answering`."""
     assert not answering.is_set()
 
     async def start(**settings: object) -> Replica:
@@ -62,7 +62,7 @@ def busy(installation: Installation, connection: Connection, receiver: Receiver,
     return start
 
 
-async def test_sigterm_finishes_open_requests_and_starts_no_more(
+async def test_sigterm_finishes_requests_in_flight_and_starts_no_more(
     busy: Busy, connection: Connection, receiver: Receiver, answering: asyncio.Event
 ) -> None:
     replica = await busy()
@@ -75,19 +75,19 @@ async def test_sigterm_finishes_open_requests_and_starts_no_more(
     found = await counts(connection)
     assert found.pop("done") == SLOTS
     assert found.keys() <= {"pending", "blocked"}
-    # What was claimed ahead is given back uncharged.
+    # Prefetched jobs are released without counting an attempt.
     unsent = await rows(connection, "SELECT DISTINCT attempts, locked_by FROM outbox.job WHERE status <> 'done'")
     assert unsent == [(0, None)]
 
 
-async def test_a_second_sigterm_cuts_requests_off_without_charge(
+async def test_second_sigterm_aborts_requests_without_counting_an_attempt(
     busy: Busy, connection: Connection, receiver: Receiver
 ) -> None:
     replica = await busy()
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
     await replica.force_stop()
-    # No attempt has failed: the requests were cut off long before their deadline.
+    # No failed attempt is recorded, because the requests were aborted long before their deadline.
     assert await replica.ended() == 0
     assert await rows(connection, "SELECT * FROM outbox.attempt") == []
     assert (await counts(connection)).keys() <= {"pending", "blocked"}
@@ -97,7 +97,7 @@ async def test_a_second_sigterm_cuts_requests_off_without_charge(
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(0,)]
 
 
-async def test_a_signal_within_a_second_of_the_first_is_the_same_one(busy: Busy) -> None:
+async def test_second_signal_within_one_second_does_not_force_a_stop(busy: Busy) -> None:
     replica = await busy()
     began_s = time.monotonic()
     replica.signal(signal.SIGTERM)
@@ -106,10 +106,10 @@ async def test_a_signal_within_a_second_of_the_first_is_the_same_one(busy: Busy)
     assert time.monotonic() - began_s >= 1.0
 
 
-async def test_with_ten_seconds_of_grace_a_job_that_is_cut_off_holds_its_lane_until_the_deadline(
+async def test_job_aborted_at_shutdown_is_not_resent_or_discarded_before_its_deadline(
     installation: Installation, connection: Connection, receiver: Receiver, answering: asyncio.Event
 ) -> None:
-    # Not even a newer version or its age ends the job, although both rules apply to it.
+    # The aborted job must survive both `latest_only` and `max_age_s`, although each rule would otherwise discard it.
     shop = {"url": receiver.url(), "latest_only": ["t"], "max_age_s": 5}
     installation.configure({"shop": shop}, replica={"drain_s": None, "termination_grace_s": 10})
     first = await installation.start("first")
@@ -156,23 +156,23 @@ async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, ans
 
 
 class Frozen(SilencingProxy):
-    """Once it is silenced, it does not answer on new connections either, such as those that cancel a statement."""
+    """A proxy that, once silenced, also ignores new connections, such as those that cancel a statement."""
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self.silenced:
             self._ends.append(writer)
         else:
             await super()._connected(reader, writer)
-            # This connection would escape a silence that began while the proxy was connecting to the server.
+            # If the proxy was silenced while it was connecting to the server, silence this connection too.
             if self.silenced:
                 self.silence()
 
 
 @pytest.mark.parametrize("timed", [False, pytest.param(True, marks=pytest.mark.timed)], ids=["untimed", "timed"])
-async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_within_the_grace_period(
+async def test_shutdown_with_an_unresponsive_database_exports_spans_within_the_grace_period(
     installation: Installation, receiver: Receiver, postgres: Postgres, database: str, connection: Connection, timed
 ) -> None:
-    # The least grace period for this drain.
+    # The shortest grace period that this `drain_s` allows.
     grace = {"drain_s": 6.1, "termination_grace_s": 16.1}
     async with Frozen(postgres.port) as proxy, Collector() as collector:
 
@@ -181,7 +181,7 @@ async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_with
             return web.Response(status=204)
 
         receiver.answer = silence
-        # The spans wait for the stop.
+        # The export interval is so long that spans are exported only at shutdown.
         installation.environment |= {
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces",
             "OTEL_BSP_SCHEDULE_DELAY": "3600000",
@@ -196,15 +196,16 @@ async def test_with_a_silent_database_a_replica_exports_its_spans_and_stops_with
         if timed:
             assert time.monotonic() - since_s < grace["termination_grace_s"]
     assert collector.named("deliver shop")
-    # The fixture takes this event for a bug.
+    # This event is expected here, but the `installation` fixture would treat it as a bug.
     replica.events.remove(await replica.event("outcomes_not_written"))
 
 
 @pytest.fixture
 def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[], Awaitable[None]]]:
-    """Makes the replicas' look-ups of a name without a dot hang. Yields a function that waits until one does.
+    """Makes DNS lookups of dotless host names hang in replicas. Yields a function that waits until a lookup hangs.
 
-    glibc reads the file HOSTALIASES before it asks a name server, and this one is a pipe to which nothing is written.
+    glibc reads the file named by HOSTALIASES before it queries a name server. Here that file is a pipe that is never
+    written to.
     """
     if platform.libc_ver()[0] != "glibc":
         pytest.skip("only glibc reads HOSTALIASES")
@@ -231,7 +232,7 @@ def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[
     [{"database": {"dsn": "postgresql://relay@hanging/app"}}, {"web": {"host": "hanging", "port": 8080}}],
     ids=["in a thread", "in the event loop"],
 )
-async def test_a_hanging_look_up_does_not_keep_a_starting_replica_from_ending(
+async def test_hanging_dns_lookup_during_startup_does_not_block_shutdown(
     installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]], groups: dict[str, dict]
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, **groups)
@@ -240,7 +241,7 @@ async def test_a_hanging_look_up_does_not_keep_a_starting_replica_from_ending(
     assert await replica.stop() == 0
 
 
-async def test_a_hanging_look_up_does_not_keep_a_stopped_replica_from_ending(
+async def test_hanging_dns_lookup_in_a_running_replica_does_not_block_shutdown(
     installation: Installation, receiver: Receiver, looked_up: Callable[[], Awaitable[None]]
 ) -> None:
     installation.environment["RELAY_DATABASE_LISTEN_DSN"] = "postgresql://relay@hanging/app"
@@ -253,7 +254,7 @@ async def test_a_hanging_look_up_does_not_keep_a_stopped_replica_from_ending(
 
 @pytest.mark.parametrize("modules", ["", _WITHOUT_UVLOOP], ids=["uvloop", "asyncio"])
 @pytest.mark.parametrize("number", long_except([signal.SIGTERM, signal.SIGINT, signal.SIGHUP], signal.SIGTERM))
-async def test_a_late_signal_does_not_change_the_exit_code(
+async def test_signal_during_interpreter_exit_does_not_change_the_exit_code(
     installation: Installation, receiver: Receiver, tmp_path: Path, number: signal.Signals, modules: str
 ) -> None:
     (tmp_path / "sitecustomize.py").write_text(_AT_EXIT + modules)

@@ -1,4 +1,4 @@
-"""A Retry-After outlasts the replica that has got it, and belongs to the server that has asked for it."""
+"""A Retry-After delay is stored, so it survives a restart. It applies only to the server that requested it."""
 
 import signal
 
@@ -19,15 +19,15 @@ def configure(installation, receiver, shop=None, **retry):
 
 
 @pytest.fixture
-async def held(request, installation, connection, receiver, mode):  # noqa: ARG001 - `mode` configures
-    """A replica that was asked to wait an hour. Five further jobs are due, and the receiver would take them."""
+async def held(request, installation, connection, receiver, mode):  # noqa: ARG001 - `mode` has side effects
+    """A replica that received a one-hour Retry-After. Five more jobs are due, and the receiver would accept them."""
 
     async def busy(arrival):
         number = getattr(request, "param", 429) if arrival.path == "/shop" else 204
         return web.Response(status=number, headers={"Retry-After": "3600"})
 
     receiver.answer = busy
-    # So the wait has to be stored without a regular heartbeat.
+    # With such rare heartbeats, the test proves that the Retry-After is stored without waiting for one.
     installation.heartbeat_s = 3_600
     configure(installation, receiver)
     replica = await installation.start()
@@ -39,7 +39,7 @@ async def held(request, installation, connection, receiver, mode):  # noqa: ARG0
 
 
 async def requests_to_shop(connection, receiver):
-    """Returns their number, once a later job of another destination has shown that claims are made."""
+    """Returns the number of requests to `shop`, after a job for another destination proves that claims are running."""
     await connection.execute(INSERT, ("fine", 1))
     await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination = 'fine'")
     await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status = 'running')")
@@ -47,7 +47,7 @@ async def requests_to_shop(connection, receiver):
 
 
 @pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL])
-async def test_a_wait_outlasts_a_deployment(held, installation, connection, receiver, ending):
+async def test_retry_after_survives_a_replica_restart(held, installation, connection, receiver, ending):
     await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status = 'running')")
     held.signal(ending)
     await held.ended()
@@ -56,20 +56,20 @@ async def test_a_wait_outlasts_a_deployment(held, installation, connection, rece
 
 
 @pytest.mark.parametrize("held", [403], indirect=True)
-async def test_a_replica_that_starts_beside_another_respects_its_wait(held, installation, connection, receiver):
+async def test_new_replica_respects_the_retry_after_of_a_running_replica(held, installation, connection, receiver):
     await installation.start("two")
     await held.stop()
     assert await requests_to_shop(connection, receiver) == 1
 
 
-async def test_resume_now_ends_a_stored_wait(held, installation, connection):
+async def test_resume_now_clears_a_stored_retry_after(held, installation, connection):
     await held.stop()
     await installation.succeed("resume", "--now", "shop")
     await installation.start("two")
     await until(connection, LATER_JOBS_ARE_DONE)
 
 
-async def test_a_lower_cap_shortens_a_stored_wait(held, installation, connection, receiver):
+async def test_lower_retry_after_cap_shortens_a_stored_retry_after(held, installation, connection, receiver):
     await held.stop()
     configure(installation, receiver, retry_after_cap_s=1)
     await installation.start("two")
@@ -77,7 +77,9 @@ async def test_a_lower_cap_shortens_a_stored_wait(held, installation, connection
 
 
 @pytest.mark.parametrize("how", ["restart", "reload"])
-async def test_a_new_server_need_not_wait(held, installation, connection, receiver, how):
+async def test_retry_after_is_dropped_when_the_destination_moves_to_another_server(
+    held, installation, connection, receiver, how
+):
     async with Receiver() as new:
         configure(installation, receiver, new)
         if how == "reload":

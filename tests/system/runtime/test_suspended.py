@@ -1,4 +1,4 @@
-"""A replica whose machine was suspended, so that its monotonic clock has stood still."""
+"""Signature timestamps after a machine suspend, during which the monotonic clock does not advance."""
 
 import time
 from collections.abc import AsyncIterator
@@ -45,7 +45,7 @@ def age_s(arrival: Arrival) -> float:
     return abs(time.time() - int(arrival.headers["webhook-timestamp"]))
 
 
-async def test_the_first_signature_afterwards_has_the_present_time(
+async def test_first_signature_after_a_suspend_has_the_current_time(
     replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with background_task(replica.run(), "replica"):
@@ -57,10 +57,10 @@ async def test_the_first_signature_afterwards_has_the_present_time(
     assert age_s(receiver.arrivals[1]) < 300
 
 
-async def test_a_job_that_starts_without_a_new_claim_has_the_present_time_and_loses_no_attempt(
+async def test_chained_job_after_a_suspend_has_the_current_time_and_uses_one_attempt(
     replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The settle of an entity's job starts the next one."""
+    """Settling a job starts the entity's next job directly, without a separate claim."""
 
     async def suspend_and_accept(arrival: Arrival):
         suspend_for_an_hour(monkeypatch)

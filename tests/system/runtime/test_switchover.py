@@ -1,4 +1,4 @@
-"""A planned switchover leaves the old primary running, fenced with default_transaction_read_only."""
+"""A planned switchover in which the old primary keeps running, made read-only by default_transaction_read_only."""
 
 import httpx
 import pytest
@@ -21,7 +21,7 @@ TOKEN = "endpoints-token-0123456789"
 
 @pytest.fixture
 async def cluster(sandbox, tmp_path):
-    """An installation that lists two servers, and connections to the primary and its standby."""
+    """An installation whose DSN lists both servers, plus connections to the primary and to the standby."""
     with replication_pair(synchronous=True) as servers:
         async with (
             Installation(sandbox, tmp_path, servers.dsn("postgres")) as installation,
@@ -41,7 +41,7 @@ async def fence(old):
     await old.execute("SELECT pg_reload_conf()")
 
 
-async def test_a_replica_stays_on_a_fenced_primary_until_another_server_is_writable(cluster, receiver):
+async def test_replica_stays_on_a_read_only_primary_until_the_standby_is_promoted(cluster, receiver):
     installation, old, new = cluster
     installation.configure({"shop": {"url": receiver.url("/")}})
     replica = await installation.start()
@@ -65,7 +65,7 @@ async def test_a_replica_stays_on_a_fenced_primary_until_another_server_is_writa
 
 
 @pytest.mark.long
-async def test_the_api_and_the_portals_move_to_the_new_primary(cluster):
+async def test_api_and_the_portals_move_to_the_new_primary(cluster):
     installation, old, new = cluster
     api, embedded, alone = free_port(), free_port(), free_port()
     origin = f"http://127.0.0.1:{embedded}"

@@ -1,4 +1,4 @@
-"""An event is sent as a job with `run_at` and as a timer. The results differ only where the manual says so.
+"""Schedules the same event as a job with `run_at` and as a timer. The results may differ only as documented.
 
 tests/integration/schema/test_timer_rules.py compares the columns, their defaults and their errors.
 """
@@ -30,7 +30,7 @@ INTENDED = set()
 
 @dataclass
 class Way:
-    """Schedules events in one of the two ways, for the destination `shop`."""
+    """Schedules events for the destination `shop`, either as timers or as jobs with `run_at`."""
 
     is_timer: bool
     installation: Installation
@@ -43,7 +43,7 @@ class Way:
         self.installation.configure(dict.fromkeys(["shop", *others], shop))
 
     async def schedule(self, after=HOUR, **columns):
-        """The payloads count from 1."""
+        """Schedules an event `after` from now. The payloads are numbered from 1."""
         self.sent += 1
         usual = {"topic": "order.paid", "entity_key": "order-42", "payload": json.dumps({"n": self.sent})}
         values = usual | {"destination": None, "run_at": datetime.now(UTC) + after} | columns
@@ -56,7 +56,7 @@ class Way:
         )
 
     async def is_refused(self, guard):
-        """Whether a producer gets an error for an invoice, once the owner has run `guard`."""
+        """Runs the SQL `guard` as the owner, and returns whether a producer then fails to schedule `invoice.sent`."""
         async with self.connection.transaction(force_rollback=True):
             await self.connection.execute(f"{guard}; SET LOCAL ROLE outbox_producer")
             try:
@@ -73,7 +73,7 @@ class Way:
         await self.connection.execute("SELECT outbox.fire_due_timers()")
 
     async def run(self, after=HOUR):
-        """Starts the relay after this downtime, and returns the payloads that have arrived."""
+        """Simulates a downtime of `after`, runs the relay until idle, and returns the received payload numbers."""
         await self.wait(after)
         await self.installation.command("run", "--until-idle")
         return [json.loads(each.body)["n"] for each in self.receiver.arrivals]
@@ -84,14 +84,14 @@ class Way:
         return done.output + done.error
 
     async def left_by(self, command):
-        """Returns how many events become due although the command has run before their time."""
+        """Runs the command before the events are due, and returns how many of them still become pending jobs."""
         await self.says(command)
         await self.become_due()
         return await value(self.connection, WAITING)
 
 
 def differs(subject, *, job, timer, gate=False):
-    """Adds a case whose `subject` is a row of the manual's table."""
+    """Registers a test case with its expected results. `subject` is a row in the manual's table of differences."""
 
     def add(case):
         CASES.append(pytest.param(case, job, timer, id=case.__name__, marks=() if gate else pytest.mark.long))
@@ -292,7 +292,7 @@ async def the_age_limit_of_endpoints(way):
     name = await value(way.connection, "SELECT name FROM outbox.endpoint")
     await way.says(f"endpoint pause {name} --why repair")
     await way.schedule(topic="invoice.sent", tenant="acme", entity_key=None)
-    # The end of this job shows that the replica has looked for old ones.
+    # When this ordinary job expires, we know that the replica has scanned for old jobs.
     await insert(way.connection, topic="invoice.sent", tenant="acme", destination=None)
     await way.become_due(timedelta(days=40))
     await way.installation.start()
@@ -312,7 +312,7 @@ async def a_policy_without_the_revoke(way):
 
 @pytest.mark.parametrize("is_timer", [False, True], ids=["job", "timer"])
 @pytest.mark.parametrize(("case", "of_job", "of_timer"), CASES)
-async def test_both_ways_have_the_documented_result(
+async def test_job_and_timer_each_have_the_documented_result(
     installation, connection, receiver, case, of_job, of_timer, is_timer
 ):
     way = Way(is_timer, installation, connection, receiver)
@@ -321,5 +321,5 @@ async def test_both_ways_have_the_documented_result(
     assert await case(way) == (of_timer if is_timer else of_job)
 
 
-def test_the_manual_lists_exactly_the_intended_differences():
+def test_manual_lists_exactly_the_intended_differences():
     assert {row[0] for row in table("docs/produce/timers.md", "difference")} == INTENDED

@@ -1,4 +1,4 @@
-"""Timers with whole replicas: awake, asleep, in a run, and in several databases."""
+"""Timers with real replicas: awake, asleep, with `--until-idle`, and with multiple databases."""
 
 import json
 
@@ -17,9 +17,7 @@ def shop(receiver):
     return {"shop": {"url": receiver.url(), "topics": ["order.*"]}}
 
 
-async def test_a_timer_blocks_no_job_of_its_entity_and_fires_once_among_two_replicas(
-    installation, connection, receiver
-):
+async def test_timer_does_not_block_its_entity_and_fires_once_with_two_replicas(installation, connection, receiver):
     installation.configure(shop(receiver))
     installation.heartbeat_s = 0.2
     await installation.command("sync")
@@ -36,7 +34,7 @@ async def test_a_timer_blocks_no_job_of_its_entity_and_fires_once_among_two_repl
     assert await value(connection, "SELECT max(created_at) FROM outbox.job") >= due
 
 
-async def test_a_timer_reaches_the_endpoints_that_its_tenant_has_when_it_fires(installation, connection, receiver):
+async def test_timer_is_delivered_to_an_endpoint_added_after_scheduling(installation, connection, receiver):
     await enable(installation)
     await connection.execute("SELECT outbox.schedule('order.paid', 'order-42', now(), '[42]', tenant => 'acme')")
     await connection.execute("SELECT outbox.add_endpoint('acme', %s)", [receiver.url()])
@@ -46,7 +44,7 @@ async def test_a_timer_reaches_the_endpoints_that_its_tenant_has_when_it_fires(i
     assert [each.body for each in await receiver.wait_for(1)] == [b"[42]"]
 
 
-async def test_a_sleeping_database_wakes_for_its_timer_without_a_regular_visit(installation, connection, receiver):
+async def test_sleeping_database_wakes_for_its_timer_without_a_regular_visit(installation, connection, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await installation.command("sync")
     await connection.execute(SCHEDULE, ("order-42", "4 s"))
@@ -56,7 +54,7 @@ async def test_a_sleeping_database_wakes_for_its_timer_without_a_regular_visit(i
     await receiver.wait_for(1)
 
 
-async def test_a_visit_finds_a_timer_that_was_scheduled_during_the_sleep(installation, connection, receiver):
+async def test_visit_finds_a_timer_scheduled_while_the_database_was_asleep(installation, connection, receiver):
     installation.configure(shop(receiver), database={"sleep_after_s": 0.1, "visit_s": 0.3}, log=DEBUG)
     await installation.command("sync")
     await connection.execute(SCHEDULE, ("later", "3 days"))
@@ -68,7 +66,7 @@ async def test_a_visit_finds_a_timer_that_was_scheduled_during_the_sleep(install
     await receiver.wait_for(1)
 
 
-async def test_a_run_fires_the_due_timers_of_all_databases_and_leaves_the_later_ones(installation, receiver, several):
+async def test_until_idle_run_fires_only_the_due_timers_of_every_database(installation, receiver, several):
     dsns = several("north", "south")
     installation.configure(shop(receiver), **database_settings(dsns))
     await installation.command("sync")

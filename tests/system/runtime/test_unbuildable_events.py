@@ -1,4 +1,4 @@
-"""A relay event whose request cannot be built does not silence the events after it."""
+"""A `relay.*` event whose request cannot be built does not block later events."""
 
 import json
 
@@ -22,7 +22,7 @@ async def start_with_a_delay_and_a_dead_letter(mode, connection, entry):
 
 
 @modes("single", without=["endpoint"])
-async def test_the_next_event_is_delivered_and_the_dead_letter_is_listed(mode, connection, receiver):
+async def test_unbuildable_event_becomes_a_dead_letter_and_the_next_event_is_delivered(mode, connection, receiver):
     await start_with_a_delay_and_a_dead_letter(mode, connection, {"body": {"text": "{$.data.count} dead"}})
     assert await rows(connection, JOBS) == [("relay.job.delayed", "dead"), ("relay.job.dead", "done")]
     assert [json.loads(each.body) for each in receiver.arrivals] == [{"text": "1 dead"}]
@@ -32,7 +32,7 @@ async def test_the_next_event_is_delivered_and_the_dead_letter_is_listed(mode, c
 
 @pytest.mark.slow
 @modes("single", without=["endpoint", "run"])
-async def test_a_redrive_releases_the_events_that_an_earlier_release_has_blocked(mode, connection):
+async def test_redrive_unblocks_events_behind_a_dead_letter_from_an_older_release(mode, connection):
     await mode.configure("chat", requests={"relay.job.*": {"body": {"text": "{$.data.count} dead"}}})
     await mode.installation.succeed("sync")
     [blocker] = await mode.insert("chat", topic="relay.job.delayed", entity_key="shop", payload="{}")

@@ -1,4 +1,4 @@
-"""`relay run --until-idle`: what a run sends, when it ends, and what the next one knows of it."""
+"""`relay run --until-idle` (a "run"): what it delivers, when it exits, and which state carries over to the next run."""
 
 import asyncio
 import json
@@ -33,12 +33,12 @@ AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 
 async def run(installation: Installation, *options: str, code: int = 0) -> dict[str, Any]:
-    """Makes a run, and returns its summary."""
+    """Runs `relay run --until-idle`, and returns its JSON summary."""
     return summary_of(await installation.command("run", "--until-idle", "--json", *options), code)
 
 
 async def run_to_its_limit(installation: Installation) -> dict[str, Any]:
-    """Makes a run with the shortest time limit that lets this machine reach the database, and returns its summary."""
+    """Runs with the shortest time limit in which this machine reaches the database, and returns the JSON summary."""
     for limit in ("1s", "4s", "16s"):
         done = await installation.command("run", "--until-idle", "--json", "--time-limit", limit)
         if "no response within the time limit" not in done.error:
@@ -52,7 +52,7 @@ def summary_of(done, code: int) -> dict[str, Any]:
     return json.loads(done.output)
 
 
-async def test_a_run_follows_each_lane_to_its_end_and_prints_one_line(
+async def test_run_delivers_all_ordered_jobs_and_prints_a_summary(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -64,7 +64,7 @@ async def test_a_run_follows_each_lane_to_its_end_and_prints_one_line(
     assert await counts(connection) == {"done": 60}
 
 
-async def test_a_pause_a_later_retry_and_a_scheduled_job_do_not_keep_a_run(
+async def test_run_does_not_wait_for_paused_scheduled_or_backed_off_jobs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(500)
@@ -79,7 +79,7 @@ async def test_a_pause_a_later_retry_and_a_scheduled_job_do_not_keep_a_run(
     assert (await run(installation)).items() >= {"ended": "idle", "delivered": 0, "failed": 1}.items()
 
 
-async def test_a_run_names_its_paused_destinations_even_if_it_has_no_work(installation: Installation) -> None:
+async def test_run_summary_lists_paused_destinations_even_without_jobs(installation: Installation) -> None:
     destinations = {name: {"url": "http://127.0.0.1:9/"} for name in ("paused", "shop")}
     installation.configure(destinations | {"foreign": destinations["shop"]})
     await installation.command("sync")
@@ -91,16 +91,16 @@ async def test_a_run_names_its_paused_destinations_even_if_it_has_no_work(instal
 
 
 @pytest.mark.parametrize("limit", ["rate_per_s", pytest.param("rate_per_s_total", marks=pytest.mark.long)])
-async def test_jobs_that_wait_for_a_rate_limit_keep_a_run(
+async def test_run_waits_for_rate_limited_jobs(
     installation: Installation, connection: Connection, receiver: Receiver, limit: str
 ) -> None:
-    # So slow that the database sleeps between the two.
+    # The rate is so low that the database falls asleep between the two jobs.
     installation.configure({"shop": {"url": receiver.url(), limit: 0.4}})
     await connection.execute(INSERT, ("shop", 0, 2))
     assert (await run(installation)).items() >= {"ended": "idle", "delivered": 2}.items()
 
 
-async def test_at_the_time_limit_a_run_leaves_the_other_jobs_uncharged(
+async def test_time_limit_leaves_unsent_jobs_pending_without_counting_an_attempt(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 0.001}})
@@ -111,7 +111,7 @@ async def test_at_the_time_limit_a_run_leaves_the_other_jobs_uncharged(
     assert left == [("pending", 0)] * (3 - summary["delivered"])
 
 
-async def test_a_run_says_that_it_ends_before_its_share_of_a_rate_begins(installation: Installation) -> None:
+async def test_run_logs_a_time_limit_that_is_too_short_for_rate_per_s_total(installation: Installation) -> None:
     limits = {"slow": {"rate_per_s_total": 0.01}, "quick": {"rate_per_s_total": 1}, "own": {"rate_per_s": 0.01}}
     installation.configure({name: {"url": "http://127.0.0.1:9/", **each} for name, each in limits.items()})
     done = await installation.command("run", "--until-idle", "--time-limit", "1m")
@@ -119,7 +119,7 @@ async def test_a_run_says_that_it_ends_before_its_share_of_a_rate_begins(install
     assert [(each["destination"], each["needed_s"]) for each in errors] == [("slow", HEARTBEAT_S + 100)]
 
 
-async def test_jobs_that_are_overdue_since_runs_end_before_their_share_have_that_remedy(
+async def test_overdue_finding_suggests_a_longer_time_limit_for_rate_per_s_total(
     installation: Installation, connection: Connection
 ) -> None:
     slow = {"url": "http://127.0.0.1:9/", "rate_per_s_total": 0.01}
@@ -136,7 +136,7 @@ async def test_jobs_that_are_overdue_since_runs_end_before_their_share_have_that
     assert "--time-limit" in finding["remedy"]
 
 
-async def test_a_run_reclaims_an_expired_lease_and_deletes_old_jobs(
+async def test_run_reclaims_an_expired_lease_and_deletes_old_jobs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -152,7 +152,7 @@ async def test_a_run_reclaims_an_expired_lease_and_deletes_old_jobs(
     assert await counts(connection) == {"done": 1}
 
 
-async def test_runs_overlap_each_other_and_a_replica_on_the_same_port(
+async def test_concurrent_runs_and_a_replica_with_the_same_web_port_deliver_each_job_once(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 2}}, web={"port": free_port()})
@@ -163,7 +163,7 @@ async def test_runs_overlap_each_other_and_a_replica_on_the_same_port(
     assert len({each.sequence for each in receiver.arrivals}) == len(receiver.arrivals) == 200
 
 
-async def test_after_a_signal_a_run_finishes_its_request_and_says_so(
+async def test_sigterm_lets_a_run_finish_its_request_and_the_summary_reports_the_signal(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     async def stop(arrival: Arrival) -> web.StreamResponse:
@@ -179,7 +179,7 @@ async def test_after_a_signal_a_run_finishes_its_request_and_says_so(
     assert replica.events[-1].items() >= {"ended": "signal", "delivered": 1}.items()
 
 
-async def test_status_is_calm_between_runs_and_says_when_they_have_stopped(
+async def test_status_has_no_findings_between_runs_but_reports_missed_runs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1h"})
@@ -193,7 +193,7 @@ async def test_status_is_calm_between_runs_and_says_when_they_have_stopped(
     assert "the runs or visits that were expected every 1 h have stopped" in " ".join(done.output.split())
 
 
-async def test_a_run_begins_with_a_probe_where_the_last_one_has_failed(
+async def test_run_starts_with_probes_if_the_destination_failed_in_the_previous_run(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503)
@@ -204,7 +204,7 @@ async def test_a_run_begins_with_a_probe_where_the_last_one_has_failed(
     before = len(receiver.arrivals)
     await connection.execute("DELETE FROM outbox.replica")
     assert (await run(installation))["ended"] == "idle"
-    # On a busy machine, the breaker's first waits may end before the run does.
+    # On a busy machine, the breaker's first delays may expire before the run exits, so there can be several probes.
     probes = receiver.arrivals[before:]
     assert probes
     assert all(later.started - earlier.ended >= 1.0 for earlier, later in pairwise(probes))
@@ -212,7 +212,7 @@ async def test_a_run_begins_with_a_probe_where_the_last_one_has_failed(
     assert (await run(installation))["delivered"] == 60 - before - len(probes)
 
 
-async def test_a_retry_after_outlasts_runs_in_all_databases_until_a_resume(
+async def test_retry_after_persists_across_runs_and_databases_until_resume_now(
     installation: Installation, receiver: Receiver, several: Several
 ) -> None:
     async def busy(arrival: Arrival) -> web.StreamResponse:
@@ -224,7 +224,7 @@ async def test_a_retry_after_outlasts_runs_in_all_databases_until_a_resume(
     await installation.command("sync")
     await databases.run(dsns["south"], INSERT, "shop", 0, 1)
     assert (await run(installation))["held"] == ["shop"]
-    # A replica that joins the fleet deletes old rows.
+    # A starting replica deletes stale rows from outbox.replica. The row that stores the Retry-After must survive.
     await databases.run(dsns["south"], AGE_ROWS)
     await databases.run(dsns["south"], INSERT, "other", 0, 1)
     await databases.run(dsns["north"], INSERT, "shop", 0, 5)
@@ -232,13 +232,13 @@ async def test_a_retry_after_outlasts_runs_in_all_databases_until_a_resume(
     assert await databases.run(dsns["south"], "SELECT count(*) FROM outbox.replica") == [(2,)]
     receiver.answer = accept
     await installation.command("resume", "shop", "--now")
-    # The resume may also send the job that was refused.
+    # `resume --now` may also resend the job that got the 429, so the number of deliveries is not asserted.
     assert (await run(installation))["held"] == []
     assert await databases.run(dsns["north"], "SELECT status FROM outbox.job") == [("done",)] * 5
 
 
 @pytest.mark.long
-async def test_the_failing_jobs_of_one_database_do_not_starve_another(
+async def test_failing_jobs_of_one_database_do_not_starve_another(
     installation: Installation, receiver: Receiver, several: Several
 ) -> None:
     async def refuse_north(arrival: Arrival) -> web.StreamResponse:
@@ -246,7 +246,7 @@ async def test_the_failing_jobs_of_one_database_do_not_starve_another(
 
     receiver.answer, dsns = refuse_north, several("north", "south")
     shop = {"url": receiver.url(), "retry": LATE_RETRY}
-    # With one place, north often gets the first probe.
+    # With max_awake=1, north often gets the first probe.
     installation.configure({"shop": shop}, **database_settings(dsns, max_awake=1))
     await installation.command("sync")
     await databases.run(dsns["north"], "UPDATE outbox.destination SET failing_since = now(), failing_why = '500'")
@@ -255,7 +255,7 @@ async def test_the_failing_jobs_of_one_database_do_not_starve_another(
     assert (await run(installation)).items() >= {"ended": "idle", "delivered": 5}.items()
 
 
-async def test_a_run_serves_the_other_databases_and_names_the_one_that_it_missed(
+async def test_run_exits_with_7_and_reports_an_unusable_database_but_serves_the_rest(
     installation: Installation, receiver: Receiver, several: Several, new_database: str
 ) -> None:
     dsns = several("north") | {"empty": new_database}
@@ -268,7 +268,7 @@ async def test_a_run_serves_the_other_databases_and_names_the_one_that_it_missed
 
 
 @pytest.mark.long
-async def test_a_run_empties_more_listed_databases_than_may_be_awake(
+async def test_run_drains_more_listed_databases_than_max_awake(
     installation: Installation, receiver: Receiver, several: Several, control: ControlDatabase
 ) -> None:
     dsns = several(*(f"tenant{number}" for number in range(12)))
@@ -282,13 +282,13 @@ async def test_a_run_empties_more_listed_databases_than_may_be_awake(
     assert (await run(installation)).items() >= {"ended": "idle", "delivered": 72, "missed": []}.items()
 
 
-async def test_without_its_database_a_run_fails_at_the_time_limit(installation: Installation) -> None:
+async def test_run_exits_with_3_at_the_time_limit_if_the_database_is_unreachable(installation: Installation) -> None:
     installation.configure({}, database={"dsn": f"postgresql://relay@127.0.0.1:{free_port()}/app"})
     done = await installation.command("run", "--until-idle", "--time-limit", "200ms")
     assert (done.code, done.output) == (3, "")
 
 
-async def test_a_run_serves_endpoints_and_keeps_their_retry_after(
+async def test_run_delivers_to_endpoints_and_their_retry_after_persists_across_runs(
     installation: Installation, receiver: Receiver, several: Several
 ) -> None:
     async def busy(arrival: Arrival) -> web.StreamResponse:
@@ -305,7 +305,7 @@ async def test_a_run_serves_endpoints_and_keeps_their_retry_after(
 
 
 @pytest.mark.parametrize("options", [("--json",), ("--time-limit", "5s"), ("--until-idle", "--time-limit", "0s")])
-async def test_an_option_that_would_have_no_effect_is_refused(
+async def test_run_rejects_options_that_would_have_no_effect(
     installation: Installation, options: tuple[str, ...]
 ) -> None:
     done = await installation.command("run", *options)
@@ -314,7 +314,7 @@ async def test_an_option_that_would_have_no_effect_is_refused(
 
 
 @pytest.mark.parametrize("obstacle", ["retry", pytest.param("pause", marks=pytest.mark.long)])
-async def test_a_replay_that_only_waits_keeps_no_run_and_ends_in_a_later_one(
+async def test_run_does_not_wait_for_a_stalled_replay_and_a_later_run_finishes_it(
     installation: Installation, connection: Connection, receiver: Receiver, obstacle: str
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "retry": LATE_RETRY}})
@@ -338,7 +338,7 @@ async def test_a_replay_that_only_waits_keeps_no_run_and_ends_in_a_later_one(
 
 @pytest.fixture
 async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], Awaitable[None]]]:
-    """Makes a change of the job table fail as on a full disk, where this condition holds."""
+    """Yields a function that makes an UPDATE or DELETE of matching jobs fail with a disk-full error."""
     await connection.execute(
         "CREATE FUNCTION public.full_disk() RETURNS trigger LANGUAGE plpgsql"
         " AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$"
@@ -362,7 +362,7 @@ async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], A
         pytest.param("settle", "UPDATE", "NEW.status = 'done'", marks=pytest.mark.long),
     ],
 )
-async def test_a_run_fails_if_a_loop_could_not_do_its_work(
+async def test_run_exits_with_3_if_a_loop_fails_on_a_full_disk(
     installation: Installation, connection: Connection, receiver: Receiver, refuse, loop, change, condition
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, log={"level": "error"})
@@ -384,7 +384,7 @@ async def finding_codes(installation: Installation) -> list[str]:
     return [each["code"] for each in json.loads((await installation.command("status", "--json")).output)["findings"]]
 
 
-async def test_a_run_fails_if_its_only_claim_has_met_a_lock(
+async def test_run_exits_with_3_if_a_table_lock_blocks_its_claim(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -399,7 +399,7 @@ async def test_a_run_fails_if_its_only_claim_has_met_a_lock(
     assert (done.code, "the claim loop could not finish" in done.error) == (3, True), done.error
 
 
-async def test_one_failed_attempt_that_waits_for_the_next_run_is_no_finding_but_a_second_is(
+async def test_destination_failing_finding_needs_a_failure_in_a_second_run(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503)
@@ -417,7 +417,7 @@ async def test_one_failed_attempt_that_waits_for_the_next_run_is_no_finding_but_
     assert await finding_codes(installation) == ["destination_failing"]
 
 
-async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do_not_count(
+async def test_replica_and_visit_rows_with_future_timestamps_are_not_treated_as_live(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1m"})
@@ -436,7 +436,7 @@ async def test_after_the_clock_was_set_back_a_killed_replica_and_the_last_run_do
     assert await rows(connection, "SELECT name FROM outbox.replica WHERE version = '1.6.0'") == []
 
 
-async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
+async def test_first_run_with_on_dead_skip_unblocks_a_blocked_entity(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     shop = {"url": receiver.url(), "permanent_statuses": [422]}
@@ -449,7 +449,7 @@ async def test_the_first_run_with_on_dead_skip_frees_a_blocked_entity(
     assert (await run(installation))["delivered"] == 1
 
 
-async def test_a_punctual_run_at_work_has_no_overdue_jobs(
+async def test_jobs_are_overdue_during_a_run_only_if_older_than_the_run_interval(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "rate_per_s": 0.001}}, database={"visit_s": "5m"})
@@ -464,7 +464,7 @@ async def test_a_punctual_run_at_work_has_no_overdue_jobs(
 
 
 @pytest.mark.parametrize("entities", [0, 1], ids=["unordered", "with a job behind it"])
-async def test_a_redriven_job_is_overdue_only_if_the_next_run_leaves_it(
+async def test_redriven_job_is_overdue_only_one_run_interval_after_the_redrive(
     installation: Installation, connection: Connection, receiver: Receiver, entities: int
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [422]}}, database={"visit_s": "5m"})
@@ -483,7 +483,7 @@ async def test_a_redriven_job_is_overdue_only_if_the_next_run_leaves_it(
 
 
 @pytest.mark.parametrize("until_s", [0, 2**33], ids=["in the past", "before the clock was set back"])
-async def test_two_schedules_with_different_destinations_serve_both_until_one_stops(
+async def test_destinations_on_different_run_schedules_count_as_served_until_runs_stop(
     installation: Installation, connection: Connection, receiver: Receiver, until_s: int
 ) -> None:
     hook = {"url": receiver.url(), "rate_per_s": 0.001}

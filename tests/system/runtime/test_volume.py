@@ -1,4 +1,4 @@
-"""Tens of thousands of jobs at once."""
+"""Memory usage of replicas that deliver a large backlog."""
 
 import asyncio
 import resource
@@ -12,9 +12,9 @@ from tests.support.sink import RESPONSE, Sink, header, listening
 
 pytestmark = pytest.mark.slow
 
-# Memory grows at first, until the connections are open and the queue of outcomes has reached its limit.
+# Measure from FEW jobs on: memory grows at first, until the connections are open and the outcome queue is full.
 FEW, ALL = 5_000, 15_000
-# 800 bytes for each job between the two.
+# Allow 800 bytes of growth per job delivered between the two measurements.
 GROWTH_MIB = (ALL - FEW) * 800 / 2**20
 
 
@@ -44,7 +44,7 @@ async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Instal
     async with listening(take) as port:
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/", "max_in_flight": 128}})
         replicas = await installation.start_two()
-        # A replica that sees another one hashes its configuration once, which takes 16 MiB for a moment.
+        # A replica hashes its configuration when it first sees another replica, which briefly takes 16 MiB.
         await until(connection, "SELECT count(fingerprint) = 2 FROM outbox.replica")
         await connection.execute(
             "INSERT INTO outbox.job (topic, destination, payload)"

@@ -8,7 +8,7 @@ from tests.support.installation import Installation
 from tests.support.queries import Connection, until, value
 from tests.support.receiver import Receiver
 
-# With such rare sweeps, only claims use the pool.
+# Sweeps are so rare that only claims use the connection pool.
 QUIET = {"sweep_s": 3600}
 IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 SILENT_FOR = (
@@ -20,14 +20,15 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'sho
 
 
 @pytest.mark.skipif(POOLER == "poll", reason="a pooler in transaction mode swallows NOTIFY")
-async def test_a_notify_makes_an_idle_replica_claim(
+async def test_notify_makes_an_idle_replica_claim(
     installation: Installation, connection: Connection, receiver: Receiver, database: str
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"poll_s": 600}, retention=QUIET)
     await installation.start()
     await until(connection, IDLE)
     await until(connection, SILENT_FOR, 0.8)
-    # There is no job, so no poll causes a claim. The lock lets polls pass, and makes a claim wait where it is seen.
+    # There are no jobs, so only the NOTIFY can cause a claim. The SHARE lock allows polls but blocks the claim, which
+    # then shows up in pg_locks.
     async with await psycopg.AsyncConnection.connect(database) as locker:
         await locker.execute("LOCK TABLE outbox.job IN SHARE MODE")
         await connection.execute("NOTIFY outbox, 'shop'")
@@ -38,18 +39,18 @@ async def test_a_notify_makes_an_idle_replica_claim(
 
 @pytest.mark.timed
 @pytest.mark.skipif(POOLER == "poll", reason="a pooler in transaction mode swallows NOTIFY")
-async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
+async def test_notify_wakes_an_idle_replica_before_its_next_poll(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"poll_s": 600}, retention=QUIET)
     await installation.start()
-    # Pauses between polls double while no job is found. So after a silence, the next poll is at least as far away.
+    # The poll interval doubles while no job is found, so after a quiet period the next poll is not imminent.
     waits_s = {"announced": 0.0, "unannounced": 0.0}
     for number in range(3):
         for kind in waits_s:
             await until(connection, IDLE)
             await until(connection, SILENT_FOR, 0.8)
-            # With the role `replica`, a row that has been claimed before fires no trigger, so it sends no NOTIFY.
+            # With session_replication_role = replica, a row with claims > 0 fires no trigger and sends no NOTIFY.
             await connection.execute(
                 "SELECT set_config('session_replication_role', %s, false)",
                 ("replica" if kind == "unannounced" else "origin",),
@@ -67,12 +68,12 @@ async def test_a_notify_wakes_an_idle_replica_before_its_next_poll(
 
 
 @pytest.mark.skipif(POOLER == "poll", reason="a replica that hears no NOTIFY raises no idle flag")
-async def test_polling_finds_a_long_transaction_committed_unannounced(
+async def test_polling_finds_a_job_from_a_long_transaction_that_sent_no_notify(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, retention=QUIET)
     async with await psycopg.AsyncConnection.connect(installation.dsn) as producer:
-        # The idle flag is not raised yet, so the trigger sends no NOTIFY.
+        # The idle flag is not set yet, so the trigger sends no NOTIFY.
         await producer.execute(INSERT, ("1",))
         await installation.start()
         await until(connection, IDLE)
@@ -93,7 +94,7 @@ async def test_with_notify_off_jobs_are_found_by_polling_alone(
         "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '% listen'"
     )
     assert await value(connection, listeners) == 0
-    # So PREPARE TRANSACTION works, which a NOTIFY would forbid.
+    # PREPARE TRANSACTION fails in a transaction that has sent a NOTIFY, so it works only with `notify` off.
     await connection.execute("BEGIN")
     await connection.execute(INSERT, ("2",))
     await connection.execute("PREPARE TRANSACTION 'two'")

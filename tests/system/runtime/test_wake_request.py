@@ -1,4 +1,4 @@
-"""The producers' package wakes a replica's sleeping database, long before the next visit."""
+"""A producer's wake request (`Waker`) wakes a sleeping database long before the replica's next visit."""
 
 import httpx
 import pytest
@@ -14,7 +14,7 @@ TOKEN = "the-token-that-only-wakes"
 
 
 @pytest.mark.parametrize("name", ["", "north"], ids=["single", "several"])
-async def test_a_wake_request_delivers_the_job_of_a_sleeping_database(
+async def test_wake_request_delivers_the_job_of_a_sleeping_database(
     installation: Installation, database: str, name: str
 ) -> None:
     port = free_port()
@@ -37,9 +37,7 @@ async def test_a_wake_request_delivers_the_job_of_a_sleeping_database(
         assert await replica.stop() == 0
 
 
-async def test_a_wake_request_for_an_unknown_database_is_answered_with_404(
-    installation: Installation, receiver: Receiver
-) -> None:
+async def test_wake_request_for_an_unknown_database_returns_404(installation: Installation, receiver: Receiver) -> None:
     port = free_port()
     installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
     installation.configure({"shop": {"url": receiver.url()}}, web={"port": port})
