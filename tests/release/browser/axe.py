@@ -1,4 +1,4 @@
-"""The accessibility rules of axe-core, installed from npm once for each working copy."""
+"""Accessibility checks with axe-core, which is installed from npm once per working copy."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ from playwright.async_api import Page
 
 from tests.support import external_tools, npm
 
-#: The windows of a sweep through the dashboard's pages. The short form has the one in which a page overflows first.
+#: Runs a test at desktop and phone size. The short run uses only the phone, where a page is most likely to overflow.
 in_each_window = pytest.mark.parametrize(
     ("phone", "dark"),
     [
@@ -24,7 +24,7 @@ def load_axe() -> str:
 
 
 async def find_violations(page: Page, rules: str) -> list[Any]:
-    """Returns the violations of WCAG 2.2 A and AA and of best practices on a page: the rules, and the elements."""
+    """Returns a page's violations of WCAG 2.2 A and AA and of best practices, as (rule id, HTML elements) pairs."""
     await page.evaluate(rules)
     found = await page.evaluate("axe.run(document, {resultTypes: ['violations']})")
     return [(each["id"], [node["html"] for node in each["nodes"]]) for each in found["violations"]]

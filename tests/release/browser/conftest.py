@@ -1,4 +1,4 @@
-"""Chromium with the dashboard. A test fails if the browser console shows an error or a warning."""
+"""Fixtures that open the dashboard in Chromium. A test fails if the browser console shows an error or a warning."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -29,13 +29,13 @@ async def rules() -> str:
 
 @pytest.fixture
 async def seeded(connection: Connection, _beats: None) -> Seeded:
-    """An outbox with many problems."""
+    """Seeds the outbox with dead letters, a failing destination and other delivery problems."""
     return await seed(connection)
 
 
 @pytest.fixture
 async def dashboard(database: str, seeded: Seeded, connection: Connection) -> AsyncIterator[ServedDashboard]:
-    """The dashboard over the seeded outbox, with a week of traffic."""
+    """A running dashboard for the seeded outbox, with a week of traffic history."""
     assert seeded
     await record_traffic(connection)
     async with site(database) as found:
@@ -44,5 +44,5 @@ async def dashboard(database: str, seeded: Seeded, connection: Connection) -> As
 
 @pytest.fixture
 def window(chromium: Browser, dashboard: ServedDashboard) -> OpenWindow:
-    """Opens a window of the dashboard; see `dashboard_window`."""
+    """A function that opens the dashboard in a browser window; see `dashboard_window`."""
     return partial(dashboard_window, chromium, dashboard.origin)

@@ -1,8 +1,8 @@
-"""Searches for jobs, and measures how far the result sticks out of the window."""
+"""Helpers that search for jobs in the dashboard and measure horizontal overflow."""
 
 from playwright.async_api import Page
 
-# The number of pixels by which the page or its table is wider than its frame.
+# The largest horizontal overflow of the page or any of its tables, in pixels.
 OVERFLOW_PX = """Math.max(...[document.documentElement, ...document.querySelectorAll(".table")]
                           .map((each) => each.scrollWidth - each.clientWidth))"""
 

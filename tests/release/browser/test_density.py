@@ -13,7 +13,9 @@ __all__ = ["acme", "database"]
 
 
 @pytest.mark.parametrize(("width", "height", "jobs"), [(1366, 768, 10), (390, 844, 5)])
-async def test_the_first_screen_shows_enough_jobs(chromium, database, acme, connection, width, height, jobs):
+async def test_job_list_shows_a_minimum_number_of_jobs_without_scrolling(
+    chromium, database, acme, connection, width, height, jobs
+):
     await create_endpoint(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
     for number in range(jobs):
         await record_failure(

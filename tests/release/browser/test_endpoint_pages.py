@@ -1,4 +1,4 @@
-"""The operator's pages for endpoints."""
+"""The dashboard's pages for customer endpoints."""
 
 from collections.abc import AsyncIterator
 
@@ -21,21 +21,21 @@ __all__ = ["acme", "database"]
 
 @pytest.fixture
 async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
-    """The dashboard with endpoints."""
+    """A running dashboard with customer endpoints enabled."""
     async with site(database, endpoints=POLICY) as found:
         yield found
 
 
 @pytest.fixture
 async def name(acme, connection: Connection) -> str:
-    """An endpoint with a dead letter, and a job behind it."""
+    """The name of an endpoint that has a dead letter and a job blocked by that dead letter."""
     name = await create_endpoint(acme, description="Our warehouse", on_dead="block")
     await job(connection, "acme", BLOCKING, entity_key="order-1")
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
     return name
 
 
-async def test_the_name_of_an_endpoint_is_typed_as_a_destination(window: OpenWindow, name: str) -> None:
+async def test_destination_filter_accepts_an_endpoint_name(window: OpenWindow, name: str) -> None:
     async with window() as page:
         await page.goto("/admin/jobs")
         await page.get_by_label("Destination").fill(name)
@@ -44,14 +44,14 @@ async def test_the_name_of_an_endpoint_is_typed_as_a_destination(window: OpenWin
         await expect(page.get_by_role("status")).to_have_text("2 shown.")
 
 
-async def test_the_waiting_count_of_a_blocked_endpoint_leads_to_its_jobs(window: OpenWindow, name: str) -> None:
+async def test_endpoint_backlog_count_links_to_its_waiting_jobs(window: OpenWindow, name: str) -> None:
     async with window() as page:
         await page.goto(f"/admin/endpoints/{name}")
         await page.locator(".stats div", has_text="Backlog").get_by_role("link").click()
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
 
 
-async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_customer(
+async def test_admin_navigates_from_the_overview_to_a_failing_customers_read_only_portal(
     chromium: Browser, database: str, acme, connection: Connection
 ) -> None:
     names, port = await seed_outage(acme, connection), free_port()
@@ -75,7 +75,7 @@ async def test_an_admin_goes_from_the_overview_to_the_portal_of_a_failing_custom
 
 
 @in_each_window
-async def test_every_page_is_accessible_and_fits_its_window(
+async def test_endpoint_pages_are_accessible_and_have_no_horizontal_overflow(
     window: OpenWindow, rules: str, name: str, *, phone: bool, dark: bool
 ) -> None:
     async with window(phone=phone, dark=dark) as page:

@@ -1,4 +1,4 @@
-"""Support answers "acme did not get order 42", and knows only the customer."""
+"""A support engineer investigates "acme did not get order 42" in the dashboard, starting from the tenant name."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -19,7 +19,7 @@ from tests.support.web.dashboard import ServedDashboard, site
 __all__ = ["acme", "database", "globex"]
 
 ERROR = "answered 503 Service Unavailable: upstream connect error or disconnect/reset before headers"
-# The parts of topics, between two dots, that take more than one line.
+# Lists the dot-separated topic segments that wrap onto more than one line.
 BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
     .flatMap((each) => [...each.childNodes])
     .filter((node) => {
@@ -29,7 +29,7 @@ BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
     })
     .map((node) => node.textContent)"""
 LINES = "(element) => new Set([...element.getClientRects()].map((box) => box.top)).size"
-# The runs of letters in an element that take more than one line.
+# Lists the words in an element that wrap onto more than one line.
 BREAKS_IN_WORDS = """(element) => {
     const texts = document.createTreeWalker(element, NodeFilter.SHOW_TEXT), broken = [];
     while (texts.nextNode()) {
@@ -46,20 +46,20 @@ BREAKS_IN_WORDS = """(element) => {
 
 @pytest.fixture
 def seeded() -> bool:
-    """Replaces the jobs of configured destinations that other stories have."""
+    """Overrides the shared fixture, so that the outbox has no jobs for configured destinations."""
     return True
 
 
 @pytest.fixture
 async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
-    """The dashboard with endpoints."""
+    """A running dashboard with customer endpoints enabled."""
     async with site(database, endpoints=POLICY) as found:
         yield found
 
 
 @pytest.fixture
 async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -> int:
-    """The dead job of acme's order 42. Globex has one for its own order 42, and two of its jobs wait."""
+    """The id of the dead job for acme's order 42. Globex also has a dead job for an order 42, and two waiting jobs."""
     await create_endpoint(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
     await create_endpoint(globex, "https://integrations.globex.example/hook")
     await connection.execute("SELECT setval('outbox.job_id_seq', 123456780)")
@@ -74,7 +74,7 @@ async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -
     return dead[0]
 
 
-async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
+async def test_dead_job_is_found_by_tenant_name_and_redriven(
     window: OpenWindow, lost: int, connection: Connection
 ) -> None:
     async with window() as page:
@@ -99,7 +99,7 @@ async def test_a_missing_order_is_found_from_its_customer_and_sent_again(
 @pytest.mark.usefixtures("lost")
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
 @pytest.mark.parametrize("phone", [False, True], ids=["1,200 pixels", "phone"])
-async def test_the_lists_fit_their_window_and_break_no_word(
+async def test_job_lists_do_not_overflow_or_wrap_inside_a_topic_segment(
     window: OpenWindow, rules: str, connection: Connection, *, phone: bool, configured: bool
 ) -> None:
     if configured:
@@ -117,7 +117,7 @@ async def test_the_lists_fit_their_window_and_break_no_word(
                 assert (path, await find_violations(page, rules)) == (path, [])
 
 
-async def test_a_uuid_and_a_long_entity_key_take_few_lines(
+async def test_uuid_tenant_takes_one_line_and_a_long_entity_key_at_most_two(
     window: OpenWindow, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = "0b9f6c1e-7a52-4c0e-9d57-3f1b2a6c8e44"

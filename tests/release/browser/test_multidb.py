@@ -1,4 +1,4 @@
-"""The overview of several databases."""
+"""The dashboard's overview of multiple databases."""
 
 from collections.abc import AsyncIterator
 
@@ -14,7 +14,7 @@ from tests.support.web.seed import Seeded
 
 @pytest.fixture
 async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[ServedDashboard]:
-    """A database with many problems, one with the longest name that does not exist, and a faulty row of the list."""
+    """Serves a seeded database, a missing database with a maximum-length name, and an invalid `listed` row."""
     assert seeded
     listed = {"dsn": database, "query": "SELECT 'Not a name' AS name, 'gone' AS dbname"}
     async with multidb_site(
@@ -25,7 +25,7 @@ async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[ServedDashbo
 
 @in_each_window
 @pytest.mark.timeout(300)
-async def test_an_admin_pauses_a_destination_everywhere_on_pages_that_are_accessible_and_fit(
+async def test_admin_pauses_a_destination_in_all_databases_on_accessible_pages(
     window: OpenWindow, rules: str, *, phone: bool, dark: bool
 ) -> None:
     async def check(page: Page, heading: str) -> None:

@@ -1,6 +1,6 @@
-"""The tasks of an operator, in a real Chromium.
+"""Common operator tasks in the dashboard, in a real Chromium.
 
-It needs Chromium and npm, so it is not part of the core suite.
+These tests need Chromium and npm, so they are not part of the core suite.
 """
 
 import re
@@ -21,7 +21,7 @@ PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/desti
          "/route", "/destinations/billing/pause", "/destinations/billing/ping",
          "/destinations/billing/send", "/entity?key=order-1"]  # fmt: skip
 
-# The words in the page's tables that take more than one line.
+# Lists the words in the page's first table body that wrap onto more than one line.
 BROKEN_WORDS = """() => {
     const broken = [], texts = document.createTreeWalker(document.querySelector("tbody"), NodeFilter.SHOW_TEXT);
     for (let text; (text = texts.nextNode());) {
@@ -42,7 +42,7 @@ async def status(connection: Connection, job_id: int) -> object:
     return found
 
 
-async def test_the_overview_starts_with_what_needs_attention(window: OpenWindow) -> None:
+async def test_overview_shows_findings_backlog_and_traffic_chart(window: OpenWindow) -> None:
     async with window() as page:
         attention = page.get_by_role("region", name=re.compile("need attention"))
         await expect(attention).to_contain_text("5 dead letters blocking 3 entities")
@@ -54,7 +54,7 @@ async def test_the_overview_starts_with_what_needs_attention(window: OpenWindow)
         await expect(page.get_by_role("img", name="Requests per minute")).to_be_visible()
 
 
-async def test_findings_and_destinations_fit_into_a_laptops_window(window: OpenWindow) -> None:
+async def test_overview_shows_all_destinations_without_scrolling_on_a_laptop(window: OpenWindow) -> None:
     async with window() as page:
         table = page.get_by_role("table", name="Destinations")
         await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+Failing\s+Circuit open"))
@@ -62,7 +62,7 @@ async def test_findings_and_destinations_fit_into_a_laptops_window(window: OpenW
             await expect(row).to_be_in_viewport(ratio=0.99)
 
 
-async def test_no_name_of_a_capture_breaks_within_a_word(window: OpenWindow, connection: Connection) -> None:
+async def test_captures_table_does_not_wrap_inside_a_word(window: OpenWindow, connection: Connection) -> None:
     await connection.execute(
         "CREATE TABLE subscription_invoices (id int PRIMARY KEY, customer_reference text, total_amount_in_cents int);"
         "SELECT outbox.capture('subscription_invoices', columns => '{id,customer_reference,total_amount_in_cents}',"
@@ -77,7 +77,9 @@ async def test_no_name_of_a_capture_breaks_within_a_word(window: OpenWindow, con
         await connection.execute("DROP TABLE subscription_invoices")
 
 
-async def test_dead_letters_are_found_and_opened(window: OpenWindow, seeded: Seeded) -> None:
+async def test_dead_letter_is_found_by_topic_and_entity_and_shows_its_details(
+    window: OpenWindow, seeded: Seeded
+) -> None:
     async with window() as page:
         await page.get_by_role("link", name="Dead letters", exact=True).click()
         await page.get_by_label("Topic").fill("order.*")
@@ -92,7 +94,9 @@ async def test_dead_letters_are_found_and_opened(window: OpenWindow, seeded: See
         await expect(page.get_by_label("Latest response")).to_contain_text("upstream is down")
 
 
-async def test_a_redrive_shows_a_preview_first(window: OpenWindow, seeded: Seeded, connection: Connection) -> None:
+async def test_redrive_shows_a_dry_run_before_changing_the_job(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
     head = seeded.heads[0]
     async with window() as page:
         await page.goto("/admin/dead?destination=billing")
@@ -110,7 +114,7 @@ async def test_a_redrive_shows_a_preview_first(window: OpenWindow, seeded: Seede
     assert kept == ("Ada (admin token)", "redrive", "their database is back")
 
 
-async def test_a_discard_of_all_unblocks_their_entities(
+async def test_discarding_all_matching_dead_letters_unblocks_their_entities(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
@@ -125,7 +129,7 @@ async def test_a_discard_of_all_unblocks_their_entities(
     ) == (3,)
 
 
-async def test_an_overtaken_job_is_redriven_only_if_confirmed(
+async def test_out_of_order_redrive_requires_confirmation(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
@@ -140,7 +144,7 @@ async def test_an_overtaken_job_is_redriven_only_if_confirmed(
     )
 
 
-async def test_a_destination_is_paused_with_a_reason_and_resumed(window: OpenWindow, connection: Connection) -> None:
+async def test_destination_is_paused_with_a_reason_and_resumed(window: OpenWindow, connection: Connection) -> None:
     async with window() as page:
         await page.goto("/admin/destinations/billing")
         await page.get_by_role("link", name="Pause").click()
@@ -154,7 +158,7 @@ async def test_a_destination_is_paused_with_a_reason_and_resumed(window: OpenWin
     assert await one(connection, "SELECT paused_at FROM outbox.destination WHERE name = 'billing'") == (None,)
 
 
-async def test_a_waiting_job_is_found_by_its_key_and_cancelled(
+async def test_waiting_job_is_found_by_idempotency_key_and_canceled(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
@@ -166,7 +170,7 @@ async def test_a_waiting_job_is_found_by_its_key_and_cancelled(
     assert await status(connection, seeded.waits) == "discarded"
 
 
-async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
+async def test_job_in_backoff_is_found_by_filters_and_retried_immediately(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     async with window() as page:
@@ -185,7 +189,7 @@ async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
     assert await one(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", seeded.backoff) == (True,)
 
 
-async def test_jobs_of_a_person_are_found_and_erased(
+async def test_erasing_a_dead_job_requires_confirming_its_discard(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     head = seeded.heads[0]
@@ -213,7 +217,9 @@ async def test_unrouted_jobs_are_routed_to_new_subscribers(
     assert await status(connection, seeded.unrouted) == "pending"
 
 
-async def test_sending_now_is_requested_on_the_destinations_page(window: OpenWindow, connection: Connection) -> None:
+async def test_retry_now_on_the_destination_page_records_a_retry_and_a_resume(
+    window: OpenWindow, connection: Connection
+) -> None:
     async with window() as page:
         await page.goto("/admin/destinations/billing")
         await expect(page.locator(".lead")).to_contain_text("Circuit open")
@@ -224,7 +230,7 @@ async def test_sending_now_is_requested_on_the_destinations_page(window: OpenWin
     assert done == (["retry", "resume"], "Ada (admin token)")
 
 
-async def test_a_viewer_sees_no_forms_or_links_that_change_anything(window: OpenWindow) -> None:
+async def test_viewer_role_sees_no_controls_that_change_data(window: OpenWindow) -> None:
     async with window(role="viewer") as page:
         for path in ["/", "/dead", "/destinations/billing", "/destinations/shipping", "/jobs/1", "/jobs/117"]:
             await page.goto(f"/admin{path}")
@@ -242,7 +248,7 @@ async def test_markup_in_a_payload_is_shown_as_text(window: OpenWindow, seeded: 
         assert await page.title() == f"Job {seeded.loose[0]} · Relay"
 
 
-async def test_the_payload_is_copied_to_the_clipboard(window: OpenWindow, seeded: Seeded) -> None:
+async def test_payload_is_copied_to_the_clipboard(window: OpenWindow, seeded: Seeded) -> None:
     async with window() as page:
         await page.context.grant_permissions(["clipboard-read", "clipboard-write"])
         await page.goto(f"/admin/jobs/{seeded.loose[0]}")
@@ -251,7 +257,7 @@ async def test_the_payload_is_copied_to_the_clipboard(window: OpenWindow, seeded
         assert await page.evaluate("navigator.clipboard.readText()") == MARKUP
 
 
-async def test_a_redrive_works_with_the_keyboard_alone(
+async def test_redrive_works_with_the_keyboard_alone(
     window: OpenWindow, seeded: Seeded, connection: Connection
 ) -> None:
     head = seeded.heads[0]
@@ -285,21 +291,23 @@ async def _tab_to(page: Page, name: str) -> None:
     raise AssertionError(f"Tab does not reach {name}")
 
 
-async def test_the_overview_refreshes_itself_if_enabled(window: OpenWindow, connection: Connection) -> None:
+async def test_overview_refreshes_automatically_when_enabled(window: OpenWindow, connection: Connection) -> None:
     async with window() as page:
         await page.clock.install()
         await page.reload()
         await page.get_by_label("Refresh every 10 s").check()
         await page.evaluate("document.activeElement.blur()")
         await connection.execute("UPDATE outbox.destination SET paused_at = NULL, paused_why = NULL")
-        # Otherwise they would be overdue in place of paused.
+        # Delete the destination's jobs, or an "overdue" finding would replace the "paused" finding.
         await connection.execute("DELETE FROM outbox.job WHERE destination = 'shipping'")
         await page.clock.run_for(11_000)
         await expect(page.locator("#told")).to_have_text("4 issues need attention")
         await expect(page.locator("#live")).not_to_contain_text("maintenance")
 
 
-async def test_attempts_appear_as_they_end(window: OpenWindow, seeded: Seeded, connection: Connection) -> None:
+async def test_live_requests_page_shows_attempts_as_they_finish(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
     async with window() as page:
         await page.clock.install()
         await page.goto("/admin/destinations/shipping")
@@ -317,7 +325,7 @@ async def test_attempts_appear_as_they_end(window: OpenWindow, seeded: Seeded, c
 
 @pytest.mark.timeout(300)
 @in_each_window
-async def test_every_page_is_accessible_and_fits_its_window(
+async def test_dashboard_pages_are_accessible_and_have_no_horizontal_overflow(
     window: OpenWindow, rules: str, *, phone: bool, dark: bool
 ) -> None:
     async with window(phone=phone, dark=dark) as page:
@@ -351,7 +359,9 @@ DIGITS = """
 @pytest.mark.parametrize(
     "width", [390, 1153, *(pytest.param(each, marks=pytest.mark.long) for each in (600, 768, 1024, 1152, 1280, 1920))]
 )
-async def test_no_number_wraps(window: OpenWindow, connection: Connection, width: int) -> None:
+async def test_numbers_in_tables_do_not_wrap_or_cause_overflow(
+    window: OpenWindow, connection: Connection, width: int
+) -> None:
     await connection.execute("SELECT setval(pg_get_serial_sequence('outbox.job', 'id'), %s)", (LARGE,))
     for destination in ("billing", "search"):
         await connection.execute(
@@ -395,19 +405,19 @@ async def test_no_number_wraps(window: OpenWindow, connection: Connection, width
             assert (path, overhang) == (path, 0)
 
 
-async def test_the_login_page_is_accessible(window: OpenWindow, rules: str) -> None:
+async def test_login_page_is_accessible(window: OpenWindow, rules: str) -> None:
     async with window(role=None, phone=True) as page:
         await page.goto("/admin/login")
         assert await find_violations(page, rules) == []
 
 
-async def test_the_dark_scheme_has_a_dark_background(window: OpenWindow) -> None:
+async def test_dark_scheme_has_a_dark_background(window: OpenWindow) -> None:
     for dark, ground in ((False, "rgb(246, 247, 249)"), (True, "rgb(20, 23, 26)")):
         async with window(dark=dark) as page:
             await expect(page.locator("body")).to_have_css("background-color", ground)
 
 
-async def test_the_browser_refuses_injected_scripts(window: OpenWindow) -> None:
+async def test_content_security_policy_blocks_an_injected_event_handler(window: OpenWindow) -> None:
     async with window(expected="Executing inline event handler violates") as page:
         refused = await page.evaluate(
             """() => new Promise(resolve => {

@@ -1,4 +1,4 @@
-"""The dashboard below a path of a real nginx, in each form that docs/operate/dashboard.md lists."""
+"""The dashboard under a path prefix behind a real nginx, in each setup that docs/operate/dashboard.md lists."""
 
 from urllib.parse import urlsplit
 
@@ -17,7 +17,7 @@ _HOST = "proxy_set_header Host $http_host;"
     ids=["passed on", "replaced", "stripped, with nginx's own Host"],
 )
 @pytest.mark.usefixtures("seeded")
-async def test_an_operator_works_below_the_path(chromium, database, tmp_path, base, target, host):
+async def test_login_forms_links_and_api_work_under_a_path_prefix(chromium, database, tmp_path, base, target, host):
     async with (
         site(database, base=base) as dashboard,
         nginx(tmp_path, f"proxy_pass {dashboard.origin}{target}; {host}") as origin,

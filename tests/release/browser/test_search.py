@@ -1,4 +1,4 @@
-"""A search of the history goes on by itself, shows its progress, and can be stopped."""
+"""A search of the job history continues automatically in batches, shows its progress, and can be stopped."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -12,7 +12,7 @@ from tests.release.browser.search import OVERFLOW_PX, search_jobs
 from tests.support.queries import Connection
 from tests.support.web.chromium import OpenWindow
 
-# The first page examines 10 jobs, and each further request 200. So order 42 is found by the second and the fifth.
+# The first request examines 10 jobs and each later request 200, so requests 2 and 5 find the jobs of order 42.
 HISTORY = """
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, finished_at)
 SELECT 'billing', 'order.paid', CASE WHEN n IN (3, 700) THEN 'order-42' WHEN n % 5 = 1 THEN 'warehouse' END,
@@ -24,7 +24,7 @@ Step = Callable[[], Awaitable[Route]]
 
 @pytest.fixture
 async def seeded(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> bool:
-    """Replaces the jobs that other stories have."""
+    """Overrides the shared fixture with 1,000 delivered jobs, and reduces the search's batch sizes."""
     monkeypatch.setattr(listing, "BATCH_SIZE", 10)
     monkeypatch.setattr(listing, "COUNT_CAP", 10)
     monkeypatch.setattr(keys, "RECENT_JOBS", 10)
@@ -36,14 +36,14 @@ async def seeded(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> boo
 
 
 async def held_steps(page: Page) -> Step:
-    """Holds each request that continues a search. Returns the function that waits for the next one."""
+    """Intercepts the requests that continue a search. Returns a function that waits for the next such request."""
     held = asyncio.Queue[Route]()
     await page.route(lambda url: "cursor=" in url, lambda route: held.put_nowait(route))  # noqa: PLW0108
     return held.get
 
 
 async def expect_end(page: Page, status: str) -> None:
-    """A search takes several requests, so it gets more time than one assertion has."""
+    """Waits for the search's final status, with a long timeout because a search takes several requests."""
     await expect(page.get_by_role("status")).to_have_text(status, timeout=60_000)
 
 
@@ -51,7 +51,7 @@ async def expect_jobs(page: Page, *ids: int) -> None:
     await expect(page.locator("#jobs th a")).to_have_text([str(each) for each in ids])
 
 
-async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: OpenWindow) -> None:
+async def test_search_continues_automatically_to_the_oldest_job_of_an_entity(window: OpenWindow) -> None:
     async with window() as page:
         await search_jobs(page, "order-42")
         await expect_end(page, "2 shown; search complete.")
@@ -63,7 +63,7 @@ async def test_find_searches_on_to_the_oldest_job_of_an_entity(window: OpenWindo
         await expect(page.get_by_role("heading", level=1)).to_have_text("Erase 1 job?")
 
 
-async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: OpenWindow) -> None:
+async def test_search_without_an_entity_match_offers_a_search_by_idempotency_key(window: OpenWindow) -> None:
     async with window() as page:
         await search_jobs(page, "key-500")
         await expect_end(page, "0 shown; search complete.")
@@ -74,7 +74,7 @@ async def test_a_text_that_is_no_entity_is_found_as_an_old_key(window: OpenWindo
 
 
 @pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"])
-async def test_a_search_shows_how_far_it_has_come(window: OpenWindow, rules: str, *, phone: bool) -> None:
+async def test_search_shows_its_progress(window: OpenWindow, rules: str, *, phone: bool) -> None:
     async with window(phone=phone) as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -89,7 +89,7 @@ async def test_a_search_shows_how_far_it_has_come(window: OpenWindow, rules: str
         assert (await page.evaluate(OVERFLOW_PX), await find_violations(page, rules)) == (0, [])
 
 
-async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it(window: OpenWindow) -> None:
+async def test_stopped_search_keeps_its_matches_and_resumes_on_the_next_page(window: OpenWindow) -> None:
     async with window() as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -106,7 +106,7 @@ async def test_a_stopped_search_keeps_its_matches_and_the_next_page_continues_it
         await expect_jobs(page, 3)
 
 
-async def test_a_search_that_fails_says_so(window: OpenWindow) -> None:
+async def test_failed_search_shows_an_error_and_a_next_page_link(window: OpenWindow) -> None:
     async with window(expected="503") as page:
         step = await held_steps(page)
         await page.goto("/admin/jobs?entity=order-42")
@@ -115,7 +115,7 @@ async def test_a_search_that_fails_says_so(window: OpenWindow) -> None:
         await expect(page.get_by_role("link", name="Next page")).to_be_visible()
 
 
-async def test_a_search_ends_with_a_full_list_and_the_next_page_misses_no_job(window: OpenWindow) -> None:
+async def test_search_stops_at_a_full_page_and_the_next_page_skips_no_job(window: OpenWindow) -> None:
     async with window() as page:
         await page.goto("/admin/jobs?entity=warehouse")
         await expect_end(page, "82 shown; more on the next page.")

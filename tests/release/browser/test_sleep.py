@@ -1,4 +1,4 @@
-"""A page that refreshes itself while its database sleeps."""
+"""Auto-refreshing dashboard pages while their database is asleep."""
 
 from collections.abc import AsyncIterator
 
@@ -14,20 +14,20 @@ from tests.support.web.seed import Seeded
 
 @pytest.fixture
 def known() -> FakeSleepSource:
-    """A single database, which is awake at first."""
+    """The fake sleep state of a single database, which starts out awake."""
     return FakeSleepSource({"": AWAKE})
 
 
 @pytest.fixture
 async def dashboard(database: str, seeded: Seeded, known: FakeSleepSource) -> AsyncIterator[ServedDashboard]:
-    """The dashboard of that database."""
+    """A running dashboard that takes the database's sleep state from the `known` fixture."""
     assert seeded
     async with multidb_site({"": database}, sleep_view=known.sleep_view()) as found:
         yield found
 
 
 @pytest.mark.parametrize(("path", "content"), [("/admin/", "#live"), ("/admin/attempts", "#attempts")])
-async def test_a_page_keeps_its_content_and_has_a_notice_until_the_database_wakes(
+async def test_page_keeps_its_content_and_shows_a_notice_while_the_database_is_asleep(
     window: OpenWindow, known: FakeSleepSource, path: str, content: str
 ) -> None:
     async with window() as page:

@@ -1,4 +1,4 @@
-"""The pages of an incident in a browser."""
+"""The dashboard's pages during a delivery incident, in a browser."""
 
 import pytest
 
@@ -10,7 +10,9 @@ from tests.support.web.incident import record_incident
 
 @pytest.mark.parametrize("phone", [False, True], ids=["light desktop", "dark phone"])
 @pytest.mark.usefixtures("_beats")
-async def test_the_story_of_an_incident_is_accessible_and_fits_its_window(chromium, rules, database, connection, phone):
+async def test_incident_pages_are_accessible_and_have_no_horizontal_overflow(
+    chromium, rules, database, connection, phone
+):
     ids = await record_incident(connection, repaired=False, others=3)
     async with site(database) as served, dashboard_window(chromium, served.origin, phone=phone, dark=phone) as page:
         for path in ("/entity?key=order-42", f"/jobs/{ids['order.paid']}", "/", "/destinations/billing/send"):

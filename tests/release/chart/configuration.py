@@ -1,4 +1,4 @@
-"""The settings that the relay reads from a rendered ConfigMap."""
+"""Loads the relay's settings from a rendered chart, as a pod would see them."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -18,9 +18,10 @@ def load_pod_settings(rendered: list[Manifest], owner: str, root: Path, content:
 def build_pod_environment(
     rendered: list[Manifest], owner: str, root: Path, content: Mapping[str, str]
 ) -> dict[str, str]:
-    """Returns the variables of the pod of `owner`, as in "Job relay-setup", and writes its files below `root`.
+    """Returns the environment variables of a pod, and writes the pod's mounted files under `root`.
 
-    `content` is what the Secrets hold, by their names. Any other holds a text of no meaning.
+    `owner` identifies the pod, as in "Job relay-setup". `content` maps Secret names to their values. Any other Secret
+    gets a placeholder value.
     """
     spec = pod_specs(rendered)[owner]
     root.mkdir(exist_ok=True)
@@ -41,7 +42,7 @@ def build_pod_environment(
     return variables | {"RELAY_CONFIG": str(root / "relay.yaml")}
 
 
-# What the Secrets hold; every other key is a text of no meaning.
+# Secret values by Secret name. Any other Secret gets a placeholder value.
 SECRET_VALUES = {
     "relay-database": "postgresql://relay:secret@db.example/app",
     "relay-billing": "whsec_" + "QUJD" * 8,

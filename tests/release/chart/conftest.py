@@ -7,7 +7,7 @@ from tests.support.chart.helm import Engine, Helm3, Helm4
 
 @pytest.fixture(scope="session")
 def engines() -> Iterator[dict[str, Engine]]:
-    """Both engines by their major."""
+    """The Helm 3 and Helm 4 template engines, by major version."""
     three = Helm3()
     yield {"3": three, "4": Helm4()}
     three.close()
@@ -15,5 +15,5 @@ def engines() -> Iterator[dict[str, Engine]]:
 
 @pytest.fixture(params=["3", "4"])
 def engine(request: pytest.FixtureRequest, engines: dict[str, Engine]) -> Engine:
-    """Each engine in turn."""
+    """Runs a test once with Helm 3 and once with Helm 4."""
     return engines[str(request.param)]

@@ -1,4 +1,4 @@
-"""Schemas of kinds that are not part of Kubernetes, as far as the chart uses them."""
+"""JSON schemas for the custom resources that the chart renders, limited to the fields that the chart uses."""
 
 from typing import Any
 

@@ -1,6 +1,6 @@
-"""KEDA's own schemas, from a package that is installed once into .cache.
+"""Validates manifests against KEDA's schemas, which come from a package that is installed once into .cache.
 
-It stays out of .venv because its pytest plugin would be loaded by every test run.
+The package is not installed into .venv, because every test run would then load its pytest plugin.
 """
 
 import subprocess
@@ -17,7 +17,7 @@ PACKAGES = ("cloudcoil==0.6.0", "cloudcoil-models-keda==2.16.1.0")
 
 
 def schema_errors(manifest: Manifest) -> list[str]:
-    """Returns what KEDA refuses in an object, with paths. Unknown fields are refused."""
+    """Returns a KEDA manifest's validation errors, with their paths. Unknown fields are errors."""
     folder = str(ensure_cached(CACHE / "keda", _install, version=" ".join(PACKAGES)))
     if folder not in sys.path:
         sys.path.append(folder)

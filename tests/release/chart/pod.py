@@ -1,4 +1,4 @@
-"""The pods of a render, wherever they stand in an object."""
+"""Helpers that find manifests, pod specs and containers in a rendered chart."""
 
 from typing import Any
 
@@ -8,13 +8,13 @@ Spec = dict[str, Any]
 
 
 def get_manifest(rendered: list[Manifest], kind: str, name: str = RELEASE) -> Manifest:
-    """The object of this kind and name; fails where there is none."""
+    """Returns the manifest with this kind and name. Fails unless exactly one matches."""
     [found] = [each for each in rendered if (each["kind"], each["metadata"]["name"]) == (kind, name)]
     return found
 
 
 def pod_specs(rendered: list[Manifest]) -> dict[str, Spec]:
-    """The pod of each object that has one, by the object's kind and name."""
+    """Returns the pod spec of every workload, keyed by kind and name, as in "Job relay-setup"."""
     found = {}
     for each in rendered:
         spec = each.get("spec") or {}
@@ -25,5 +25,5 @@ def pod_specs(rendered: list[Manifest]) -> dict[str, Spec]:
 
 
 def containers(spec: Spec) -> list[Spec]:
-    """Every container of a pod, those that run first included."""
+    """Returns all containers of a pod, including its init containers."""
     return [*spec.get("initContainers", []), *spec["containers"]]

@@ -1,4 +1,4 @@
-"""A database whose replica serves only some of its destinations."""
+"""Prepares a database with registered destinations and a replica that serves a chosen subset of them."""
 
 import psycopg
 

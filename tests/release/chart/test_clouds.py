@@ -1,4 +1,4 @@
-"""Every pod has its cloud's workload identity, and may reach the source of its tokens."""
+"""Cloud workload identity in the chart: every pod gets the identity, and may connect to its token source."""
 
 import ipaddress
 
@@ -13,7 +13,7 @@ from tests.support.markdown import snippet
 
 VALUES = MATRIX["workload identity"]
 NARROW = {"enabled": True, "receiverTo": [{"ipBlock": {"cidr": "10.1.0.0/16"}}]}
-# These are only compared with the rendered policy.
+# The tests only compare these addresses with the rendered NetworkPolicy, and never connect to them.
 SOURCES = {
     "eks-pod-identity": [("169.254.170.23", 80), ("fd00:ec2::23", 80)],
     "gke-metadata": [("169.254.169.254", 80), ("169.254.169.252", 988)],
@@ -27,7 +27,7 @@ def hook(manifest):
 
 
 def pods(rendered):
-    """Each object that has a pod, with the pod's labels and spec."""
+    """Yields (manifest, pod labels, pod spec) for each workload in the rendered chart."""
     for name, spec in pod_specs(rendered).items():
         owner = get_manifest(rendered, *name.split())
         yield owner, owner["spec"].get("template", owner)["metadata"]["labels"], spec
@@ -50,7 +50,7 @@ def allows(policy, address, port):
     )
 
 
-def test_every_pod_has_the_labels_and_an_annotated_account_that_exists_before_it(engine):
+def test_every_pod_has_the_identity_labels_and_a_service_account_created_before_it(engine):
     rendered = engine.render(VALUES)
     assert {owner["kind"] for owner, _, _ in pods(rendered)} == {"Deployment", "Job", "Pod"}
     for owner, labels, spec in pods(rendered):
@@ -61,7 +61,7 @@ def test_every_pod_has_the_labels_and_an_annotated_account_that_exists_before_it
 
 
 @pytest.mark.parametrize("source", [*SOURCES, None])
-def test_the_policy_allows_only_the_token_source_that_it_names(source):
+def test_network_policy_allows_only_the_configured_token_source(source):
     policy = get_manifest(
         Helm4().render(VALUES | {"networkPolicy": NARROW | {"tokenSources": [source] if source else []}}),
         "NetworkPolicy",
@@ -70,7 +70,7 @@ def test_the_policy_allows_only_the_token_source_that_it_names(source):
     assert allowed == SOURCES.get(source, [])
 
 
-def test_the_hooks_of_an_upgrade_do_not_depend_on_the_previous_policy(engine):
+def test_pre_upgrade_hooks_get_their_own_network_policy_before_they_run(engine):
     rendered = engine.render(VALUES)
     early = get_manifest(rendered, "NetworkPolicy", "relay-setup")
     assert early["spec"]["egress"] == get_manifest(rendered, "NetworkPolicy")["spec"]["egress"]
@@ -81,12 +81,12 @@ def test_the_hooks_of_an_upgrade_do_not_depend_on_the_previous_policy(engine):
         assert early["spec"]["podSelector"]["matchLabels"].items() <= labels.items()
 
 
-def test_an_unknown_token_source_is_refused(engine):
+def test_unknown_token_source_is_rejected(engine):
     with pytest.raises(RenderError, match="tokenSources"):
         engine.render(VALUES | {"networkPolicy": {"enabled": True, "tokenSources": ["gke"]}})
 
 
-def test_only_the_portal_has_the_portals_account():
+def test_only_the_portal_uses_the_portal_service_account():
     values = MATRIX["portal"]
     rendered = Helm4().render(values | {"portal": values["portal"] | {"serviceAccountName": "public"}})
     own = [name for name, spec in pod_specs(rendered).items() if spec["serviceAccountName"] == "public"]
@@ -94,7 +94,7 @@ def test_only_the_portal_has_the_portals_account():
 
 
 @pytest.mark.parametrize("cloud", ["aws", "google", "azure"])
-def test_the_values_on_a_clouds_page_give_the_relay_that_identity(cloud, tmp_path):
+def test_documented_values_for_each_cloud_configure_that_clouds_identity(cloud, tmp_path):
     rendered = Helm4().render(yaml.safe_load(snippet("docs/deploy/clouds.md", f"values {cloud}")))
     for number, owner in enumerate(pod_specs(rendered)):
         settings = load_pod_settings(

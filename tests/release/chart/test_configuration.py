@@ -1,4 +1,4 @@
-"""The relay accepts the configuration that the chart renders, for every row of the matrix."""
+"""The relay accepts the configuration that the chart renders, for every set of values in MATRIX."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.support.chart.matrix import BILLING, DATABASE, MATRIX
 
 
 @pytest.mark.parametrize("row", MATRIX)
-def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
+def test_every_pod_gets_a_valid_configuration(row: str, tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX[row])
     for number, owner in enumerate(pod_specs(rendered)):
         settings = load_pod_settings(rendered, owner, tmp_path / str(number), SECRET_VALUES)
@@ -25,7 +25,7 @@ def test_every_pod_reads_its_configuration(row: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("row", MATRIX)
-def test_probes_ports_and_patience_are_those_of_the_settings(row: str, tmp_path: Path) -> None:
+def test_probes_port_and_grace_period_match_the_relay_settings(row: str, tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX[row])
     owner = next(name for name in pod_specs(rendered) if name.startswith("Deployment"))
     settings, pod = load_pod_settings(rendered, owner, tmp_path, SECRET_VALUES), pod_specs(rendered)[owner]
@@ -36,7 +36,7 @@ def test_probes_ports_and_patience_are_those_of_the_settings(row: str, tmp_path:
     assert pod["terminationGracePeriodSeconds"] == settings.replica.termination_grace_s
 
 
-def test_the_rules_of_a_destination_arrive(tmp_path: Path) -> None:
+def test_destination_discard_rules_reach_the_relay_settings(tmp_path: Path) -> None:
     tests = [{"path": "$.total", "gte": 1_000_000}, {"not": {"path": "$.kind", "in": ["test", False, None]}}]
     rules = {"max_age_s": "1h", "latest_only": ["price.*"], "filter": {"all": tests}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | rules}})
@@ -46,14 +46,14 @@ def test_the_rules_of_a_destination_arrive(tmp_path: Path) -> None:
     assert json.loads(billing.filter.text) == rules["filter"]
 
 
-def test_the_requests_of_a_destination_arrive(tmp_path: Path) -> None:
+def test_destination_request_templates_reach_the_relay_settings(tmp_path: Path) -> None:
     requests = {"a.deleted": {"method": "DELETE", "path": "/{entity_id}", "also_delivered": [404]}, "*": {}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | {"requests": requests}}})
     [billing] = load_pod_settings(rendered, "Deployment relay", tmp_path, SECRET_VALUES).resolved_destinations()
     assert billing.requests == (RequestTemplate("a.deleted", "DELETE", "/{entity_id}", (404,)), RequestTemplate("*"))
 
 
-def test_a_body_arrives_with_its_fields_numbers_and_secrets(tmp_path: Path) -> None:
+def test_body_template_keeps_its_fields_numbers_and_secrets_when_rendered(tmp_path: Path) -> None:
     body = {"a": ['{$.a|"b"} {{c}}', 1_000_000, 0.5, True, {}, []], "on": "1.0", "key": BILLING["secrets"][0]}
     requests = {"a": {"body": body, "content_type": "a/b"}, "b": {"send_body": False}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | {"requests": requests}}})
@@ -63,7 +63,7 @@ def test_a_body_arrives_with_its_fields_numbers_and_secrets(tmp_path: Path) -> N
     assert (first.content_type, second.body) == ("a/b", NO_BODY)
 
 
-def test_every_value_of_the_configuration_arrives(tmp_path: Path) -> None:
+def test_database_replica_and_destination_values_reach_the_relay_settings(tmp_path: Path) -> None:
     rendered = Helm4().render(MATRIX["rich destinations"])
     settings = load_pod_settings(rendered, "Deployment relay", tmp_path, SECRET_VALUES)
     billing, search = settings.destinations["billing"], settings.destinations["search"]
@@ -80,7 +80,7 @@ def test_every_value_of_the_configuration_arrives(tmp_path: Path) -> None:
 @pytest.mark.parametrize("deadline_s", [9, 14.9, 15, 20, 45, 60])
 @pytest.mark.parametrize("drain_s", [10, 20, 25, 50])
 @pytest.mark.parametrize("lease_s", [20, 50, 90])
-def test_the_chart_refuses_the_deadlines_that_the_relay_refuses(
+def test_chart_and_relay_reject_the_same_deadline_drain_and_lease_combinations(
     engine: Engine, deadline_s: float, drain_s: float, lease_s: float, tmp_path: Path
 ) -> None:
     config = {"replica": {"drain_s": drain_s, "lease_s": lease_s}, "defaults": {"deadline_s": deadline_s}}

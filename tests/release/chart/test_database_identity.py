@@ -1,4 +1,4 @@
-"""Who logs in to the database with a cloud's identity. No test here calls a cloud."""
+"""Which of the chart's pods log in to the database with a cloud identity. These tests contact no cloud."""
 
 from pathlib import Path
 
@@ -18,14 +18,14 @@ VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values token")
 
 
 def login(values: dict, pod: str, folder: Path) -> tuple[str, str | None, str | None]:
-    """The user, the password and the provider."""
+    """Returns the database user, password and identity provider that a pod is configured with."""
     content = {"owner": "host=db user=owner password=one", "password": "two"}
     dsn = load_pod_settings(Helm4().render(values), pod, folder, content).database.current_dsn()
     given = conninfo_to_dict(dsn)
     return given["user"], given.get("password"), dsn.identity.provider if hasattr(dsn, "identity") else None
 
 
-def test_each_pod_has_the_documented_account_and_user(engine: Engine, tmp_path: Path) -> None:
+def test_each_pod_has_the_documented_service_account_and_database_user(engine: Engine, tmp_path: Path) -> None:
     found = {
         name: (pod["serviceAccountName"], *login(VALUES, name, tmp_path))
         for name, pod in pod_specs(engine.render(VALUES)).items()
@@ -50,13 +50,15 @@ def test_each_pod_has_the_documented_account_and_user(engine: Engine, tmp_path: 
         ),
     ],
 )
-def test_the_owner_may_keep_a_password(migrate: dict, expected: tuple, tmp_path: Path) -> None:
+def test_schema_owner_can_use_a_password_while_replicas_use_an_identity(
+    migrate: dict, expected: tuple, tmp_path: Path
+) -> None:
     values = VALUES | {"migrate": migrate}
     assert login(values, "Job relay-setup", tmp_path) == expected
     assert login(values, "Deployment relay", tmp_path) == ("relay", None, "aws")
 
 
-def test_only_the_owner_may_have_an_identity(tmp_path: Path) -> None:
+def test_schema_owner_can_use_an_identity_while_replicas_use_a_password(tmp_path: Path) -> None:
     values = {
         "database": {"existingSecret": "owner"},
         "migrate": {"database": {"dsn": "user=admin", "identity": "azure"}},
@@ -73,6 +75,6 @@ def test_only_the_owner_may_have_an_identity(tmp_path: Path) -> None:
         ({"autoscaling": {"enabled": True, "keda": {"enabled": True}}}, "KEDA cannot log in"),
     ],
 )
-def test_logins_that_do_not_fit_are_refused(engine: Engine, changed: dict, words: str) -> None:
+def test_conflicting_database_login_values_are_rejected(engine: Engine, changed: dict, words: str) -> None:
     with pytest.raises(RenderError, match=words):
         engine.render(VALUES | changed)

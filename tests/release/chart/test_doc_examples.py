@@ -1,4 +1,4 @@
-"""What the pages on Kubernetes say to type works."""
+"""The example Helm values in the documentation render and have the documented effect."""
 
 import functools
 import operator
@@ -21,14 +21,14 @@ EXAMPLES = [(page, name) for page in PAGES for name in re.findall(r"<!-- test: (
 
 
 @pytest.mark.parametrize(("page", "example"), EXAMPLES)
-def test_every_example_of_values_is_taken(engine: Engine, page: str, example: str) -> None:
+def test_every_documented_values_example_lints_and_renders(engine: Engine, page: str, example: str) -> None:
     values = yaml.safe_load(snippet(page, example))
     assert engine.lint(values) == []
     assert engine.render(values)
 
 
 @pytest.mark.parametrize(("page", "example"), EXAMPLES)
-def test_every_example_meets_the_restricted_profile(page: str, example: str) -> None:
+def test_every_example_meets_the_restricted_pod_security_standard(page: str, example: str) -> None:
     for pod in pod_specs(Helm4().render(yaml.safe_load(snippet(page, example)))).values():
         for container in containers(pod):
             context = pod["securityContext"] | container.get("securityContext", {})
@@ -39,11 +39,11 @@ def test_every_example_meets_the_restricted_profile(page: str, example: str) -> 
 
 
 @pytest.mark.parametrize(("example", "path"), [("argocd", ["source", "helm", "valuesObject"]), ("flux", ["values"])])
-def test_the_values_of_a_gitops_example_are_taken(engine: Engine, example: str, path: list[str]) -> None:
+def test_argocd_and_flux_example_values_render(engine: Engine, example: str, path: list[str]) -> None:
     assert engine.render(functools.reduce(operator.getitem, path, yaml.safe_load(snippet(PAGE, example))["spec"]))
 
 
-def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
+def test_documented_values_install_alerts_and_dashboards(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values monitoring")))
     alerts, dashboards = (
         get_manifest(rendered, "PrometheusRule"),
@@ -55,12 +55,12 @@ def test_the_documented_values_install_alerts_and_dashboards(engine: Engine) -> 
     assert dashboards["data"] == files
 
 
-def test_the_metric_to_scale_by_is_one_of_the_relays() -> None:
+def test_documented_autoscaling_metric_exists() -> None:
     assert set(re.findall(r"relay_\w+", text(PAGE) + text(VALUES))) == {"relay_backlog_age_seconds"}
     assert "relay.backlog.age" in Path(instruments.__file__).read_text()
 
 
-def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
+def test_keda_scaled_object_targets_the_charts_deployment(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values keda")))
     spec, deployment = get_manifest(rendered, "ScaledObject")["spec"], get_manifest(rendered, "Deployment")
     assert spec["scaleTargetRef"]["name"] == deployment["metadata"]["name"]
@@ -71,7 +71,7 @@ def test_kedas_object_scales_the_charts_deployment(engine: Engine) -> None:
     assert (secret["name"], secret["key"]) == ("relay-database", "dsn")
 
 
-def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
+def test_ingress_and_http_route_use_the_configured_admin_path(engine: Engine) -> None:
     values = yaml.safe_load(snippet(VALUES, "values admin"))
     values["config"]["web"]["admin_path"] = "/relay"
     rendered = engine.render(values | {"httpRoute": {"enabled": True, "parentRefs": [{"name": "public"}]}})
@@ -79,16 +79,16 @@ def test_the_routes_lead_to_the_dashboards_path(engine: Engine) -> None:
     assert get_manifest(rendered, "HTTPRoute")["spec"]["rules"][0]["matches"][0]["path"]["value"] == "/relay"
 
 
-def test_kedas_polling_interval_applies_although_pods_always_run(engine: Engine) -> None:
+def test_keda_polling_interval_is_rendered_with_cached_metrics(engine: Engine) -> None:
     values = yaml.safe_load(snippet(VALUES, "values keda"))
     values["autoscaling"]["keda"]["pollingInterval"] = 60
     spec = get_manifest(engine.render(values), "ScaledObject")["spec"]
     assert spec["pollingInterval"] == 60
-    # KEDA refuses the cache for a trigger of the type cpu.
+    # KEDA rejects `useCachedMetrics` on a CPU trigger.
     assert [each.get("useCachedMetrics") for each in spec["triggers"]] == [True, None]
 
 
-def test_gkes_health_check_asks_the_routes_service_what_the_readiness_probe_asks(engine: Engine) -> None:
+def test_gke_health_check_uses_the_route_backend_and_the_readiness_probe_path(engine: Engine) -> None:
     rendered = engine.render(yaml.safe_load(snippet(VALUES, "values gke")))
     policy = get_manifest(rendered, "HealthCheckPolicy")["spec"]
     [backend] = get_manifest(rendered, "HTTPRoute")["spec"]["rules"][0]["backendRefs"]

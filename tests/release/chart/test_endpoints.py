@@ -1,4 +1,4 @@
-"""A release with the section `endpoints`."""
+"""The chart with customer endpoints enabled through `config.endpoints`."""
 
 import json
 from pathlib import Path
@@ -17,7 +17,9 @@ def values(section: Values, **others: object) -> Values:
 
 
 @pytest.mark.parametrize("owner", ["Job relay-setup", "Job relay-sync", "Deployment relay"])
-def test_the_hooks_and_the_replicas_get_the_section_with_its_key(engine: Engine, owner: str, tmp_path: Path) -> None:
+def test_hooks_and_replicas_get_the_endpoint_settings_and_encryption_key(
+    engine: Engine, owner: str, tmp_path: Path
+) -> None:
     settings = load_pod_settings(engine.render(values({})), owner, tmp_path, SECRET_VALUES | {"relay-endpoints": KEY})
     policy = settings.resolved_endpoints()
     assert policy.keys == (bytes(range(32)),)
@@ -27,7 +29,7 @@ def test_the_hooks_and_the_replicas_get_the_section_with_its_key(engine: Engine,
 
 
 @pytest.mark.parametrize("restarts", [True, False])
-def test_a_change_of_the_section_replaces_the_pods(*, restarts: bool) -> None:
+def test_changing_the_endpoint_settings_replaces_the_pods(*, restarts: bool) -> None:
     before, after = (
         get_manifest(Helm4().render(values(section, restartOnConfigChange=restarts)), "Deployment")["spec"]["template"]
         for section in ({}, {"max_per_tenant": 5})
@@ -44,7 +46,7 @@ def test_a_change_of_the_section_replaces_the_pods(*, restarts: bool) -> None:
         ({"deadline_s": 20}, "config.endpoints.deadline_s is 20 s, but must be less than 20 s"),
     ],
 )
-def test_a_section_that_the_relay_would_refuse_is_refused(section: Values, why: str) -> None:
+def test_invalid_endpoint_settings_fail_the_render(section: Values, why: str) -> None:
     with pytest.raises(RenderError, match=why):
         Helm4().render(values(section))
 
@@ -57,7 +59,7 @@ def test_a_section_that_the_relay_would_refuse_is_refused(section: Values, why: 
         (["10.0.0.0/8", "192.0.2.7", "2001:db8::7"], ["10.0.0.0/8", "192.0.2.7/32", "2001:db8::7/128"], True),
     ],
 )
-def test_the_network_policy_allows_the_addresses_of_endpoints_beside_those_of_receivers(
+def test_network_policy_allows_endpoint_addresses_in_addition_to_receivers(
     egress: object, networks: list[str], *, private: bool
 ) -> None:
     policy = {"enabled": True, "receiverTo": [{"podSelector": {}}]}
@@ -68,7 +70,7 @@ def test_the_network_policy_allows_the_addresses_of_endpoints_beside_those_of_re
     assert ("10.0.0.0/8" not in endpoints["to"][0]["ipBlock"].get("except", [])) == private
 
 
-def test_without_a_list_of_ports_endpoints_may_use_any() -> None:
+def test_empty_endpoint_ports_list_allows_every_tcp_port() -> None:
     rendered = Helm4().render(values({}, networkPolicy={"enabled": True, "endpointPorts": []}))
     assert get_manifest(rendered, "NetworkPolicy")["spec"]["egress"][-1]["ports"] == [{"protocol": "TCP"}]
 
@@ -79,7 +81,7 @@ PROXY = {
 }
 
 
-def test_with_a_proxy_the_network_policy_allows_it_instead_of_the_endpoints(engine: Engine) -> None:
+def test_network_policy_allows_the_proxy_instead_of_endpoint_addresses(engine: Engine) -> None:
     squid = [{"podSelector": {"matchLabels": {"app": "squid"}}}]
     rendered = engine.render(values(PROXY, networkPolicy={"enabled": True, "proxyTo": squid}))
     _dns, _database, _receivers, last = get_manifest(rendered, "NetworkPolicy")["spec"]["egress"]
@@ -87,7 +89,7 @@ def test_with_a_proxy_the_network_policy_allows_it_instead_of_the_endpoints(engi
 
 
 @pytest.mark.parametrize("owner", ["Deployment relay", "Deployment relay-portal"])
-def test_the_replicas_and_the_portal_get_the_proxy(owner: str, tmp_path: Path) -> None:
+def test_replicas_and_portal_get_the_endpoint_proxy_setting(owner: str, tmp_path: Path) -> None:
     url, given = "http://relay:secret@squid:3128", values(PROXY, portal={"enabled": True})
     given["config"]["portal"] = {"url": "https://app.example/webhooks"}
     content = SECRET_VALUES | {"relay-endpoints": KEY, "relay-proxy": url}

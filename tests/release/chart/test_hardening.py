@@ -1,4 +1,4 @@
-"""What every pod of the chart keeps to, whatever the values."""
+"""Security settings that every pod of the chart must have, for every set of values in MATRIX."""
 
 from collections.abc import Iterator
 
@@ -17,7 +17,7 @@ every_container = pytest.mark.parametrize("container", CONTAINERS.values(), ids=
 
 
 @every_pod
-def test_a_pod_does_not_run_as_root(pod: Spec) -> None:
+def test_pod_does_not_run_as_root(pod: Spec) -> None:
     context = pod["securityContext"]
     assert context["runAsNonRoot"] is True
     assert context["runAsUser"] > 0
@@ -25,7 +25,7 @@ def test_a_pod_does_not_run_as_root(pod: Spec) -> None:
 
 
 @every_pod
-def test_a_pod_has_no_token_and_nothing_of_its_node(pod: Spec) -> None:
+def test_pod_has_no_service_account_token_or_host_access(pod: Spec) -> None:
     assert pod["automountServiceAccountToken"] is False
     assert {"hostNetwork", "hostPID", "hostIPC"}.isdisjoint(pod)
     assert [each for each in pod["volumes"] if "hostPath" in each] == []
@@ -33,13 +33,13 @@ def test_a_pod_has_no_token_and_nothing_of_its_node(pod: Spec) -> None:
 
 
 @every_pod
-def test_a_pods_files_are_not_for_everybody(pod: Spec) -> None:
+def test_mounted_secret_files_are_not_world_readable(pod: Spec) -> None:
     modes = [each["projected"]["defaultMode"] for each in pod["volumes"] if "projected" in each]
     assert [mode for mode in modes if mode != 0o440] == []
 
 
 @every_container
-def test_a_container_is_restricted_and_its_root_is_read_only(container: Spec) -> None:
+def test_container_has_no_privileges_and_a_read_only_root_filesystem(container: Spec) -> None:
     assert container["securityContext"] == {
         "allowPrivilegeEscalation": False,
         "readOnlyRootFilesystem": True,
@@ -48,14 +48,14 @@ def test_a_container_is_restricted_and_its_root_is_read_only(container: Spec) ->
 
 
 @every_container
-def test_a_containers_image_is_of_one_version(container: Spec) -> None:
+def test_container_image_is_pinned_and_not_latest(container: Spec) -> None:
     name = container["image"].rpartition("/")[2]
     assert ":" in name
     assert not name.endswith(":latest")
 
 
 @every_container
-def test_a_container_has_requests_and_limits(container: Spec) -> None:
+def test_container_has_cpu_and_memory_requests_and_limits(container: Spec) -> None:
     for amounts in (container["resources"]["requests"], container["resources"]["limits"]):
         assert amounts.keys() >= {"cpu", "memory"}
 
@@ -67,7 +67,7 @@ def _secrets_in_environment() -> Iterator[str]:
                 yield variable["name"]
 
 
-def test_only_the_owners_dsn_is_a_secret_in_the_environment() -> None:
+def test_database_dsn_is_the_only_secret_passed_as_an_environment_variable() -> None:
     wanted = {variable["name"] for values in MATRIX.values() for variable in values.get("extraEnv", [])}
     assert set(_secrets_in_environment()) - wanted == {"RELAY_DATABASE_DSN"}
 
@@ -88,7 +88,7 @@ def test_selectors_match_the_replicas_and_nothing_else(row: str) -> None:
         assert not selector.items() <= labels.items()
 
 
-def test_the_network_policy_selects_every_pod() -> None:
+def test_network_policy_selects_every_pod() -> None:
     rendered = Helm4().render(MATRIX["open network"])
     selector = get_manifest(rendered, "NetworkPolicy")["spec"]["podSelector"]["matchLabels"]
     replica = get_manifest(rendered, "Deployment")["spec"]["template"]["metadata"]["labels"]

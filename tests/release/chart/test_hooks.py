@@ -1,4 +1,4 @@
-"""The order of the hooks, and what Helm does with them when they end."""
+"""The chart's Helm hooks: their order, and their logging and deletion policies."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def listed(manifest, annotation):
 
 
 def hooks(values, event):
-    """The Jobs and pods of an event, in the order in which Helm runs them."""
+    """Returns the Jobs and Pods of a hook event, such as "pre-upgrade", in the order in which Helm runs them."""
     found = [each for each in Helm4().render(values) if event in listed(each, "helm.sh/hook")]
     found.sort(key=lambda each: int(each["metadata"]["annotations"]["helm.sh/hook-weight"]))
     return [each for each in found if each["kind"] in {"Job", "Pod"}]
@@ -31,17 +31,17 @@ def commands(jobs):
     ("row", "before", "after"),
     [
         ("one destination", [["migrate"], ["sync"]], [["served"]]),
-        ("smallest", [["migrate"]], [["served"]]),  # `relay sync` refuses to register nothing
+        ("smallest", [["migrate"]], [["served"]]),  # `relay sync` fails without destinations
         ("only sync", [["sync"]], [["served"]]),
         ("setup by hand", [], []),
     ],
 )
-def test_each_command_has_a_job_of_its_own(action, row, before, after):
+def test_migrate_sync_and_served_run_as_separate_hook_jobs_in_order(action, row, before, after):
     assert commands(hooks(MATRIX[row], f"pre-{action}")) == before
     assert commands(hooks(MATRIX[row], f"post-{action}")) == after
 
 
-def test_helm_prints_the_log_of_a_job_and_deletes_it_however_it_ends():
+def test_hook_jobs_are_logged_and_deleted_on_both_success_and_failure():
     jobs = [*hooks(EVERY_HOOK, "pre-upgrade"), *hooks(EVERY_HOOK, "post-upgrade")]
     assert len(jobs) == 3
     for job in jobs:
@@ -49,24 +49,24 @@ def test_helm_prints_the_log_of_a_job_and_deletes_it_however_it_ends():
         assert listed(job, "helm.sh/hook-output-log-policy") == ["hook-succeeded", "hook-failed"]
 
 
-def test_the_deletion_policy_is_the_only_hook_annotation_that_values_replace():
+def test_values_can_override_the_hook_delete_policy_but_not_the_hook_events():
     values = EVERY_HOOK | {"setup": {"annotations": {POLICY: "hook-succeeded", "helm.sh/hook": "test"}}}
     assert [listed(job, POLICY) for job in hooks(values, "pre-upgrade")] == [["hook-succeeded"]] * 2
 
 
-def test_the_job_that_registers_ends_before_helms_default_timeout():
+def test_sync_job_deadline_is_shorter_than_helms_default_timeout():
     job = get_manifest(Helm4().render(EVERY_HOOK | {"setup": {"activeDeadlineSeconds": 3600}}), "Job", "relay-sync")
     assert job["spec"]["activeDeadlineSeconds"] < HELM_TIMEOUT_S
 
 
-def test_a_test_has_one_container_and_stays_for_its_log():
+def test_helm_test_pods_have_one_container_and_are_kept_for_their_logs():
     pods = hooks(EVERY_HOOK, "test")
     assert [[each["name"] for each in pod["spec"]["containers"]] for pod in pods] == [["check"], ["deliver"]]
     assert [listed(pod, POLICY) for pod in pods] == [["before-hook-creation"]] * 2
 
 
 @pytest.mark.parametrize(("key", "value"), [("labels", "podLabels"), ("annotations", "podAnnotations")])
-def test_only_the_pods_that_must_end_get_the_setups_labels_and_annotations(engine, key, value):
+def test_setup_labels_and_annotations_apply_only_to_jobs_and_test_pods(engine, key, value):
     setup = EVERY_HOOK.get("setup", {}) | {value: {"mesh": "off"}}
     found = {}
     for each in engine.render(EVERY_HOOK | {value: {"mesh": "on"}, "setup": setup}):

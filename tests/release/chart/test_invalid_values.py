@@ -1,4 +1,4 @@
-"""Wrong values are refused by their path, contradictions with a sentence."""
+"""The chart rejects an invalid value with its path, and conflicting values with an explanation."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from tests.support.chart.matrix import BACKLOG, BILLING, DATABASE
 Values = dict[str, Any]
 
 WRONG: dict[str, Values] = {
-    # Only a chart that depends on this one can switch it off.
+    # Only a parent chart can disable this chart.
     "enabled": {"enabled": False},
     "replicas": {"replicas": 3},
     "replicaCount": {"replicaCount": "3"},
@@ -107,7 +107,7 @@ CONTRADICTORY: dict[str, Values] = {
 
 
 @pytest.mark.parametrize("path", WRONG)
-def test_a_wrong_value_is_refused_by_its_path(engine: Engine, path: str) -> None:
+def test_invalid_value_is_rejected_with_its_path(engine: Engine, path: str) -> None:
     with pytest.raises(RenderError) as refused:
         engine.render(DATABASE | WRONG[path])
     text = str(refused.value)
@@ -116,17 +116,17 @@ def test_a_wrong_value_is_refused_by_its_path(engine: Engine, path: str) -> None
 
 
 @pytest.mark.parametrize("sentence", CONTRADICTORY)
-def test_a_contradiction_fails_the_render_with_a_sentence(engine: Engine, sentence: str) -> None:
+def test_conflicting_values_fail_the_render_with_an_explanation(engine: Engine, sentence: str) -> None:
     with pytest.raises(RenderError) as refused:
         engine.render(DATABASE | CONTRADICTORY[sentence])
     assert sentence in str(refused.value)
 
 
-def test_a_grace_period_that_is_just_long_enough_is_taken(engine: Engine) -> None:
+def test_minimum_grace_period_for_drain_s_is_accepted(engine: Engine) -> None:
     assert engine.render(DATABASE | {"terminationGracePeriodSeconds": 35, "config": {"replica": {"drain_s": 25}}})
 
 
-def test_a_grace_period_alone_is_taken_whatever_the_deadline(engine: Engine) -> None:
+def test_grace_period_is_not_checked_against_the_deadline_if_drain_s_is_unset(engine: Engine) -> None:
     assert engine.render(DATABASE | {"terminationGracePeriodSeconds": 10, "config": {"defaults": {"deadline_s": 30}}})
 
 
@@ -136,7 +136,7 @@ def _empty_as_null(values: Values) -> Values:
     return {key: value for key, value in nested.items() if value} | nulls
 
 
-def test_a_key_whose_entries_are_commented_out_counts_as_empty(engine: Engine) -> None:
+def test_null_value_is_treated_as_an_empty_list_or_mapping(engine: Engine) -> None:
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     nulls = _empty_as_null(defaults)
     assert {"destinations", "config", "sync"} < nulls.keys()

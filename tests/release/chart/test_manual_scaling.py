@@ -1,4 +1,4 @@
-"""The number of replicas in an upgrade of a Deployment that was scaled without Helm."""
+"""The replica count when Helm upgrades a Deployment that was scaled with kubectl."""
 
 import json
 import shutil
@@ -19,7 +19,7 @@ STATUS = {"manager": "kube-controller-manager", "operation": "Update", "fieldsV1
 
 @pytest.fixture
 def upgrade(engine, tmp_path):
-    """Returns `spec.replicas` after an upgrade of an installed Deployment, which stands in for Helm's `lookup`."""
+    """A function that returns `spec.replicas` after an upgrade. A fake live Deployment replaces Helm's `lookup`."""
 
     def replicas(managers, current, count, *, annotated=True):
         live = get_manifest(engine.render(DATABASE), "Deployment")
@@ -38,19 +38,19 @@ def upgrade(engine, tmp_path):
 
 
 @pytest.mark.parametrize(("current", "count"), [(3, 2), (1, 2), (5, 5)])
-def test_server_side_apply_keeps_the_number_that_kubectl_has_set(upgrade, current, count):
+def test_server_side_apply_keeps_the_replica_count_set_by_kubectl(upgrade, current, count):
     assert upgrade([HELM_4, SCALE], current, count) == current
 
 
-def test_an_upgrade_from_a_chart_without_the_annotation_keeps_it_too(upgrade):
+def test_upgrade_from_a_chart_without_the_annotation_keeps_the_count_set_by_kubectl(upgrade):
     assert upgrade([HELM_4, SCALE], 6, 4, annotated=False) == 6
 
 
 @pytest.mark.parametrize("managers", [[HELM_4], [HELM_4, RESTART], [HELM_3, SCALE]])
-def test_the_replica_count_applies_where_it_cannot_conflict(upgrade, managers):
+def test_replica_count_value_applies_if_no_field_manager_conflicts(upgrade, managers):
     assert upgrade(managers, 3, 5) == 5
 
 
-def test_a_new_replica_count_that_would_conflict_is_refused_with_the_command(upgrade):
+def test_conflicting_replica_count_is_rejected_with_a_kubectl_scale_command(upgrade):
     with pytest.raises(RenderError, match="`kubectl --namespace outbox scale deploy/relay --replicas=5`"):
         upgrade([HELM_4, SCALE], 3, 5)

@@ -1,4 +1,4 @@
-"""A release for several databases."""
+"""The chart with multiple databases."""
 
 import json
 import shutil
@@ -43,21 +43,23 @@ def test_each_pod_connects_to_each_database_as_its_own_user(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("flags", [["--skip-unreachable"], []])
-def test_the_jobs_skip_an_unreachable_database_only_if_told_to(engine: Engine, flags: list[str]) -> None:
+def test_hook_jobs_get_skip_unreachable_only_if_configured(engine: Engine, flags: list[str]) -> None:
     pods = pod_specs(engine.render(VALUES | {"setup": {"skipUnreachable": bool(flags)}}))
     arguments = [pods[f"Job relay-{name}"]["containers"][0]["args"] for name in ("setup", "sync")]
     assert arguments == [["migrate", *flags], ["sync", *flags, "--retire", "old"]]
 
 
-def test_an_upgrade_that_reuses_the_released_defaults_can_name_databases(engine: Engine, tmp_path: Path) -> None:
+def test_upgrade_with_reuse_values_can_add_named_databases(engine: Engine, tmp_path: Path) -> None:
     chart = shutil.copytree(CHART, tmp_path / "relay")
     shutil.copy(RELEASED_VALUES, chart / "values.yaml")
     assert pod_specs(engine.render(VALUES, chart)) == pod_specs(engine.render(VALUES))
 
 
 @pytest.mark.parametrize(("chosen", "expected"), [([], "north"), (["south"], "south")])
-def test_the_test_job_is_inserted_in_one_database(several, tmp_path: Path, chosen: list[str], expected: str) -> None:
-    """No replica runs, so each database refuses the job in a way that names it."""
+def test_helm_test_inserts_its_job_into_the_chosen_or_first_database(
+    several, tmp_path: Path, chosen: list[str], expected: str
+) -> None:
+    """No replica runs, so a CHECK constraint named after each database reveals where the script tried to insert."""
     dsns = several("north", "south")
     for name, dsn in dsns.items():
         with psycopg.connect(dsn) as connection:

@@ -1,4 +1,4 @@
-"""The chart's scripts run in the image of another release, which is older or newer."""
+"""The chart's scripts work when the chart and the image come from different releases."""
 
 import ast
 import asyncio
@@ -17,7 +17,7 @@ from tests.support.heartbeats import keep_replicas_alive
 from tests.support.releases import install_release
 from tools.public_api.declared import USED_BY_CHARTS
 
-# The first use of a release installs it.
+# The timeout is long because an earlier release is installed on first use.
 pytestmark = pytest.mark.timeout(600)
 RELEASES = {"1.1": "33e3bd7", "1.5": "c0f955fa", "1.8": "43172ece"}
 PAIRS = [pair for release in RELEASES for pair in ((release, "today"), ("today", release))]
@@ -25,7 +25,10 @@ PAIRS = [pair for release in RELEASES for pair in ((release, "today"), ("today",
 
 @pytest.fixture(params=PAIRS, ids=lambda pair: "chart {}, image {}".format(*pair))
 async def script(request, several, tmp_path: Path):
-    """Runs a script of the chart for two databases. No replica runs, so each refuses a job in a way that names it."""
+    """A function that runs one of the chart's scripts against two databases.
+
+    No replica runs, so a CHECK constraint named after each database reveals where a script tried to insert a job.
+    """
     chart, image = request.param
     # Install first: that can take longer than the 15 s for which the hook trusts the heartbeat written below.
     folder = ROOT if image == "today" else install_release(RELEASES[image])
@@ -55,15 +58,15 @@ async def script(request, several, tmp_path: Path):
         yield run
 
 
-async def test_the_hook_checks_each_database(script) -> None:
+async def test_served_hook_checks_each_database(script) -> None:
     assert "billing is registered in south, but no running replica" in await script("served.py", "outbox", "relay", "0")
 
 
-async def test_the_test_job_is_inserted_in_the_chosen_database(script) -> None:
+async def test_helm_test_inserts_its_job_into_the_chosen_database(script) -> None:
     assert "refused_by_south" in await script("deliver.py", "billing", "south")
 
 
-def test_every_name_that_the_scripts_import_is_a_surface() -> None:
+def test_names_imported_by_chart_scripts_are_recorded_as_public_api() -> None:
     nodes = (node for file in (CHART / "files").glob("*.py") for node in ast.walk(ast.parse(file.read_text("utf-8"))))
     imports = [node for node in nodes if isinstance(node, ast.ImportFrom) and str(node.module).startswith("relay")]
     recorded = {(module, name) for module, names in USED_BY_CHARTS.items() for name in names}

@@ -1,4 +1,4 @@
-"""The portal has pods of its own, and the way to them leads nowhere else."""
+"""The portal runs in its own pods, and its Ingress, HTTPRoute and Service expose only the portal."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ VALUES = MATRIX["portal"]
 NAME = "relay-portal"
 
 
-def test_the_ingress_and_the_route_lead_to_the_portals_port_alone(engine: Engine) -> None:
+def test_portal_ingress_and_route_expose_only_the_portal_port(engine: Engine) -> None:
     rendered = engine.render(VALUES)
     [rule] = get_manifest(rendered, "Ingress", NAME)["spec"]["rules"]
     [path] = rule["http"]["paths"]
@@ -31,7 +31,7 @@ def test_the_ingress_and_the_route_lead_to_the_portals_port_alone(engine: Engine
 
 @pytest.mark.parametrize("kind", ["Service", "PodDisruptionBudget"])
 @pytest.mark.parametrize("name", ["relay", NAME])
-def test_no_selector_mixes_the_portal_with_the_replicas(kind: str, name: str) -> None:
+def test_selectors_match_either_portal_pods_or_replica_pods(kind: str, name: str) -> None:
     rendered = Helm4().render(VALUES)
     selector = get_manifest(rendered, kind, name)["spec"]["selector"]
     matched = [
@@ -43,24 +43,24 @@ def test_no_selector_mixes_the_portal_with_the_replicas(kind: str, name: str) ->
     assert matched == [name]
 
 
-def test_the_portals_pods_mount_only_the_secrets_that_they_need() -> None:
+def test_portal_pods_mount_only_the_database_and_key_secrets() -> None:
     volumes = pod_specs(Helm4().render(VALUES))[f"Deployment {NAME}"]["volumes"]
     sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
     assert {source["secret"]["name"] for source in sources if "secret" in source} == {"relay-database", "relay-keys"}
 
 
-def test_the_replicas_make_links_but_do_not_serve_the_portal(tmp_path: Path) -> None:
+def test_replicas_get_the_portal_url_but_do_not_serve_the_portal(tmp_path: Path) -> None:
     settings = load_pod_settings(Helm4().render(VALUES), "Deployment relay", tmp_path, SECRET_VALUES)
     assert (settings.portal.url, settings.portal.port) == ("https://app.example/webhooks", 0)
 
 
-def test_the_network_policy_opens_the_portals_port_in_its_pods_alone() -> None:
+def test_network_policy_opens_the_portal_port_only_on_portal_pods() -> None:
     rendered = Helm4().render(VALUES)
     policy = get_manifest(rendered, "NetworkPolicy", NAME)["spec"]
     assert policy["podSelector"] == get_manifest(rendered, "Deployment", NAME)["spec"]["selector"]
     assert policy["ingress"] == [{"ports": [{"port": 8081}], "from": VALUES["portal"]["networkPolicy"]["from"]}]
 
 
-def test_a_portal_without_an_address_is_refused(engine: Engine) -> None:
+def test_portal_without_a_url_is_rejected(engine: Engine) -> None:
     with pytest.raises(RenderError, match=r"config\.portal\.url"):
         engine.render(DATABASE | {"portal": {"enabled": True}})

@@ -1,4 +1,4 @@
-"""The values of a released chart keep their effect."""
+"""Values written for an earlier release of the chart still have the same effect."""
 
 import shutil
 from pathlib import Path
@@ -25,7 +25,7 @@ def metrics(rendered):
     return get_manifest(rendered, "HorizontalPodAutoscaler", "relay")["spec"]["metrics"]
 
 
-def test_the_released_values_file_renders_like_the_defaults(engine: Engine):
+def test_released_values_file_renders_like_the_defaults(engine: Engine):
     assert engine.render(yaml.safe_load(RELEASED_VALUES.read_text()) | DATABASE) == engine.render(DATABASE)
 
 
@@ -37,17 +37,17 @@ def test_the_released_values_file_renders_like_the_defaults(engine: Engine):
         ({PERCENT: None, "metrics": [BACKLOG]}, [BACKLOG]),
     ],
 )
-def test_a_percentage_of_cpu_replaces_the_default_target(engine: Engine, autoscaling, expected):
+def test_cpu_utilization_percentage_replaces_the_default_autoscaling_target(engine: Engine, autoscaling, expected):
     assert metrics(engine.render(DATABASE | {"autoscaling": {"enabled": True, **autoscaling}})) == expected
 
 
-def test_keda_scales_by_the_percentage_too(engine: Engine):
+def test_keda_uses_the_cpu_utilization_percentage(engine: Engine):
     rendered = engine.render(DATABASE | {"autoscaling": {"enabled": True, PERCENT: 55, "keda": {"enabled": True}}})
     [_, cpu] = get_manifest(rendered, "ScaledObject", "relay")["spec"]["triggers"]
     assert cpu == {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "55"}}
 
 
-def test_an_upgrade_that_reuses_the_released_defaults_can_turn_the_portal_on(engine: Engine, tmp_path: Path):
+def test_upgrade_with_reuse_values_can_enable_the_portal(engine: Engine, tmp_path: Path):
     chart = shutil.copytree(CHART, tmp_path / "relay")
     shutil.copy(RELEASED_VALUES, chart / "values.yaml")
     old, new = engine.render(MATRIX["portal"], chart), engine.render(MATRIX["portal"])
@@ -57,8 +57,8 @@ def test_an_upgrade_that_reuses_the_released_defaults_can_turn_the_portal_on(eng
     assert (old["replicas"], old["template"]) == (new["replicas"], new["template"])
 
 
-def test_an_upgrade_that_reuses_the_released_defaults_renders(engine: Engine, tmp_path: Path):
-    """`helm upgrade --reuse-values` puts the installed release's values in the place of the chart's."""
+def test_upgrade_with_reuse_values_renders_with_the_earlier_defaults(engine: Engine, tmp_path: Path):
+    """`helm upgrade --reuse-values` replaces the chart's default values with the installed release's values."""
     chart = shutil.copytree(CHART, tmp_path / "relay")
     shutil.copy(RELEASED_VALUES, chart / "values.yaml")
     values = DATABASE | {"autoscaling": {"enabled": True}, "sync": {"retire": ["old"]}}

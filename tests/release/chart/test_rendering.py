@@ -1,4 +1,4 @@
-"""What the chart renders with the engines of Helm 3 and 4 for a matrix of values."""
+"""The chart lints and renders valid manifests with Helm 3 and Helm 4, for every set of values in MATRIX."""
 
 import pytest
 
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.parametrize("row", MATRIX)
 OLDEST, *BETWEEN, NEWEST = VERSIONS
 
 
-def test_lint_finds_nothing(engine: Engine, row: str) -> None:
+def test_helm_lint_reports_no_problems(engine: Engine, row: str) -> None:
     assert engine.lint(MATRIX[row]) == []
 
 
@@ -24,7 +24,7 @@ def test_no_two_objects_have_the_same_kind_and_name(engine: Engine, row: str) ->
 
 
 @pytest.mark.parametrize("version", [OLDEST, *(pytest.param(each, marks=pytest.mark.long) for each in BETWEEN), NEWEST])
-def test_every_object_passes_the_strict_schema_of(version: str, engines: dict[str, Engine], row: str) -> None:
+def test_every_manifest_passes_the_strict_kubernetes_schema(version: str, engines: dict[str, Engine], row: str) -> None:
     found = {
         f"{each['kind']} {each['metadata']['name']}": schema_errors(each, version)
         for each in engines["4"].render(MATRIX[row])

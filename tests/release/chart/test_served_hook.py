@@ -1,4 +1,4 @@
-"""What the hook after an install, upgrade or rollback prints. It must not fail the release."""
+"""The output of served.py, the hook that runs after an install, upgrade or rollback. It must never fail a release."""
 
 import json
 import subprocess
@@ -14,7 +14,7 @@ from tests.support.ports import free_port
 
 @pytest.fixture
 def hook(tmp_path):
-    """Runs the hook for a revision that has billing, and returns its lines."""
+    """A function that runs served.py with the destination `billing` configured, and returns the output lines."""
 
     def run(dsn=None, common=(), **databases):
         groups = {"databases": databases} if databases else {"database": {"dsn": dsn, **dict(common)}}
@@ -27,25 +27,25 @@ def hook(tmp_path):
     return run
 
 
-def test_it_says_that_every_destination_is_served(hook, database):
+def test_hook_reports_that_every_destination_is_served(hook, database):
     prepare(database, registered=["billing"], served=["billing"])
     assert hook(database) == ["every registered destination is served"]
 
 
-def test_a_destination_that_a_rollback_left_is_named_while_old_replicas_still_have_it(hook, database):
+def test_hook_warns_about_a_destination_left_by_a_rollback_even_if_old_replicas_serve_it(hook, database):
     prepare(database, registered=["audit", "billing"], served=["audit", "billing"])
     [line] = hook(database)
     assert line.startswith("WARNING: audit ")
     assert line.endswith("kubectl --namespace outbox exec deploy/relay -- relay sync --retire audit")
 
 
-def test_a_destination_whose_replicas_have_not_started_is_named(hook, database):
+def test_hook_warns_about_a_destination_that_no_replica_serves_yet(hook, database):
     prepare(database, registered=["billing"], served=[])
     [line] = hook(database)
     assert line.startswith("WARNING: billing is registered, but no running replica serves it yet")
 
 
-def test_a_database_that_sleeps_is_served_while_it_is_visited(hook, database):
+def test_sleeping_database_counts_as_served_only_if_visited_recently(hook, database):
     prepare(database, registered=["billing"], served=[])
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("INSERT INTO outbox.visit VALUES (true, now(), 'r2', '0', 300, '{billing}', false)")
@@ -54,7 +54,7 @@ def test_a_database_that_sleeps_is_served_while_it_is_visited(hook, database):
         assert "no running replica serves it yet" in hook(database, {"sleep_after_s": 60})[0]
 
 
-def test_a_beat_and_a_visit_from_before_the_clock_was_set_back_do_not_count(hook, database):
+def test_heartbeat_and_visit_with_future_timestamps_are_ignored(hook, database):
     prepare(database, registered=["billing"], served=["billing"])
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("INSERT INTO outbox.visit VALUES (true, now(), 'r2', '0', 300, '{billing}', false)")
@@ -63,12 +63,12 @@ def test_a_beat_and_a_visit_from_before_the_clock_was_set_back_do_not_count(hook
     assert "no running replica serves it yet" in hook(database, {"sleep_after_s": 60})[0]
 
 
-def test_a_database_without_the_tables_is_a_warning(hook, new_database):
+def test_hook_warns_about_a_database_without_the_outbox_tables(hook, new_database):
     [line] = hook(new_database)
     assert line.startswith("WARNING: the destinations could not be checked (UndefinedTable)")
 
 
-def test_each_finding_names_its_databases(hook, several):
+def test_each_warning_lists_the_affected_databases(hook, several):
     dsns = several("north", "south", "east")
     for name, dsn in dsns.items():
         prepare(dsn, registered=["billing"] if name == "east" else ["audit", "billing"], served=["billing"])
@@ -78,7 +78,7 @@ def test_each_finding_names_its_databases(hook, several):
     assert unreachable.startswith("WARNING: the destinations could not be checked in west (OperationalError)")
 
 
-def test_listed_databases_are_checked_and_a_faulty_row_is_named(hook, database):
+def test_hook_checks_listed_databases_and_reports_an_invalid_row(hook, database):
     prepare(database, registered=["billing"], served=[])
     query = "SELECT unnest(ARRAY['north', 'Bad Name']) AS name, current_database()::text AS dbname"
     row, waiting = hook(listed={"dsn": database, "query": query})

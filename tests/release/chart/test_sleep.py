@@ -1,4 +1,4 @@
-"""A release whose databases sleep."""
+"""The chart with `sleep_after_s` set: wake tokens, wake URLs and network policies."""
 
 import asyncio
 import json
@@ -19,7 +19,7 @@ from tests.support.receiver import Receiver, status
 OWN_ADDRESS = {"config": merge_groups(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
 
 
-def test_the_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None:
+def test_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None:
     settings = load_pod_settings(
         Helm4().render(SLEEP_VALUES), "Deployment relay", tmp_path, SECRET_VALUES | {"relay-wake": TOKEN}
     )
@@ -27,7 +27,7 @@ def test_the_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("owner", ["Deployment relay", "Deployment relay-portal", "Pod relay-check"])
-def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Path, owner: str) -> None:
+def test_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Path, owner: str) -> None:
     rendered = engine.render(WITH_PORTAL)
     address = load_pod_settings(
         rendered, owner, tmp_path, SECRET_VALUES | {"relay-wake": TOKEN}
@@ -45,18 +45,20 @@ def test_the_pods_send_wake_requests_to_the_service(engine: Engine, tmp_path: Pa
     ],
     ids=["an address in the values", "no Service", "a hook"],
 )
-def test_the_chart_sets_no_address_that_is_unwanted(tmp_path: Path, changed: dict, owner: str, url: str | None) -> None:
+def test_default_wake_url_is_not_set_for_hooks_without_a_service_or_if_overridden(
+    tmp_path: Path, changed: dict, owner: str, url: str | None
+) -> None:
     assert load_pod_settings(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, SECRET_VALUES).web.wake_url == url
 
 
-def test_the_portal_gets_the_wake_token_and_no_other() -> None:
+def test_portal_mounts_only_the_database_key_and_wake_token_secrets() -> None:
     volumes = pod_specs(Helm4().render(WITH_PORTAL))["Deployment relay-portal"]["volumes"]
     sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
     secrets = {source["secret"]["name"] for source in sources if "secret" in source}
     assert secrets == {"relay-database", "relay-keys", "relay-wake"}
 
 
-def test_the_policy_lets_the_pods_of_the_release_reach_the_replicas(engine: Engine) -> None:
+def test_network_policy_lets_the_releases_pods_reach_the_replicas(engine: Engine) -> None:
     rendered = engine.render(SLEEP_VALUES | {"service": {"port": 80}})
     policy, ports = get_manifest(rendered, "NetworkPolicy")["spec"], [{"port": 8080}]
     replicas = {"matchLabels": get_manifest(rendered, "Service")["spec"]["selector"]}
@@ -64,7 +66,7 @@ def test_the_policy_lets_the_pods_of_the_release_reach_the_replicas(engine: Engi
     assert {"ports": ports, "from": [{"podSelector": policy["podSelector"]}]} in policy["ingress"]
 
 
-def test_the_application_may_connect_to_the_port_behind_the_service(engine: Engine) -> None:
+def test_network_policy_lets_the_application_reach_the_services_target_port(engine: Engine) -> None:
     rendered = engine.render(SLEEP_VALUES)
     [exposed] = get_manifest(rendered, "Service")["spec"]["ports"]
     [port] = pod_specs(rendered)["Deployment relay"]["containers"][0]["ports"]
@@ -82,13 +84,15 @@ def test_the_application_may_connect_to_the_port_behind_the_service(engine: Engi
     ],
     ids=["with both", "no Service", "no token"],
 )
-def test_the_test_job_wakes_only_with_a_service_and_a_token(engine: Engine, changed: dict, flags: list[str]) -> None:
+def test_helm_test_gets_the_wake_option_only_with_a_service_and_a_token(
+    engine: Engine, changed: dict, flags: list[str]
+) -> None:
     pod = pod_specs(engine.render(SLEEP_VALUES | {"test": {"destination": "billing"}} | changed))["Pod relay-deliver"]
     assert pod["containers"][0]["args"][2:] == ["billing", *flags]
 
 
 @pytest.mark.parametrize(("name", "path", "answer"), [("", "/wake", 202), ("north", "/wake/north", 401)])
-async def test_the_test_job_sends_a_wake_request_and_waits_also_if_it_fails(
+async def test_helm_test_sends_a_wake_request_and_continues_if_it_is_rejected(
     database: str, tmp_path: Path, name: str, path: str, answer: int
 ) -> None:
     groups = {"database": {"sleep_after_s": 60}, "web": {"wake_token": {"env": "TOKEN"}}}

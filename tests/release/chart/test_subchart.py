@@ -1,4 +1,4 @@
-"""The chart as a dependency of another one, which switches it on and off."""
+"""The chart as a subchart, which its parent chart can enable or disable."""
 
 import shutil
 from pathlib import Path
@@ -14,7 +14,7 @@ VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["version"]
 
 
 def shop(folder: Path, **dependency: Any) -> Path:
-    """A chart `shop` that has nothing of its own, and the relay's chart as its dependency."""
+    """Creates a parent chart `shop` with no templates and the relay's chart as a dependency, and returns its path."""
     known = {"name": "relay", "version": VERSION, "repository": "", **dependency}
     about = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [known]}
     (folder / "Chart.yaml").write_text(yaml.safe_dump(about))
@@ -23,33 +23,33 @@ def shop(folder: Path, **dependency: Any) -> Path:
 
 
 def kinds(rendered: list[dict[str, Any]]) -> set[str]:
-    """What kinds of objects there are."""
+    """Returns the resource kinds in a rendered chart."""
     return {each["kind"] for each in rendered}
 
 
 @pytest.mark.parametrize("row", MATRIX)
-def test_a_condition_that_is_true_renders_it(engine: Engine, tmp_path: Path, row: str) -> None:
+def test_subchart_is_rendered_if_its_condition_is_true(engine: Engine, tmp_path: Path, row: str) -> None:
     values = {"relay": MATRIX[row] | {"enabled": True}, "global": {"imageRegistry": "registry.example"}}
     rendered = engine.render(values, shop(tmp_path, condition="relay.enabled"))
     assert kinds(rendered) == kinds(engine.render(MATRIX[row]))
 
 
-def test_without_a_condition_it_is_rendered(engine: Engine, tmp_path: Path) -> None:
+def test_subchart_without_a_condition_is_rendered(engine: Engine, tmp_path: Path) -> None:
     assert engine.render({"relay": MATRIX["smallest"]}, shop(tmp_path))
 
 
-def test_a_condition_that_is_false_renders_nothing(engine: Engine, tmp_path: Path) -> None:
+def test_subchart_is_not_rendered_if_its_condition_is_false(engine: Engine, tmp_path: Path) -> None:
     values = {"relay": MATRIX["one destination"] | {"enabled": False}}
     assert engine.render(values, shop(tmp_path, condition="relay.enabled")) == []
 
 
-def test_under_an_alias_it_is_the_same(engine: Engine, tmp_path: Path) -> None:
+def test_subchart_renders_the_same_kinds_under_an_alias(engine: Engine, tmp_path: Path) -> None:
     values = {"outbox": MATRIX["one destination"] | {"enabled": True}}
     rendered = engine.render(values, shop(tmp_path, alias="outbox", condition="outbox.enabled"))
     assert kinds(rendered) == kinds(engine.render(MATRIX["one destination"]))
 
 
-def test_a_condition_that_is_no_boolean_is_refused(engine: Engine, tmp_path: Path) -> None:
+def test_non_boolean_subchart_condition_is_rejected(engine: Engine, tmp_path: Path) -> None:
     values = {"relay": MATRIX["one destination"] | {"enabled": "yes"}}
     with pytest.raises(RenderError, match="enabled"):
         engine.render(values, shop(tmp_path, condition="relay.enabled"))

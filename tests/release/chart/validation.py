@@ -1,4 +1,4 @@
-"""Whether Kubernetes would take an object, by its own strict schemas: unknown fields are refused."""
+"""Validates manifests against the strict Kubernetes schemas, which reject unknown fields."""
 
 import json
 from functools import cache
@@ -16,13 +16,13 @@ VERSIONS = [f"1.{minor}" for minor in range(27, 38)]
 
 
 def schema_errors(manifest: Manifest, version: str) -> list[str]:
-    """What this version of Kubernetes has against the object, with paths."""
-    return list(_faults(json.dumps(manifest, sort_keys=True), version))
+    """Returns a manifest's validation errors for a Kubernetes version, with their paths."""
+    return list(_validate_cached(json.dumps(manifest, sort_keys=True), version))
 
 
 @cache
-def _faults(text: str, version: str) -> list[str]:
-    """Most objects are the same in many renders, and are validated once."""
+def _validate_cached(text: str, version: str) -> list[str]:
+    """Validates a manifest. The result is cached, because most manifests are identical across renders."""
     manifest = json.loads(text)
     if manifest["apiVersion"].startswith("keda.sh/"):
         return keda.schema_errors(manifest)
@@ -45,6 +45,6 @@ def _definitions(version: str) -> Registry[Any]:
 
 
 def _read(version: str, name: str) -> Any:
-    # The package's own `validate` reads megabytes of definitions for every object.
+    # Read the schema directly, because the package's `validate` reloads megabytes of definitions for every manifest.
     folder = files("kubernetes_validate") / "kubernetes-json-schema" / f"v{version}.0-local-strict"
     return json.loads((folder / f"{name}.json").read_text())

@@ -1,4 +1,4 @@
-"""Values that several tests of the chart use."""
+"""Helm values shared by several chart tests."""
 
 from pathlib import Path
 

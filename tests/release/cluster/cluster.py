@@ -1,4 +1,4 @@
-"""A cluster to test on, and how to take one that the user names."""
+"""The Kubernetes cluster under test, and how to connect to an existing cluster given by --kubeconfig."""
 
 import json
 import os
@@ -12,19 +12,19 @@ from typing import Any
 
 from tests.support import external_tools
 
-#: How a context's name begins, and the command that loads a file with an image into that cluster.
+#: Maps the prefix of a context name to the command that loads an image archive into that kind of cluster.
 LOADERS = {"kind-": "kind load image-archive --name", "k3d-": "k3d image import --cluster"}
-#: The exit code for UnavailableError, with which the check in .ci/with makes the nightly run skip the part.
+#: The exit code for UnavailableError. When the check in .ci/with exits with it, the nightly run skips the stage.
 UNAVAILABLE = 77
 
 
 class UnavailableError(Exception):
-    """There is no cluster to test on; the text says what is missing."""
+    """No cluster is available for testing. The message explains what is missing."""
 
 
 @dataclass(frozen=True)
 class Cluster:
-    """`address` is the one at which pods reach this machine. `helms` has the folder of each Helm by its major."""
+    """A cluster. Its pods reach this machine at `address`, and `helms` maps Helm major versions to directories."""
 
     kubeconfig: Path
     kubectl: Path
@@ -33,7 +33,7 @@ class Cluster:
     loader: Sequence[str]
 
     def load(self, archive: Path) -> None:
-        """Makes an image known to the nodes. This takes the place of `docker push`."""
+        """Loads an image archive into the nodes. This replaces `docker push`."""
         subprocess.run([*self.loader, str(archive)], stdout=subprocess.DEVNULL, check=True)
 
     def version(self) -> str:
@@ -42,7 +42,7 @@ class Cluster:
 
 
 def from_kubeconfig(kubeconfig: Path, loader: str | None) -> Cluster:
-    """The cluster of the current context of `kubeconfig`, with the kubectl and the Helm that are on PATH."""
+    """Returns the cluster of the current context in `kubeconfig`, using the kubectl and Helm on PATH."""
     if not kubeconfig.is_file():
         raise UnavailableError(f"--kubeconfig must name one file, and {kubeconfig} is none")
     kubeconfig, kubectl, helm = kubeconfig.resolve(), _on_path("kubectl"), _on_path("helm")
@@ -70,12 +70,14 @@ def _loader(context: str) -> list[str]:
 
 
 def _address_towards(node: str) -> str:
-    """This machine's address on the network of a node: with kind and k3d, that of Docker's bridge."""
+    """Returns this machine's address on a node's network. With kind and k3d, that is Docker's bridge address."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        # With this option the kernel refuses a node behind a router, so that no server listens on such a network.
+        # SO_DONTROUTE makes the kernel reject a node behind a router, so that test servers never listen on a routed
+        # network.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_DONTROUTE, 1)
         try:
-            # This selects a route and sends nothing, so it may pass by the network guard, which changes the subclass.
+            # A UDP connect only selects a route and sends nothing, so it may skip the network guard, which patches the
+            # `socket.socket` subclass.
             super(socket.socket, probe).connect((node, 9))
         except OSError:
             raise UnavailableError(

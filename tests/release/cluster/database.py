@@ -1,4 +1,4 @@
-"""The applications' PostgreSQL, outside the cluster."""
+"""The application's PostgreSQL server, which runs outside the cluster."""
 
 from typing import Any
 
@@ -11,12 +11,12 @@ from tests.support.markdown import snippet
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 
-# The superuser has no password, so it cannot connect through the network.
+# The superuser has no password, so it cannot connect over TCP.
 ACCESS = "local all all trust\nhost all all all scram-sha-256\n"
 
 
 class Database:
-    """A server that ends with `sandbox`, with the database `app` and the page's roles. Pods reach it at `address`."""
+    """A server with the database `app` and the guide's roles. Pods reach it at `address`. It stops with `sandbox`."""
 
     def __init__(self, sandbox: Sandbox, address: str) -> None:
         access = sandbox.path / "pg_hba.conf"
@@ -31,7 +31,7 @@ class Database:
         self.execute(snippet(PAGE, "sql install"))
 
     def dsn(self, database: str = "app", user: str = "postgres") -> str:
-        """The connection string for the test itself, through the Unix socket."""
+        """Returns the connection string for the test process, which uses the Unix socket."""
         return make_conninfo(self._server.dsn(database), user=user, port=self.port)
 
     def execute(self, statement: str, database: str = "app") -> list[Any]:

@@ -1,7 +1,7 @@
-"""A cluster of one node in namespaces and cgroups of its own, which ends with the process that started it.
+"""A temporary single-node cluster in its own namespaces and cgroups, which stops with the process that started it.
 
-The scripts in node/ run one inside the other: cgroups.sh, mounts.sh, kubernetes.sh. Run as a program, this module
-only says whether the machine allows that.
+The scripts in node/ are nested: cgroups.sh runs mounts.sh, which runs kubernetes.sh. When run as a program, this module
+only checks whether the machine can run such a cluster.
 """
 
 import ctypes
@@ -27,7 +27,7 @@ _NETWORK = 0x4000_0000  # CLONE_NEWNET of <sched.h>
 
 
 def require_machine() -> None:
-    """Raises UnavailableError unless the namespaces, cgroups and mounts of a cluster can be made here."""
+    """Raises UnavailableError unless this machine can create the namespaces, cgroups and mounts of a cluster."""
     if not is_root():
         raise UnavailableError("a throw-away cluster needs root")
     programs.require()
@@ -44,9 +44,10 @@ def require_machine() -> None:
 
 @contextmanager
 def start_cluster() -> Iterator[Cluster]:
-    """A cluster that can run pods.
+    """Starts a cluster, and yields it when it can run pods.
 
-    This thread is in the cluster's network meanwhile. A child or a thread that it starts stays there for good.
+    The calling thread joins the cluster's network namespace until the context exits. Child processes and threads that
+    it starts during that time stay in the namespace permanently.
     """
     with Path("/proc/thread-self/ns/net").open() as own, Sandbox() as sandbox:
         try:
@@ -100,7 +101,7 @@ def _wait(node: subprocess.Popen[bytes], folder: Path, condition: Callable[[], b
 
 
 def _join_network(node: subprocess.Popen[bytes]) -> None:
-    """Does what `nsenter --net` does. The only child of cgroups.sh is unshare, which is in the new network."""
+    """Joins the node's network namespace, like `nsenter --net`, through unshare, the only child of cgroups.sh."""
     [unshare] = subprocess.run(["pgrep", "--parent", str(node.pid)], capture_output=True, check=True).stdout.split()
     with Path(f"/proc/{int(unshare)}/ns/net").open() as network:
         _enter(network)

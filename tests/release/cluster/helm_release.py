@@ -1,4 +1,4 @@
-"""A Helm release in a namespace with all that docs/deploy/kubernetes.md asks for, and an operator's moves there."""
+"""A Helm release in a namespace prepared as in docs/deploy/kubernetes.md, with methods for an operator's actions."""
 
 import asyncio
 import base64
@@ -19,13 +19,13 @@ from tests.support.markdown import ROOT
 from tests.support.receiver import Receiver
 
 REPLICAS = "app.kubernetes.io/component=replica,app.kubernetes.io/instance={}"
-#: The page installs and upgrades with the same command.
+#: The guide uses the same command to install and to upgrade.
 UPGRADE = "helm upgrade --install"
 
 
 @dataclass
 class HelmRelease:
-    """`values` is what the next install or upgrade finds in values.yaml. Steps watch `traffic`."""
+    """A release under test. The next install or upgrade uses `values`, and steps check deliveries of `traffic`."""
 
     major: str
     terminal: Terminal
@@ -33,7 +33,7 @@ class HelmRelease:
     receiver: Receiver
     values: dict[str, Any] = field(init=False)
     traffic: Traffic = field(init=False)
-    #: The traffic of every database, that of `app` included.
+    #: The traffic of every database, including `app`.
     all_traffic: list[Traffic] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -44,35 +44,35 @@ class HelmRelease:
         self.use_chart_of(ROOT)
 
     def traffic_of(self, database: str) -> Traffic:
-        """A producer in a database, whose jobs count for the result."""
+        """Creates a producer for a database. Its jobs are included in the test's final counts."""
         self.all_traffic.append(Traffic(database, self.database.dsn(database, "shop"), self.receiver))
         return self.all_traffic[-1]
 
     def use_chart_of(self, tree: Path) -> None:
-        """Lets `charts/relay` mean the chart of this tree."""
+        """Points `charts/relay` in the terminal's directory at the chart in the source tree `tree`."""
         charts = self.terminal.folder / "charts"
         charts.unlink(missing_ok=True)
         charts.symlink_to(tree / "charts")
 
     def write(self, name: str, values: dict[str, Any]) -> None:
-        """Writes a file of values."""
+        """Writes a Helm values file."""
         (self.terminal.folder / name).write_text(yaml.safe_dump(values))
 
     def documented(self, words: str) -> str:
-        """The page's command with these words, with the test's database in it. It finds `values` in values.yaml."""
+        """Writes values.yaml, and returns the guide's command that contains `words`, with the test's database."""
         self.write("values.yaml", self.values)
         return self.addressed(page.command(words))
 
     def addressed(self, command: str) -> str:
-        """A page's command, with the address of the test's database in it."""
+        """Replaces the example database host in a documented command with the address of the test's database."""
         return command.replace("db.example", f"{self.database.host}:{self.database.port}")
 
     async def type(self, words: str) -> str:
-        """Runs the page's command with these words, which must succeed, and returns its output."""
+        """Runs the guide's command that contains `words`, and returns its output. The command must succeed."""
         return await self.terminal.run(self.documented(words))
 
     async def kubectl(self, arguments: str) -> str:
-        """Runs a command that is the test's and not the page's."""
+        """Runs a kubectl command that does not come from the guide."""
         return await self.terminal.run(f"kubectl --namespace outbox {arguments}")
 
     async def upgrade(self) -> str:
@@ -82,7 +82,7 @@ class HelmRelease:
         return output
 
     async def rolled_out(self, release: str = "relay") -> None:
-        """Waits until the Deployment's pods are ready, and all earlier ones are gone."""
+        """Waits until the Deployment's pods are ready and all old pods are gone."""
         await self.kubectl(f"rollout status deploy/{release} --timeout={CLUSTER_TIMEOUT_S}s")
         wanted = (await self.terminal.get(f"deploy/{release}"))["spec"]["replicas"]
 
@@ -103,19 +103,19 @@ class HelmRelease:
         return {pod["metadata"]["name"] for pod in await self.pods()}
 
     async def signing_secret(self) -> str:
-        """What the Secret of the destination `billing` holds."""
+        """Returns the signing secret of the destination `billing` from its Kubernetes Secret."""
         return base64.b64decode((await self.terminal.get("secret/relay-billing"))["data"]["secret"]).decode()
 
     async def registered(self) -> set[str]:
-        """The destinations that get new jobs."""
+        """Returns the names of the registered destinations that are not retired."""
         return set(await self.query("SELECT name FROM outbox.destination WHERE retired_at IS NULL"))
 
     async def query(self, statement: str, database: str | None = None) -> list[Any]:
-        """Runs SQL as the superuser, by default in the database of `traffic`, while the receiver goes on answering."""
+        """Runs SQL as the superuser, by default in the database of `traffic`. A thread keeps the receiver unblocked."""
         return await asyncio.to_thread(self.database.execute, statement, database or self.traffic.name)
 
     async def take(self, step: Callable[[Self], Awaitable[None]], *, may_repeat: bool = False) -> None:
-        """Takes a step under load. Then the replicas must catch up, with every entity in order and no job repeated."""
+        """Runs a step under load and waits for delivery. Checks ordering and, unless `may_repeat`, for duplicates."""
         name, began, repeated = step.__name__.replace("_", " "), time.monotonic(), self.traffic.duplicates()
         await step(self)
         await self.traffic.caught_up()
@@ -126,7 +126,7 @@ class HelmRelease:
         assert may_repeat or repeated == 0, f"{name}: {repeated} jobs were repeated"
 
     def destination(self, name: str) -> dict[str, Any]:
-        """The values of a destination that gets the same jobs as `billing`."""
+        """Returns the Helm values for a destination that receives the same jobs as `billing`."""
         return copy.deepcopy(self.values["destinations"]["billing"]) | {"url": self.receiver.url(f"/{name}")}
 
     def say(self, text: str) -> None:
@@ -134,7 +134,7 @@ class HelmRelease:
         print(f"Helm {self.major}: {text}", flush=True)
 
     async def describe(self) -> str:
-        """The state of the namespace, for whoever has to explain a failure."""
+        """Returns the namespace's history, resources, events and logs, for diagnosing a failure."""
         asked = (
             "helm history relay --namespace outbox",
             "kubectl --namespace outbox get all --output=wide",

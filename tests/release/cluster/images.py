@@ -1,4 +1,4 @@
-"""Images, as files for a cluster to load."""
+"""Builds container images as archives that a cluster can load."""
 
 import hashlib
 import io
@@ -18,12 +18,12 @@ from tests.release.image.archive import REPOSITORY, archive_path
 from tests.support import external_tools
 from tests.support.markdown import ROOT
 
-#: As in node/containerd.toml.
+#: Must match the image name in node/containerd.toml.
 PAUSE = "localhost/pause:1"
 
 
 def build_with_docker(folder: Path, tree: Path, tag: str) -> Path:
-    """Builds `tree` with the page's command, on the real base image. Whoever runs kind or k3d has Docker."""
+    """Builds `tree` with the guide's command and the real base image. Machines with kind or k3d have Docker."""
     name, file = f"{REPOSITORY}:{tag}", folder / f"{tag}.tar"
     build = page.command("docker build").replace(f"{REPOSITORY}:{__version__}", name)
     subprocess.run(["bash", "-c", build], cwd=tree, check=True)
@@ -35,14 +35,14 @@ def build_with_docker(folder: Path, tree: Path, tag: str) -> Path:
 
 
 def build_with_buildah(tree: Path, tag: str) -> Path:
-    """Builds `tree` as `tests/release/image` does, unless that image is in .cache."""
+    """Builds `tree` as `tests/release/image` does, unless the image is already in .cache."""
     file = archive_path(tree, tag)
     if file.exists():
         return file
     if not is_root():
         raise UnavailableError("to build the image without Docker needs root")
     with Sandbox() as sandbox:
-        # In these namespaces, an interrupted build leaves neither a process nor a mount.
+        # Separate mount and PID namespaces ensure that an interrupted build leaves no processes or mounts behind.
         isolated = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         argv = [*isolated, sys.executable, "-m", "tests.release.image.archive", str(sandbox.path), str(tree), tag]
         log, variables = sandbox.path / "log", {"TMPDIR": str(sandbox.path), "PYTHONPATH": str(ROOT)}
@@ -54,7 +54,7 @@ def build_with_buildah(tree: Path, tag: str) -> Path:
 
 
 def build_pause_image(folder: Path) -> Path:
-    """Writes the image of the process that holds a pod's namespaces. Debian's catatonit needs no library."""
+    """Writes the pause image, which holds a pod's namespaces. It uses Debian's statically linked catatonit."""
     layer = _tar({"catatonit": Path(external_tools.require("catatonit")).read_bytes()})
     configuration = {
         "os": "linux",

@@ -1,4 +1,4 @@
-"""The commands and values that the pages give to an operator."""
+"""Extracts commands and Helm values from the Kubernetes documentation."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ EXAMPLES = "docs/deploy/chart-examples.md"
 
 
 def commands(words: str, page: str = PAGE) -> list[str]:
-    """The commands of a page that contain `words`, in their order. Blocks of code take precedence over the text."""
+    """Returns a page's commands that contain `words`, in order. Inline code is used only if no code block matches."""
     lines = [line for block in blocks(page, "sh") for line in block.replace("\\\n", "").splitlines()]
     found = [each for each in lines if words in each] or [each for each in inline_code(text(page)) if words in each]
     assert found, f"{page} has no command with {words!r}"
@@ -19,10 +19,10 @@ def commands(words: str, page: str = PAGE) -> list[str]:
 
 
 def command(words: str, page: str = PAGE) -> str:
-    """The first command of a page that contains `words`."""
+    """Returns the first command on a documentation page that contains `words`."""
     return commands(words, page)[0]
 
 
 def values(name: str, page: str = EXAMPLES) -> dict[str, Any]:
-    """The values that follow the comment `test: NAME`."""
+    """Returns the Helm values in the code block that follows the comment `test: NAME`."""
     return dict(yaml.safe_load(snippet(page, name)))

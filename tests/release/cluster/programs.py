@@ -1,11 +1,11 @@
-"""The programs of the throw-away cluster: some from Debian, and pinned ones from conda-forge, kept in .cache."""
+"""The programs that the temporary cluster needs: Debian packages, and pinned conda-forge packages kept in .cache."""
 
 from tests.release.cluster.cluster import UnavailableError
 from tests.support import conda, external_tools
 
 KUBERNETES = ("kubernetes-server==1.34.3", "kubernetes-client==1.34.3", "etcd==3.4.16")
 HELMS = {"3": "kubernetes-helm==3.19.0", "4": "kubernetes-helm==4.2.0"}
-#: Debian's packages, by a program of each.
+#: Maps each required program to the Debian package that provides it.
 DEBIAN = {
     "containerd": "containerd",
     "runc": "runc",
@@ -17,7 +17,7 @@ DEBIAN = {
 
 
 def require() -> None:
-    """Raises UnavailableError unless Debian's programs are installed, and the others are or can be."""
+    """Raises UnavailableError unless the Debian packages are installed and the conda-forge packages are available."""
     if packages := [package for program, package in DEBIAN.items() if external_tools.find(program) is None]:
         raise UnavailableError(f"programs are missing; run: apt-get install {' '.join(packages)}")
     wanted = [KUBERNETES, *([helm] for helm in HELMS.values())]

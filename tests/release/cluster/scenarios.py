@@ -1,11 +1,11 @@
-"""The order of the steps. Each step leaves a release that serves `billing`."""
+"""The sequences of steps in the cluster test. After each step, the release must serve the destination `billing`."""
 
 from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.steps import databases, examples, failures, lifecycle, pods, portal
 
 
 async def run_short(release: HelmRelease) -> None:
-    """The Helms run at the same time, so several databases cost no time if one of them takes that case."""
+    """Tests one database with Helm 3 and two databases with Helm 4. Both run concurrently, which saves time."""
     if release.major == "3":
         await lifecycle.install(release)
         await _test_upgrade_and_roll_back(release)
@@ -26,7 +26,7 @@ async def _test_upgrade_and_roll_back(release: HelmRelease) -> None:
 
 
 async def run_full(release: HelmRelease, commit: str) -> None:
-    """Begins with the chart and the image of a released commit."""
+    """Runs every step, starting from the chart and image of the released `commit`."""
     await lifecycle.install_released(release, commit)
     async with release.traffic.flowing():
         for step in (

@@ -1,4 +1,4 @@
-"""An operator's shell, in which kubectl and Helm know no other cluster than the test's."""
+"""A shell for operator commands, in which kubectl and Helm can reach only the test cluster."""
 
 import asyncio
 import contextlib
@@ -16,19 +16,20 @@ from typing import Any
 from tests.release.cluster.cluster import Cluster
 from tests.support.waiting import eventually
 
-#: For any one command or condition. It is reached only if something is broken, however busy the machine is.
+#: The timeout for one command or condition. It is long enough that only a real failure reaches it, even on a busy
+#: machine.
 CLUSTER_TIMEOUT_S = 600
-#: `eventually` with a cluster's patience.
+#: `eventually` with the longer timeout that a cluster needs.
 until = functools.partial(eventually, within_s=CLUSTER_TIMEOUT_S, every_s=0.5)
 
 
 class Terminal:
-    """Runs commands in `folder`. The pages' namespace `outbox` becomes `namespace`, which is the test's own."""
+    """Runs commands in `folder`, replacing the documentation's namespace `outbox` with the test's `namespace`."""
 
     def __init__(self, cluster: Cluster, major: str, folder: Path, namespace: str) -> None:
         self.folder = folder
         self.namespace = namespace
-        # HELM_KUBECONTEXT and its kin would lead to another cluster.
+        # Drop HELM_KUBECONTEXT and similar variables, which could point to another cluster.
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HELM_")}
         self._environment = inherited | {
             "PATH": os.pathsep.join((str(folder / "bin"), os.environ["PATH"])),
@@ -53,7 +54,7 @@ class Terminal:
         return output
 
     async def attempt(self, command: str) -> tuple[int, str]:
-        """Returns the exit code, and both streams of output as one."""
+        """Runs a command, and returns its exit code and its combined stdout and stderr."""
         async with self.started(command) as process:
             try:
                 output, _ = await asyncio.wait_for(process.communicate(), CLUSTER_TIMEOUT_S)
@@ -62,13 +63,13 @@ class Terminal:
             return await process.wait(), output.decode()
 
     async def get(self, what: str) -> Any:
-        """What `kubectl get` says of objects in the namespace."""
+        """Returns the parsed JSON output of `kubectl get` in the test's namespace."""
         output = await self.run(f"kubectl --namespace outbox get {what} --output=json")
         return json.loads(output[output.index("{") :])  # a warning may come first
 
     @contextlib.asynccontextmanager
     async def started(self, command: str) -> AsyncIterator[asyncio.subprocess.Process]:
-        """A command that runs until the context ends, at most."""
+        """Starts a command, and kills it if it is still running when the context exits."""
         typed = re.sub(r"(?<=namespace )outbox(?![\w-])", self.namespace, command)
         process = await asyncio.create_subprocess_exec(
             *shlex.split("bash -e -o pipefail -c"),

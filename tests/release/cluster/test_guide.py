@@ -1,7 +1,7 @@
-"""Follows docs/deploy/kubernetes.md on a real Kubernetes, under a steady producer.
+"""Follows docs/deploy/kubernetes.md on a real Kubernetes cluster while a producer inserts jobs continuously.
 
-Each Helm gets a namespace, a PostgreSQL and a receiver of its own, and all of them run at the same time. The short form
-only installs, tests, upgrades and rolls back.
+Each Helm version gets its own namespace, PostgreSQL server and receiver, and the versions run concurrently. The short
+run only installs, tests, upgrades and rolls back.
 """
 
 import asyncio
@@ -32,14 +32,14 @@ from tests.support.releases import OLDER, install_release
 from tests.support.scenario import Length
 
 Scenario = Callable[[HelmRelease], Awaitable[None]]
-#: The figures of one Helm, and why it has failed, if it has.
+#: The job counts for one Helm version, and its failure report, which is empty on success.
 Result = tuple[Counter[str], str]
 FIGURES = ("jobs", "lost", "inversions", "duplicates")
 
 
 @pytest.fixture
 def given_cluster(pytestconfig: pytest.Config) -> Cluster | None:
-    """The cluster that the options name, or None if a throw-away one is to be built, and can be."""
+    """The cluster given by --kubeconfig, or None if the test should start a temporary cluster and this machine can."""
     if kubeconfig := pytestconfig.getoption("kubeconfig"):
         return from_kubeconfig(kubeconfig, pytestconfig.getoption("load"))
     try:
@@ -76,7 +76,7 @@ def test_each_step_of_the_guide_works_and_loses_no_job(
                 tasks = [group.create_task(each(major, database)) for major, database in databases.items()]
             return [task.result() for task in tasks]
 
-        # A loop of its own, since its threads stay in the network of a throw-away cluster.
+        # Use a separate event loop, because its worker threads stay in the temporary cluster's network namespace.
         with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
             results = runner.run(with_each_helm())
 
@@ -90,7 +90,7 @@ def test_each_step_of_the_guide_works_and_loses_no_job(
 async def _follow(
     scenario: Scenario, cluster: Cluster, parent: Path, major: str, database: Database, *, clean: bool
 ) -> Result:
-    """Runs the scenario with one Helm in a new namespace, which `clean` deletes afterwards."""
+    """Runs the scenario with one Helm version in a new namespace. If `clean` is set, deletes the namespace after."""
     folder = parent / f"helm-{major}"
     folder.mkdir(mode=0o700)
     terminal = Terminal(cluster, major, folder, f"outbox-test-{secrets.token_hex(4)}")
@@ -101,7 +101,7 @@ async def _follow(
             await release.type("create namespace")
             await release.type("label namespace")
             await scenario(release)
-        except Exception:  # noqa: BLE001 - the other Helm goes on, and the figures are reported all the same
+        except Exception:  # noqa: BLE001 - let the other Helm version finish, and still report the counts
             error = traceback.format_exc()
             failure = f"Helm {major} has failed:\n{await release.describe()}\n{error}"
         finally:

@@ -1,4 +1,4 @@
-"""A steady producer, and what the receiver says about its jobs."""
+"""A producer that inserts jobs continuously, and counts of lost, duplicate and out-of-order deliveries."""
 
 import asyncio
 import contextlib
@@ -15,19 +15,19 @@ from tests.support.receiver import Arrival, Receiver
 
 ENTITIES = 20
 PAUSE_S = 0.1
-#: Twice the pause, so that a pod has requests in flight whenever it is stopped.
+#: The response time is twice PAUSE_S, so that a pod has requests in flight whenever it is stopped.
 ANSWER_S = 0.2
 INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('order.paid', %s, %s, '{}')"
 
 
 async def respond_slowly(_arrival: Arrival) -> web.StreamResponse:
-    """Answers as a receiver that has work to do."""
+    """Returns 204 after a delay, like a receiver that processes the request."""
     await asyncio.sleep(ANSWER_S)
     return web.Response(status=204)
 
 
 class Traffic:
-    """The jobs of one database. Their keys begin with `name`, and a destination's path is its name."""
+    """Produces jobs in one database. Idempotency keys start with `name`, and each destination's path is its name."""
 
     def __init__(self, name: str, dsn: str, receiver: Receiver) -> None:
         self.committed: list[str] = []
@@ -50,12 +50,12 @@ class Traffic:
         await self._delivered(set(self.committed))
 
     async def caught_up(self) -> None:
-        """Waits until each entity has a new job, and that job and all before it are delivered."""
+        """Waits until every entity has a new job, and then until all jobs committed so far are delivered."""
         await self.grown(ENTITIES)
         await self._delivered(set(self.committed))
 
     async def grown(self, jobs: int) -> None:
-        """Waits until so many more jobs are committed."""
+        """Waits until the producer has committed `jobs` additional jobs."""
         assert self._producer is not None
         producer, wanted = self._producer, len(self.committed) + jobs
         await until(lambda: producer.done() or len(self.committed) >= wanted, "more commits of the producer")
@@ -63,17 +63,17 @@ class Traffic:
             producer.result()
 
     def arrivals(self, destination: str | None = None) -> list[Arrival]:
-        """The requests with this producer's jobs, for one destination or for all."""
+        """Returns the received requests for this producer's jobs, optionally for only one destination."""
         own = [each for each in self._receiver.arrivals if each.key.startswith(f"{self.name}-")]
         return [each for each in own if destination is None or each.path == f"/{destination}"]
 
     def duplicates(self) -> int:
-        """How many requests repeated a job."""
-        # The receiver refuses nothing, so a request counts before it is answered.
+        """Returns the number of duplicate requests."""
+        # The receiver accepts every request, so a request counts as accepted even before its response is sent.
         return len(oracle.duplicates(replace(each, is_accepted=True) for each in self._requests()))
 
     def figures(self) -> Counter[str]:
-        """The counts so far. A job counts as lost until `billing` has answered it."""
+        """Returns the current counts. A job counts as lost until `billing` has responded to it."""
         return Counter(
             jobs=len(self.committed),
             lost=len(oracle.lost(self._requests("billing"), range(len(self.committed)))),
@@ -82,12 +82,12 @@ class Traffic:
         )
 
     def _requests(self, destination: str | None = None) -> list[oracle.Request]:
-        """A job is known by the number in its key, since the producer does not learn the ids of its copies."""
+        """Identifies jobs by the number in their key, because the producer does not see the per-destination job ids."""
         seen = oracle.from_arrivals(self.arrivals(destination))
         return [replace(each, job=int(each.source.key.rpartition("-")[2])) for each in seen]
 
     def answered(self, destination: str) -> set[str]:
-        """The keys of the jobs that a destination has answered."""
+        """Returns the idempotency keys of the jobs that a destination has responded to."""
         return {each.key for each in self.arrivals(destination) if each.ended is not None}
 
     async def _delivered(self, keys: set[str]) -> None:

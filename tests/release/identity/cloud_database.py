@@ -1,6 +1,7 @@
-"""A PostgreSQL that checks tokens as a cloud's does: it asks for the password in clear, and has a verifier decide.
+"""A PostgreSQL server that checks login tokens like a cloud database, by passing a cleartext password to a verifier.
 
-The clouds plug their verifier in through PAM or an extension. Here it is an LDAP server, which needs no system's file.
+Cloud providers attach their verifier through PAM or an extension. Here the verifier is an LDAP server, because LDAP
+needs no system configuration files.
 """
 
 import calendar
@@ -24,7 +25,7 @@ from tests.support.fake_clouds import FakeAws
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 
-#: A name that the relay must take for another machine's. The resolver reads it as 127.0.0.1.
+#: A host name that the relay treats as remote, but that resolves to 127.0.0.1.
 REMOTE = "127.1"
 
 _ACCESS = """\
@@ -36,7 +37,7 @@ _BIND, _BOUND, _INVALID_CREDENTIALS = 0x60, 0x61, 49
 
 
 class Verifier(socketserver.ThreadingTCPServer):
-    """Answers LDAP's simple bind with what `accepts` says. `seen` has each user and password."""
+    """An LDAP server that accepts a simple bind if `accepts` returns true. `seen` records each user and password."""
 
     daemon_threads = True
 
@@ -68,7 +69,7 @@ class _Bind(socketserver.StreamRequestHandler):
 
 
 def verify_rds_token(token: str, aws: FakeAws) -> tuple[str, str, str] | None:
-    """The host with its port, the user and the region of a valid token of RDS, computed without botocore."""
+    """Verifies an RDS token without botocore. Returns (host:port, user, region), or None if the token is invalid."""
     url = urlsplit(f"https://{token}")
     fields = dict(parse_qsl(url.query))
     signature, date = fields.pop("X-Amz-Signature"), fields["X-Amz-Date"]
@@ -91,7 +92,7 @@ def verify_rds_token(token: str, aws: FakeAws) -> tuple[str, str, str] | None:
 
 @dataclass(frozen=True)
 class CloudDatabase:
-    """A server on which only `postgres` needs no password. That of `expiring` is checked by PostgreSQL itself."""
+    """A server that requires a token, except from `postgres` (trusted) and `expiring` (an ordinary password)."""
 
     postgres: Postgres
     verifier: Verifier

@@ -1,6 +1,7 @@
-"""The vendors' libraries look for a cloud's metadata address, so these tests run only where loopback is all there is.
+"""Fixtures for cloud identity tests, which run only in a network namespace that has nothing but loopback.
 
-The fixtures `aws`, `aws_container`, `google` and `azure` return a stand-in, and put its variables into the environment.
+The namespace keeps the cloud SDKs from reaching a real metadata address. The fixtures `aws`, `aws_container`, `google`
+and `azure` each return a fake token server, and set the environment variables that point to it.
 """
 
 import os
@@ -22,7 +23,7 @@ _NOBODY = "127.0.0.1:1"
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main() -> None:
-    """Starts pytest again in a namespace, after installing the servers, which needs the network."""
+    """Installs the test servers while the network is available, then restarts pytest in a network namespace."""
     if has_only_loopback():
         return
     if not collect_ignore:
@@ -32,7 +33,7 @@ def pytest_cmdline_main() -> None:
 
 
 def pytest_configure() -> None:
-    """pytest calls the hook above only if a path on its command line is in this folder."""
+    """Fails outside the namespace. pytest calls `pytest_cmdline_main` only if it is given a path in this directory."""
     if not has_only_loopback():
         raise pytest.UsageError("tests/release/identity needs a network namespace: give it a pytest of its own")
 
@@ -58,7 +59,7 @@ def _no_cloud(_servers: dict[type, FakeTokenServer], tmp_path_factory: pytest.Te
         "AWS_ENDPOINT_URL": f"http://{_NOBODY}",
         "AZURE_AUTHORITY_HOST": f"https://{_NOBODY}",
         "AZURE_POD_IDENTITY_AUTHORITY_HOST": f"http://{_NOBODY}",
-        "AZURE_TOKEN_CREDENTIALS": "prod",  # without the developer's tools, such as `az`
+        "AZURE_TOKEN_CREDENTIALS": "prod",  # excludes credentials from developer tools such as `az`
     }
     with pytest.MonkeyPatch.context() as patch:
         for name in cloud_and_proxy_variables():

@@ -1,4 +1,4 @@
-"""SeaweedFS, whose S3 gateway checks Signature Version 4 with code of its own."""
+"""Runs SeaweedFS, whose S3 gateway has an independent implementation of AWS Signature Version 4."""
 
 import contextlib
 import json
@@ -10,7 +10,7 @@ from tests.release.identity.server_process import run_server
 from tests.support.conda import install_from_conda
 
 PACKAGE = "seaweedfs==4.18"
-#: The namespace has no other users of these ports.
+#: Fixed ports are safe, because nothing else in the network namespace uses them.
 PORT, FILER_PORT = 8333, 8888
 WRITER, READER = ("AKIAWRITER0000000000", "secret-of-the-writer"), ("AKIAREADER0000000000", "secret-of-the-reader")
 

@@ -1,4 +1,4 @@
-"""Runs a server of others, which tells nobody when it is ready."""
+"""Runs a third-party server, and polls its port because the server does not signal when it is ready."""
 
 import contextlib
 from collections.abc import Iterator

@@ -1,9 +1,9 @@
-"""moto's SQS, for the recipe in docs/produce/bodies.md."""
+"""The moto server, which emulates SQS for the recipe in docs/produce/bodies.md."""
 
 from tests.support.conda import install_from_conda
 
 MOTO = ("moto==5.1.22", "python=3.13")
-#: The namespace has no other users of this port.
+#: A fixed port is safe, because nothing else in the network namespace uses it.
 MOTO_PORT = 5055
 
 

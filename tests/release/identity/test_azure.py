@@ -1,4 +1,4 @@
-"""azure-identity against a stand-in for Microsoft Entra."""
+"""Azure identities with the real azure-identity library, against a fake Microsoft Entra."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.support.fake_clouds import CLIENT, POD_TOKEN
 SCOPE = "api://billing/.default"
 
 
-def test_the_pods_token_is_exchanged_for_one_of_the_scope(azure):
+def test_pod_token_is_exchanged_for_an_access_token_with_the_requested_scope(azure):
     token = Azure().token(SCOPE)
     [call] = azure.calls
     assert [call.fields[each] for each in ("scope", "client_id", "client_assertion")] == [SCOPE, CLIENT, POD_TOKEN]
@@ -19,13 +19,13 @@ def test_the_pods_token_is_exchanged_for_one_of_the_scope(azure):
     assert 3500 < token.lifetime_s <= 3600
 
 
-def test_a_client_id_chooses_another_identity(azure):
+def test_explicit_client_id_overrides_the_default_identity(azure):
     other = "33333333-3333-3333-3333-333333333333"
     Azure(other).token(SCOPE)
     assert [call.fields["client_id"] for call in azure.calls] == [other]
 
 
-async def test_a_database_token_has_the_scope_of_postgresql_in_the_cloud_of_its_host(azure):
+async def test_database_token_scope_matches_the_azure_cloud_of_the_host(azure):
     hosts = (
         "a.postgres.database.azure.com",
         "A.postgres.database.usgovcloudapi.net.",
@@ -41,12 +41,12 @@ async def test_a_database_token_has_the_scope_of_postgresql_in_the_cloud_of_its_
     ]
 
 
-def test_missing_credentials_are_named():
+def test_missing_credentials_error_suggests_the_workload_identity_label():
     with pytest.raises(IdentityError, match=r"no Azure credentials were found: .*azure\.workload\.identity/use"):
         Azure().token(SCOPE)
 
 
-def test_a_missing_token_file_is_named(azure):
+def test_missing_token_file_error_mentions_its_environment_variable(azure):
     azure.token_file.unlink()
     with pytest.raises(IdentityError, match="AZURE_FEDERATED_TOKEN_FILE"):
         Azure().token(SCOPE)

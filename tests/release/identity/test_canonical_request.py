@@ -1,7 +1,7 @@
-"""Signature Version 4 for services other than S3, which SeaweedFS cannot check.
+"""AWS Signature Version 4 for services other than S3, which SeaweedFS cannot check.
 
-The signature of what a replica has sent is computed again without botocore, from a path and a query that are written
-out by AWS's rules: the path is normalised and encoded a second time, and the query is encoded once and sorted.
+The tests recompute the signature of a replica's request without botocore, from a canonical path and query written out
+by AWS's rules: the path is normalized and encoded a second time, and the query is encoded once and sorted.
 """
 
 import hashlib
@@ -13,7 +13,7 @@ import pytest
 from tests.support.installation import Installation
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', %s, %s, '{\"a\": \"é\"}')"
-# The end of `url`, with its canonical path and query.
+# Each entry is (suffix of the destination's URL, canonical path, canonical query).
 URLS = [
     ("", "/", ""),
     ("/a%20b/%C3%A9/", "/a%2520b/%25C3%25A9/", ""),
@@ -27,7 +27,7 @@ URLS = [
 
 @pytest.fixture
 async def installation(sandbox, tmp_path, database, aws):
-    assert aws  # its variables are in the environment before it is copied
+    assert aws  # the fixture must set its variables before Installation copies the environment
     installation = Installation(sandbox, tmp_path, database)
     yield installation
     await installation.close()
@@ -46,7 +46,7 @@ def is_signed(arrival, path, query, secret_key):
     return key.hex() == signature
 
 
-async def test_a_url_is_signed_in_its_canonical_form(installation, aws, receiver, connection):
+async def test_url_is_signed_in_its_canonical_form(installation, aws, receiver, connection):
     settings = {"auth": {"aws": {"service": "execute-api"}}, "headers": {"X-Amz-Note": "two  spaces"}}
     installation.configure({f"d{n}": {"url": receiver.url(end), **settings} for n, (end, _, _) in enumerate(URLS)})
     await installation.start()
@@ -56,7 +56,7 @@ async def test_a_url_is_signed_in_its_canonical_form(installation, aws, receiver
         assert is_signed(receiver.arrivals[-1], path, query, aws.secret_key), end
 
 
-async def test_a_key_in_the_path_is_signed_encoded_twice(installation, aws, receiver, connection):
+async def test_entity_key_in_the_path_is_double_encoded_for_the_signature(installation, aws, receiver, connection):
     requests = {"t": {"method": "PUT", "path": "/{entity_key}"}}
     auth = {"aws": {"service": "lambda"}}
     installation.configure({"mirror": {"url": receiver.url("/docs?v=1"), "auth": auth, "requests": requests}})

@@ -1,4 +1,4 @@
-"""Replicas, commands and the chart's scripts log in to PostgreSQL with the vendors' libraries."""
+"""Replicas, commands and the chart's scripts log in to PostgreSQL with tokens from the cloud SDKs."""
 
 import asyncio
 import json
@@ -57,7 +57,7 @@ def server(_server: CloudDatabase) -> CloudDatabase:
 
 @pytest.fixture
 async def relay(server: CloudDatabase, sandbox: Sandbox, tmp_path: Path, receiver: Receiver) -> AsyncIterator[Relay]:
-    """Configures an identity, whose valid tokens the server accepts. In the end, no output may have a token."""
+    """A function that configures a cloud identity for the database. Teardown checks that no output has a token."""
     installation = Installation(sandbox, tmp_path, server.dsn(), fresh=True)
 
     def configure(
@@ -93,7 +93,7 @@ async def fault(installation: Installation) -> str:
 
 
 @pytest.mark.parametrize("identity", ["aws", "google", "azure"])
-async def test_a_replica_opens_all_its_connections_with_one_call_and_over_tls(
+async def test_replica_opens_all_connections_over_tls_with_one_token_request(
     identity: str, request: pytest.FixtureRequest, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     cloud = request.getfixturevalue(identity)
@@ -119,7 +119,7 @@ async def test_a_replica_opens_all_its_connections_with_one_call_and_over_tls(
         ("azure", "federated credential", "pgaadauth_create_principal"),
     ],
 )
-async def test_check_names_the_remedy_for_a_missing_credential_or_permission(
+async def test_check_suggests_a_fix_for_a_missing_credential_or_permission(
     identity: str, credential: str, permission: str, request: pytest.FixtureRequest, relay: Relay, server: CloudDatabase
 ) -> None:
     cloud = request.getfixturevalue(identity)
@@ -133,7 +133,7 @@ async def test_check_names_the_remedy_for_a_missing_credential_or_permission(
     assert "rejected the login" in sentence
 
 
-async def test_only_an_identity_needs_its_extra(
+async def test_cloud_sdk_is_imported_and_required_only_if_an_identity_is_configured(
     aws: FakeAws, relay: Relay, server: CloudDatabase, tmp_path: Path
 ) -> None:
     (hidden := tmp_path / "hidden").mkdir()
@@ -147,7 +147,7 @@ async def test_only_an_identity_needs_its_extra(
     assert "[aws]" in await fault(relay("aws", aws))
 
 
-async def test_check_warns_of_a_certificate_that_is_not_verified(
+async def test_check_warns_if_the_server_certificate_is_not_verified(
     google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     verified = server.dsn(sslmode="verify-ca", sslrootcert=server.ca_file)
@@ -167,18 +167,18 @@ def plain() -> Iterator[CloudDatabase]:
         yield server
 
 
-async def test_a_remote_server_without_tls_gets_no_token(
+async def test_token_is_not_sent_to_a_remote_server_without_tls(
     google: FakeGoogle, relay: Relay, plain: CloudDatabase
 ) -> None:
     assert "only over TLS" in await fault(relay("google", google, dsn=plain.dsn(sslmode="prefer")))
     assert "set sslmode=verify-full" in await fault(relay("google", google, dsn=plain.dsn(sslmode="disable")))
     assert plain.verifier.seen == []
-    # As the Cloud SQL Auth Proxy.
+    # A loopback address gets the token without TLS, as the Cloud SQL Auth Proxy requires.
     await fault(relay("google", google, dsn=plain.dsn(host="127.0.0.1", sslmode="disable")))
     assert plain.verifier.seen == [("relay", google.issued[-1])]
 
 
-async def test_each_host_of_rds_gets_a_token_of_its_own(aws: FakeAws, relay: Relay, server: CloudDatabase) -> None:
+async def test_each_rds_host_gets_its_own_token(aws: FakeAws, relay: Relay, server: CloudDatabase) -> None:
     dsn = server.dsn(host=f"old.{RDS},{RDS}", hostaddr="127.0.0.1,127.0.0.1", port=f"{free_port()},{server.port}")
     found = await findings(relay("aws", aws, dsn=dsn, listen_dsn=server.dsn(host="localhost")))
     assert ("listen", "ok", "notifications arrive") in found
@@ -188,7 +188,7 @@ async def test_each_host_of_rds_gets_a_token_of_its_own(aws: FakeAws, relay: Rel
     }
 
 
-async def test_a_migration_logs_in_as_another_user_with_another_role(
+async def test_migrate_can_log_in_as_the_owner_with_a_separate_iam_role(
     aws: FakeAws, relay: Relay, server: CloudDatabase
 ) -> None:
     role = "arn:aws:iam::123456789012:role/owner"
@@ -202,7 +202,7 @@ async def test_a_migration_logs_in_as_another_user_with_another_role(
     assert all(f"X-Amz-Security-Token={aws.issued[-1]}" in token for _, token in server.verifier.seen)
 
 
-async def test_an_expired_token_has_been_replaced_before_a_connection_needs_one(
+async def test_token_is_renewed_before_a_new_connection_needs_it(
     google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.fixed, google.lifetime_s = "secret-token-old", 4
@@ -224,7 +224,7 @@ async def test_an_expired_token_has_been_replaced_before_a_connection_needs_one(
     assert await replica.stop() == 0
 
 
-async def test_old_connections_outlast_an_outage_of_the_provider_and_new_ones_wait_for_its_end(
+async def test_provider_outage_keeps_existing_connections_and_delays_new_connections(
     google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.lifetime_s = 2
@@ -246,7 +246,7 @@ async def test_old_connections_outlast_an_outage_of_the_provider_and_new_ones_wa
     assert await replica.stop() == 0
 
 
-async def test_a_provider_that_hangs_holds_up_neither_deliveries_nor_the_stop(
+async def test_hanging_token_provider_delays_neither_deliveries_nor_shutdown(
     google: FakeGoogle, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     google.lifetime_s = 2
@@ -258,7 +258,7 @@ async def test_a_provider_that_hangs_holds_up_neither_deliveries_nor_the_stop(
         assert await replica.stop() == 0
 
 
-async def test_a_replica_that_waits_for_its_first_token_can_be_stopped(google: FakeGoogle, relay: Relay) -> None:
+async def test_replica_can_be_stopped_while_waiting_for_its_first_token(google: FakeGoogle, relay: Relay) -> None:
     with google.slow():
         replica = await relay("google", google).spawn()
         await asyncio.to_thread(google.wait_for, 1)
@@ -266,10 +266,10 @@ async def test_a_replica_that_waits_for_its_first_token_can_be_stopped(google: F
     assert replica.logged("replica_started") == []
 
 
-async def test_a_token_that_a_server_quotes_is_not_shown(google: FakeGoogle, relay: Relay) -> None:
+async def test_token_quoted_in_a_server_error_is_redacted(google: FakeGoogle, relay: Relay) -> None:
     async def quote(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(int.from_bytes(await reader.readexactly(4)) - 4)
-        writer.write(b"R" + (8).to_bytes(4) + (3).to_bytes(4))  # asks for the password in clear
+        writer.write(b"R" + (8).to_bytes(4) + (3).to_bytes(4))  # requests a cleartext password
         password = await reader.readexactly(int.from_bytes((await reader.readexactly(5))[1:]) - 4)
         fields = b"SFATAL\0C28000\0Minvalid access token " + password + b"\0"
         writer.write(b"E" + (len(fields) + 4).to_bytes(4) + fields)
@@ -280,7 +280,7 @@ async def test_a_token_that_a_server_quotes_is_not_shown(google: FakeGoogle, rel
         assert "invalid access token [token];" in await fault(relay("google", google, dsn=dsn))
 
 
-async def test_a_provider_that_hangs_does_not_count_as_an_unreachable_database(
+async def test_skip_unreachable_does_not_skip_databases_when_the_token_provider_hangs(
     google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     groups = {"databases": {"named": {name: {"dsn": server.dsn(dbname=name)} for name in TENANTS}}}
@@ -297,7 +297,7 @@ def listing(server: CloudDatabase, rows: dict[str, str], **keys: object) -> dict
     return {"databases": {"listed": {"dsn": server.dsn(), "query": query, **keys}}}
 
 
-async def test_the_list_and_the_visits_of_all_its_databases_share_one_call(
+async def test_listing_and_visiting_all_databases_takes_one_token_request(
     azure: FakeTokenServer, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     groups = listing(server, dict.fromkeys(TENANTS, REMOTE), hosts=[REMOTE])
@@ -312,7 +312,9 @@ async def test_the_list_and_the_visits_of_all_its_databases_share_one_call(
     assert len(azure.calls) == 1
 
 
-async def test_a_row_gets_a_token_only_for_an_allowed_host(aws: FakeAws, relay: Relay, server: CloudDatabase) -> None:
+async def test_listed_database_gets_a_token_only_if_its_host_is_allowed(
+    aws: FakeAws, relay: Relay, server: CloudDatabase
+) -> None:
     groups = listing(server, {TENANTS[0]: "localhost", TENANTS[1]: "127.0.0.1"}, hosts=["localhost"])
     done = await relay("aws", aws, groups=groups).command("migrate", "--check")
     assert "127.0.0.1, which databases.listed.hosts does not allow" in done.output + done.error
@@ -320,7 +322,7 @@ async def test_a_row_gets_a_token_only_for_an_allowed_host(aws: FakeAws, relay: 
     assert len(aws.calls) == 1
 
 
-async def test_the_portal_logs_in(google: FakeGoogle, relay: Relay, server: CloudDatabase) -> None:
+async def test_portal_logs_in_with_a_cloud_identity(google: FakeGoogle, relay: Relay, server: CloudDatabase) -> None:
     port = free_port()
     groups = {"endpoints": SECTION, "portal": {"url": f"http://127.0.0.1:{port}/hooks", "port": port}}
     installation = relay("google", google, groups=groups)
@@ -333,7 +335,9 @@ async def test_the_portal_logs_in(google: FakeGoogle, relay: Relay, server: Clou
     assert await portal.stop() == 0
 
 
-async def test_the_charts_scripts_log_in(google: FakeGoogle, relay: Relay, server: CloudDatabase) -> None:
+async def test_chart_scripts_log_in_with_a_cloud_identity(
+    google: FakeGoogle, relay: Relay, server: CloudDatabase
+) -> None:
     installation = relay("google", google)
     replica = await installation.start()
     installation.environment["RELAY_DATABASE_DSN"] = server.dsn(user="owner")
@@ -350,10 +354,10 @@ async def test_the_charts_scripts_log_in(google: FakeGoogle, relay: Relay, serve
     assert await replica.stop() == 0
 
 
-async def test_a_call_that_never_ends_is_left_behind_for_a_new_one(
+async def test_hanging_token_request_is_abandoned_and_retried(
     aws: FakeAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The first call keeps the lock of its botocore object, so the next one needs another object."""
+    """The hanging call keeps its botocore object locked, so the retry needs a new object."""
     hangs = tmp_path / "hangs"
     script = f"mkdir {hangs} && while test -e {hangs}; do sleep 0.05; done"
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")

@@ -1,4 +1,4 @@
-"""Whole replicas and commands whose destinations have a cloud identity, against the stand-ins."""
+"""Real replicas and commands with destinations that authenticate by cloud identity, against fake token servers."""
 
 import asyncio
 import json
@@ -28,7 +28,7 @@ from tests.support.web.dashboard import log_in
 __all__ = ["loaded"]  # a fixture
 
 AUTH = {"aws": {"service": "lambda"}, "google": {}, "azure": {"scope": "api://orders/.default"}}
-LACKING = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
+MISSING_CREDENTIAL_ERRORS = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
 INSERT = """
 INSERT INTO outbox.job (topic, destination, payload) SELECT 't', d, '{}'
   FROM unnest(%s::text[]) d, generate_series(1, %s)
@@ -43,7 +43,7 @@ def clouds(aws, google, azure):
 
 @pytest.fixture
 async def installation(sandbox, tmp_path, database, clouds):
-    assert clouds  # their variables are in the environment before it is copied
+    assert clouds  # the fixtures must set their variables before Installation copies the environment
     installation = Installation(sandbox, tmp_path, database)
     yield installation
     await installation.close()
@@ -60,7 +60,7 @@ def token_of(arrival):
     return arrival.headers.get("X-Amz-Security-Token") or arrival.headers["Authorization"].removeprefix("Bearer ")
 
 
-def test_the_page_shows_each_cloud(loaded):
+def test_documented_example_configures_an_identity_for_each_cloud(loaded):
     found = loaded(snippet("docs/receive/credentials.md", "identities")).resolved_destinations()
     assert [each.auth for each in found] == [
         AwsIdentity("lambda", "eu-west-1"),
@@ -69,7 +69,7 @@ def test_the_page_shows_each_cloud(loaded):
     ]
 
 
-async def test_all_requests_of_an_identity_share_one_fetch_also_across_a_reload(
+async def test_requests_with_the_same_identity_share_one_token_even_after_a_reload(
     installation, clouds, receiver, connection
 ):
     destinations = one_of_each(receiver) | one_of_each(receiver, "-2")
@@ -96,7 +96,7 @@ async def test_all_requests_of_an_identity_share_one_fetch_also_across_a_reload(
     assert scopes == {f"{REGION}/{service}/aws4_request" for service in ("lambda", "execute-api")}
 
 
-async def test_a_reload_adds_changes_and_removes_an_identity(installation, google, receiver, connection):
+async def test_reload_adds_changes_and_removes_an_identity(installation, google, receiver, connection):
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()
     steps = [
@@ -117,7 +117,7 @@ async def test_a_reload_adds_changes_and_removes_an_identity(installation, googl
     assert sent == [*(f"Bearer {token}" for token in google.issued), None]
 
 
-async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
+async def test_provider_failure_is_shown_to_the_operator_and_uses_no_attempt(
     installation, clouds, receiver, connection
 ):
     port = free_port()
@@ -138,9 +138,9 @@ async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
         await log_in(browser, ADMIN_TOKEN)
         page = (await browser.get("/admin/")).text
     for cloud, job in await rows(connection, "SELECT destination, max(id) FROM outbox.job GROUP BY 1"):
-        if cloud in LACKING:
+        if cloud in MISSING_CREDENTIAL_ERRORS:
             for text in (shown, page, (await installation.command("job", "show", str(job))).output):
-                assert f"{LACKING[cloud]}: " in text
+                assert f"{MISSING_CREDENTIAL_ERRORS[cloud]}: " in text
     assert {each.path for each in receiver.arrivals} == {"/plain"}
     assert await rows(connection, "SELECT DISTINCT error_class FROM outbox.attempt") == [("token",)]
 
@@ -151,8 +151,10 @@ async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
 
 
-async def test_a_source_that_hangs_delays_neither_others_nor_the_stop(installation, receiver, connection, tmp_path):
-    """botocore runs a `credential_process` without a time limit. This one ends with the replica."""
+async def test_hanging_credential_source_delays_neither_other_destinations_nor_shutdown(
+    installation, receiver, connection, tmp_path
+):
+    """botocore runs a `credential_process` without a timeout. The process in this test runs until the replica exits."""
     profile = tmp_path / "aws"
     profile.write_text("[default]\ncredential_process = sh -c 'while kill -0 $PPID; do sleep 0.2; done'\n")
     installation.environment["AWS_CONFIG_FILE"] = str(profile)
@@ -166,13 +168,15 @@ async def test_a_source_that_hangs_delays_neither_others_nor_the_stop(installati
     await until(connection, DONE, 3)
 
     assert await replica.stop() == 0
-    # Had they waited for their deadline, the jobs would have a failed attempt.
+    # If the jobs had waited until their deadline, each would have a failed attempt.
     assert await rows(connection, "SELECT * FROM outbox.attempt") == []
     waiting = "SELECT DISTINCT status, attempts FROM outbox.job WHERE destination = 'aws'"
     assert await rows(connection, waiting) == [("pending", 0)]
 
 
-async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds, receiver, connection):
+async def test_cloud_credentials_never_appear_in_the_database_logs_traces_or_output(
+    installation, clouds, receiver, connection
+):
     async def repeat(arrival):
         own = [arrival.headers["Authorization"], token_of(arrival), token_of(arrival).rpartition(".")[2]]
         return web.Response(
@@ -188,7 +192,7 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
             "OTEL_METRICS_EXPORTER": "none",
         }
         destinations = one_of_each(receiver, retry={"max_attempts": 1})
-        destinations["echo"] = {"url": receiver.url(), "auth": {"bearer": {"env": "SECRET"}}}  # the pages ask for it
+        destinations["echo"] = {"url": receiver.url(), "auth": {"bearer": {"env": "SECRET"}}}  # read_pages needs it
         installation.configure(destinations, web={"port": port, "admin_token": {"env": "ADMIN"}})
         assert (await installation.command("sync")).code == 0
         await connection.execute(INSERT, [list(AUTH), 1])
@@ -218,13 +222,13 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
             if any(form in text for form in secret_encodings(secret))] == []  # fmt: skip
 
 
-async def test_an_endpoint_at_the_same_url_gets_no_identity(installation, receiver, connection):
+async def test_customer_endpoint_with_a_destinations_url_gets_no_cloud_credentials(installation, receiver, connection):
     await enable(installation, destinations=one_of_each(receiver, topics=["order.paid"]))
     for cloud in AUTH:
         await add(connection, "acme", receiver.url(f"/{cloud}"))
     await installation.start()
     paid = "INSERT INTO outbox.job (topic, tenant, payload) VALUES ('order.paid', 'acme', '{}')"
-    # By the second event, the replica has every credential.
+    # Send two events, because the replica has cached every credential by the second event.
     for arrived in (6, 12):
         await connection.execute(paid)
         await receiver.wait_for(arrived)
@@ -232,19 +236,19 @@ async def test_an_endpoint_at_the_same_url_gets_no_identity(installation, receiv
     def proves(arrival):
         return any(name.lower().startswith(("authorization", "x-amz-")) for name in arrival.headers)
 
-    # Only a configured destination is told the tenant.
+    # Only configured destinations get the Relay-Tenant header, which distinguishes them from endpoints.
     kinds = sorted(("Relay-Tenant" in each.headers, proves(each)) for each in receiver.arrivals)
     assert kinds == [(False, False)] * 6 + [(True, True)] * 6
 
 
-async def test_the_egress_policy_applies_to_deliveries_and_not_to_the_provider(installation, google, receiver):
+async def test_egress_policy_applies_to_deliveries_but_not_to_token_requests(installation, google, receiver):
     url = f"http://localhost:{receiver.port}/"
     installation.configure({"shop": {"url": url, "egress": "public", "auth": {"google": {}}}})
     pinged = json.loads((await installation.command("ping", "shop", "--json")).output)
     assert (pinged["error_class"], len(google.issued), receiver.arrivals) == ("egress", 1, [])
 
 
-async def test_check_asks_each_provider_and_names_the_remedy(installation, clouds, receiver):
+async def test_check_requests_a_token_from_each_provider_and_suggests_a_fix_on_failure(installation, clouds, receiver):
     async def findings():
         done = await installation.command("check", "--json")
         found = [each for each in map(json.loads, done.output.splitlines()) if each["subject"] == "identity"]
@@ -258,12 +262,12 @@ async def test_check_asks_each_provider_and_names_the_remedy(installation, cloud
     code, levels, sentences = await findings()
     assert (code, levels, receiver.arrivals) == (1, ["fault"] * 3, [])
     for cloud, sentence, remedy in zip(AUTH, sentences, ("trust policy", "roles/iam", "federated"), strict=True):
-        assert sentence.startswith(f"{cloud}, {cloud}-2: {LACKING[cloud]}: ")
+        assert sentence.startswith(f"{cloud}, {cloud}-2: {MISSING_CREDENTIAL_ERRORS[cloud]}: ")
         assert remedy in sentence
         assert POD_TOKEN not in sentence
 
 
-async def test_ping_names_missing_credentials(installation, receiver):
+async def test_ping_reports_missing_credentials(installation, receiver):
     del installation.environment["AWS_WEB_IDENTITY_TOKEN_FILE"]
     installation.configure(one_of_each(receiver))
     done = await installation.command("ping", "aws")
@@ -275,7 +279,7 @@ async def test_ping_names_missing_credentials(installation, receiver):
 @pytest.mark.parametrize(
     ("cloud", "remedy"), [("aws", "lambda:InvokeFunctionUrl"), ("google", "roles/run.invoker"), ("azure", "app role")]
 )
-async def test_ping_names_the_permission_that_the_receiver_demands(installation, receiver, cloud, remedy):
+async def test_ping_suggests_the_required_cloud_permission_after_a_403(installation, receiver, cloud, remedy):
     receiver.answer = status(403)
     installation.configure(one_of_each(receiver))
     done = await installation.command("ping", cloud)
@@ -283,21 +287,21 @@ async def test_ping_names_the_permission_that_the_receiver_demands(installation,
     assert remedy in done.output
 
 
-async def test_a_dry_run_asks_no_provider(installation, clouds, receiver):
+async def test_ping_dry_run_requests_no_token(installation, clouds, receiver):
     installation.configure(one_of_each(receiver))
     done = await installation.command("ping", "aws", "--dry-run")
     assert "Authorization: AWS4-HMAC-SHA256 [withheld]" in done.output
     assert clouds["aws"].calls == []
 
 
-def customise(installation, folder, code):
+def run_at_startup(installation, folder, code):
     """Makes each process of the installation run `code` first."""
     (folder / "sitecustomize.py").write_text(code)
     installation.environment["PYTHONPATH"] += f":{folder}"
 
 
-async def test_a_missing_extra_is_named_by_check_ping_and_run(installation, receiver, tmp_path):
-    customise(installation, tmp_path, "import sys\nsys.modules.update(botocore=None, azure=None)\n")
+async def test_check_ping_and_run_report_a_missing_package_extra(installation, receiver, tmp_path):
+    run_at_startup(installation, tmp_path, "import sys\nsys.modules.update(botocore=None, azure=None)\n")
     installation.configure(one_of_each(receiver))
     for command in (("check",), ("ping", "aws"), ("run",)):
         done = await installation.command(*command)
@@ -308,12 +312,12 @@ async def test_a_missing_extra_is_named_by_check_ping_and_run(installation, rece
 
 
 @pytest.mark.parametrize(("auth", "imported"), [({"bearer": {"env": "SECRET"}}, []), ({"google": {}}, ["google.auth"])])
-async def test_a_replica_imports_only_the_library_of_its_identity_and_not_on_the_event_loop(
+async def test_replica_imports_only_the_needed_cloud_sdk_and_off_the_event_loop(
     installation, receiver, connection, tmp_path, auth, imported
 ):
     notes = tmp_path / "imports"
     notes.touch()
-    customise(
+    run_at_startup(
         installation,
         tmp_path,
         f"""

@@ -1,4 +1,4 @@
-"""google-auth against a stand-in for the metadata server."""
+"""Google identities with the real google-auth library, against a fake metadata server."""
 
 import json
 
@@ -14,21 +14,21 @@ from tests.support.fake_clouds import ACCOUNT
 AUDIENCE = "https://billing-abc.a.run.app"
 
 
-def test_an_id_token_is_for_the_audience(google):
+def test_id_token_is_requested_for_the_given_audience(google):
     token = Google().id_token(AUDIENCE)
     [call] = google.calls
     assert (call.fields["audience"], [token.value]) == (AUDIENCE, google.issued)
     assert 3500 < token.lifetime_s <= 3600
 
 
-def test_a_database_token_has_only_the_scope_to_log_in(google):
+def test_database_token_has_only_the_login_scope(google):
     token = Google().database_token()
     [call] = google.calls
     assert call.fields["scopes"] == "https://www.googleapis.com/auth/sqlservice.login"
     assert [token.value] == google.issued
 
 
-def test_a_key_file_takes_precedence_over_the_metadata_server(google, azure, tmp_path, monkeypatch):
+def test_key_file_takes_precedence_over_the_metadata_server(google, azure, tmp_path, monkeypatch):
     key = rsa.generate_private_key(65537, 2048)
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     # Any OAuth 2 endpoint can stand in for Google's.
@@ -41,8 +41,8 @@ def test_a_key_file_takes_precedence_over_the_metadata_server(google, azure, tmp
     assert jwt.decode(azure.calls[0].fields["assertion"], verify=False)["iss"] == ACCOUNT
 
 
-def test_a_users_login_gives_a_token_with_only_the_scope_to_log_in(google, tmp_path, monkeypatch):
-    # The library ignores the address in a user's file.
+def test_user_credentials_yield_a_database_token_with_only_the_login_scope(google, tmp_path, monkeypatch):
+    # google-auth ignores the token URL in a user's credentials file, so patch the library's default.
     monkeypatch.setattr(
         "google.oauth2.credentials._GOOGLE_OAUTH2_TOKEN_ENDPOINT", f"http://127.0.0.1:{google.port}/token"
     )
@@ -54,20 +54,20 @@ def test_a_users_login_gives_a_token_with_only_the_scope_to_log_in(google, tmp_p
     }
     (tmp_path / "login.json").write_text(json.dumps(login))
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "login.json"))
-    monkeypatch.setenv("GOOGLE_CLOUD_PROJECT", "project")  # or it would run gcloud
+    monkeypatch.setenv("GOOGLE_CLOUD_PROJECT", "project")  # otherwise google-auth runs gcloud
     assert [Google().database_token().value] == google.issued
     [call] = google.calls
     assert (call.fields["refresh_token"], call.fields.get("scope")) == ("of-the-user", DATABASE_SCOPE)
 
 
 @pytest.mark.usefixtures("google")
-def test_a_missing_key_file_is_named(tmp_path, monkeypatch):
+def test_missing_key_file_error_mentions_its_environment_variable(tmp_path, monkeypatch):
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "missing.json"))
     with pytest.raises(IdentityError, match="GOOGLE_APPLICATION_CREDENTIALS"):
         Google().id_token(AUDIENCE)
 
 
-def test_an_account_without_a_link_names_the_annotation(google):
+def test_unlinked_service_account_error_mentions_the_gke_annotation(google):
     google.answer = 404, "Your Kubernetes service account is not annotated with a target Google service account"
     with pytest.raises(IdentityError, match=r"404: .*iam\.gke\.io/gcp-service-account"):
         Google().id_token(AUDIENCE)

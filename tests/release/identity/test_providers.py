@@ -1,4 +1,4 @@
-"""A sender whose identity providers are slow, hang or fail."""
+"""The HTTP sender with identity providers that are slow, hang or fail."""
 
 import asyncio
 import threading
@@ -33,7 +33,7 @@ def threads():
     return {each for each in threading.enumerate() if each.name == "identity"}
 
 
-async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(send, google, receiver, monkeypatch):
+async def test_token_is_renewed_in_the_background_while_requests_use_the_old_token(send, google, receiver, monkeypatch):
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert await send(GOOGLE) == 204
     with google.slow():
@@ -45,14 +45,14 @@ async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(s
         assert await send(GOOGLE) == 204
 
 
-async def test_signatures_move_to_new_credentials(send, aws, receiver, monkeypatch):
+async def test_aws_signatures_switch_to_renewed_credentials(send, aws, receiver, monkeypatch):
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
-    aws.lifetime_s = 50  # so short that botocore renews them whenever it is asked
+    aws.lifetime_s = 50  # so short that botocore renews the credentials on every call
     while len({each.headers["X-Amz-Security-Token"] for each in receiver.arrivals}) < 2:
         assert await send(AwsIdentity("lambda")) == 204
 
 
-async def test_an_outage_shorter_than_the_token_delays_nothing(send, google, monkeypatch):
+async def test_requests_succeed_during_a_provider_outage_while_the_token_is_valid(send, google, monkeypatch):
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert await send(GOOGLE) == 204
     google.answer = 404, ""
@@ -61,7 +61,7 @@ async def test_an_outage_shorter_than_the_token_delays_nothing(send, google, mon
     assert [await send(GOOGLE) for _ in range(20)] == [204] * 20
 
 
-async def test_a_refused_token_is_replaced_within_the_attempt(send, google, receiver):
+async def test_token_rejected_with_401_is_replaced_within_the_same_attempt(send, google, receiver):
     async def refuse_the_first(arrival):
         return web.Response(status=401 if arrival.headers["Authorization"].endswith(google.issued[0]) else 204)
 
@@ -70,7 +70,7 @@ async def test_a_refused_token_is_replaced_within_the_attempt(send, google, rece
     assert [each.status for each in receiver.arrivals] == [401, 204]
 
 
-async def test_a_slow_provider_leaves_the_receiver_its_whole_deadline(send, google, receiver):
+async def test_time_spent_fetching_a_token_does_not_shorten_the_receivers_deadline(send, google, receiver):
     async def slow(arrival):
         await asyncio.sleep(1.6)
         return await accept(arrival)
@@ -83,7 +83,7 @@ async def test_a_slow_provider_leaves_the_receiver_its_whole_deadline(send, goog
     assert await sending == 204
 
 
-async def test_a_cloud_that_hangs_has_few_threads_and_delays_no_other(send, google, azure):
+async def test_hanging_provider_uses_limited_threads_and_does_not_delay_other_providers(send, google, azure):
     before = threads()
     with google.slow():
         found = await asyncio.gather(*(send(GoogleIdentity(f"audience-{n}"), deadline_s=0.3) for n in range(24)))
@@ -95,7 +95,7 @@ async def test_a_cloud_that_hangs_has_few_threads_and_delays_no_other(send, goog
     assert [await send(GoogleIdentity(f"audience-{n}")) for n in range(24)] == [204] * 24
 
 
-async def test_a_call_that_never_ends_is_left_behind_a_few_times(send, aws, tmp_path, monkeypatch):
+async def test_number_of_abandoned_hanging_token_requests_is_limited(send, aws, tmp_path, monkeypatch):
     started, hangs = tmp_path / "started", tmp_path / "hangs"
     hangs.touch()
     script = f"echo >> {started}; while test -e {hangs}; do sleep 0.05; done"

@@ -1,4 +1,4 @@
-"""Endpoints through Debian's Squid and tinyproxy. Squid has the rules of docs/deploy/endpoint-proxy.md."""
+"""Endpoint deliveries through real Squid and tinyproxy servers. Squid uses docs/deploy/endpoint-proxy.md's rules."""
 
 import asyncio
 import contextlib
@@ -62,7 +62,7 @@ ConnectPort {ports[1]}
 
 
 class RealProxy:
-    """Allows CONNECT to two ports: that of the test URL, and `host_port`."""
+    """A Squid or tinyproxy that allows CONNECT only to `site_port`, which serves the test URL, and `host_port`."""
 
     def __init__(self, kind, sandbox):
         self.kind, self._sandbox, self.process = kind, sandbox, None
@@ -110,7 +110,7 @@ async def proxy(request, sandbox):
 
 @contextlib.asynccontextmanager
 async def sending(proxy, password=PASSWORD, *, enforces=False, **settings):
-    """Yields a function that sends to a URL, and the sender."""
+    """Yields (send, sender), where `send(url)` sends one request through the proxy."""
     through = EndpointProxy(proxy.url(password), f"http://127.0.0.1:{proxy.site_port}/", enforces)
     template = replace(TEMPLATE, **settings)
     async with ProxiedSender(100, through, template, lambda _: None) as sender:
@@ -118,8 +118,8 @@ async def sending(proxy, password=PASSWORD, *, enforces=False, **settings):
 
 
 @pytest.mark.parametrize("address", ["127.0.0.2", "::1"])
-async def test_a_request_arrives_unchanged_at_the_checked_address(proxy, names, address):
-    # For Squid the name has another address, and for tinyproxy none.
+async def test_request_arrives_unchanged_at_the_checked_address(proxy, names, address):
+    # Squid would resolve this name to another address, and tinyproxy could not resolve it at all.
     names["hooks.test"] = [FORBIDDEN, "127.0.0.3", address]
     async with sending(proxy) as (send, _), Receiver(host=address, port=proxy.host_port) as host:
         assert (await send(f"http://hooks.test:{host.port}/a%2Fb?c=%20")).status == 204
@@ -128,7 +128,7 @@ async def test_a_request_arrives_unchanged_at_the_checked_address(proxy, names, 
     assert dict(arrival.headers) == {"Host": f"hooks.test:{host.port}", **dict(HEADERS), "Content-Length": "2"}
 
 
-async def test_tls_ends_at_the_host_and_one_tunnel_carries_several_requests(proxy, names, tmp_path):
+async def test_tls_is_end_to_end_and_one_tunnel_carries_several_requests(proxy, names, tmp_path):
     ca, server = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     ca.issue_cert("hooks.test").configure_cert(server)
@@ -141,7 +141,7 @@ async def test_tls_ends_at_the_host_and_one_tunnel_carries_several_requests(prox
     assert len(host.connections) == 1
 
 
-async def test_a_forbidden_address_stays_forbidden(proxy, names):
+async def test_egress_policy_blocks_a_forbidden_address_when_using_a_proxy(proxy, names):
     names["inside.test"] = [FORBIDDEN]
     async with sending(proxy) as (send, _), Receiver(host=FORBIDDEN, port=proxy.host_port) as inside:
         result = await send(f"http://inside.test:{inside.port}/")
@@ -149,7 +149,7 @@ async def test_a_forbidden_address_stays_forbidden(proxy, names):
 
 
 @pytest.mark.parametrize("proxy", ["squid"], indirect=True)
-async def test_a_proxy_that_enforces_the_policy_resolves_and_refuses(proxy):
+async def test_enforcing_proxy_resolves_names_and_blocks_forbidden_addresses(proxy):
     async with (
         sending(proxy, enforces=True) as (send, sender),
         Receiver(port=proxy.host_port) as host,
@@ -160,14 +160,14 @@ async def test_a_proxy_that_enforces_the_policy_resolves_and_refuses(proxy):
     assert (inside.arrivals, sender.proxy_error) == ([], None)
 
 
-async def test_a_dead_host_and_a_port_that_is_not_allowed_are_the_customers_failures(proxy):
+async def test_closed_or_disallowed_port_is_an_endpoint_failure_not_a_proxy_outage(proxy):
     async with sending(proxy) as (send, sender), Receiver() as elsewhere:
         results = [await send(f"http://127.0.0.1:{port}/") for port in (proxy.host_port, elsewhere.port)]
     assert [each.error_class for each in results] == [ErrorClass.CONNECT] * 2
     assert (elsewhere.arrivals, sender.proxy_error) == ([], None)
 
 
-async def test_a_wrong_password_is_our_outage(proxy):
+async def test_wrong_proxy_password_counts_as_a_proxy_outage(proxy):
     async with sending(proxy, "wrong") as (send, sender), Receiver(port=proxy.host_port) as host:
         with pytest.raises(ProxyDownError):
             await send(host.url())
@@ -175,7 +175,9 @@ async def test_a_wrong_password_is_our_outage(proxy):
 
 
 @pytest.mark.parametrize("outage", ["stopped", "frozen"])
-async def test_jobs_wait_through_an_outage_and_lose_no_attempt(proxy, sandbox, tmp_path, database, connection, outage):
+async def test_jobs_wait_during_a_proxy_outage_without_using_attempts(
+    proxy, sandbox, tmp_path, database, connection, outage
+):
     installation = Installation(sandbox, tmp_path, database)
     installation.environment["PROXY"] = proxy.url()
     section = {"proxy": {"env": "PROXY"}, "proxy_test_url": f"http://127.0.0.1:{proxy.site_port}/"}

@@ -1,4 +1,4 @@
-"""The recipes of docs/produce/bodies.md, with a captured table and servers of others."""
+"""The recipes in docs/produce/bodies.md, with a captured table and real moto (SQS) and Meilisearch servers."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ PAGE = "docs/produce/bodies.md"
 KEY, KEY_SECRET = "AKIAWRITER0000000000", "secret-of-the-writer"
 DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
 WRITE = "INSERT INTO orders VALUES (%s, %s) ON CONFLICT (id) DO UPDATE SET version = excluded.version"
-# SQS would take neither the spaces, nor the accent, nor the length as a group's id.
+# The spaces, non-ASCII characters and length of these ids would be invalid in an SQS message group id.
 IDS = ["1", "a b", 'Zürich "東京"', "x" * 200]
 
 
@@ -60,7 +60,7 @@ async def installation(sandbox, tmp_path, database, connection):
     installation.environment |= {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": KEY_SECRET}
     await connection.execute("CREATE TABLE orders (id text PRIMARY KEY, version int); SELECT outbox.capture('orders')")
     yield installation
-    # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
+    # pytest shows this output if the test fails, because a timeout alone does not explain what the replicas did.
     for replica in installation.replicas:
         print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()
@@ -84,13 +84,13 @@ def drain(sqs, queue):
     return bodies
 
 
-async def test_a_tables_changes_reach_a_fifo_queue_once_and_in_order_while_a_replica_is_killed(
+async def test_row_changes_reach_a_fifo_queue_once_and_in_order_despite_a_killed_replica(
     installation, connection, receiver, client, sqs, queue
 ):
     stored, killed = asyncio.Event(), asyncio.Event()
 
     async def forward(arrival):
-        """Holds back answers of SQS until the kill, so that the queue has messages whose jobs are sent again."""
+        """Delays SQS responses until the replica is killed, so that jobs already in the queue are sent again."""
         answer = await client.post(sqs.meta.endpoint_url, content=arrival.body, headers=dict(arrival.headers))
         if len(receiver.arrivals) > 20:
             stored.set()
@@ -117,7 +117,7 @@ async def test_a_tables_changes_reach_a_fifo_queue_once_and_in_order_while_a_rep
         assert changes == [("created", 0), *(("updated", version) for version in range(1, 15)), ("deleted", 14)]
 
 
-async def test_the_queue_accepts_and_drops_a_job_that_is_sent_again(installation, connection, sqs, queue):
+async def test_sqs_deduplicates_a_redriven_job(installation, connection, sqs, queue):
     await follow_sqs_recipe(installation, f"{sqs.meta.endpoint_url}/", queue)
     await connection.execute(WRITE, ["1", 0])
     await installation.start()
@@ -128,7 +128,7 @@ async def test_the_queue_accepts_and_drops_a_job_that_is_sent_again(installation
     assert len(drain(sqs, queue)) == 1
 
 
-async def test_a_webhook_gets_the_changes_and_meilisearch_the_rows_that_it_does_not_refuse_later(
+async def test_webhook_gets_all_changes_and_meilisearch_indexes_only_rows_with_valid_ids(
     installation, connection, receiver, meilisearch
 ):
     recipe = yaml.safe_load(snippet(PAGE, "search"))["destinations"]

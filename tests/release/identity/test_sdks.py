@@ -1,4 +1,4 @@
-"""What holds for all three libraries: a failure ends in time, with a remedy, and shows no token."""
+"""Behavior common to all three cloud SDKs: a failure ends in time, suggests a fix, and never reveals a token."""
 
 import functools
 import json
@@ -33,14 +33,14 @@ def failure(fetch):
 
 
 def failures():
-    """Side by side, since each library waits between its tries."""
+    """Returns each cloud's error message. The calls run concurrently, because each SDK sleeps between retries."""
     with ThreadPoolExecutor() as threads:
         return dict(zip(FETCHERS, threads.map(failure, [make() for make in FETCHERS.values()]), strict=True))
 
 
 @pytest.fixture(autouse=True)
 def no_token_in_the_log(caplog, capfd):
-    # Not the handler of caplog, which pytest also gives to loggers that do not propagate.
+    # Use a separate handler, because pytest also attaches caplog's handler to loggers that do not propagate.
     handler = logging.StreamHandler(sys.stderr)
     logging.getLogger().addHandler(handler)
     with caplog.at_level(logging.DEBUG):
@@ -57,7 +57,7 @@ def no_token_in_the_log(caplog, capfd):
         ("azure", "AADSTS700213: give the identity a federated credential"),
     ],
 )
-def test_a_refusal_names_the_permission_and_ends_when_that_is_granted(request, cloud, remedy):
+def test_denied_token_request_suggests_the_permission_and_succeeds_once_granted(request, cloud, remedy):
     server, fetch = request.getfixturevalue(cloud), FETCHERS[cloud]()
     server.refusing = True
     assert remedy in failure(fetch)
@@ -67,18 +67,18 @@ def test_a_refusal_names_the_permission_and_ends_when_that_is_granted(request, c
     assert server.issued[-1] not in repr(token)
 
 
-def test_a_refusing_agent_of_pod_identity_is_named(aws_container):
+def test_pod_identity_agent_rejection_mentions_the_eks_service_principal(aws_container):
     aws_container.refusing = True
     assert "pods.eks.amazonaws.com" in failure(FETCHERS["aws"]())
 
 
-def test_a_server_that_is_down_is_named(aws, google, azure):
+def test_unreachable_token_server_error_suggests_allowing_network_access(aws, google, azure):
     with aws.down(), google.down(), azure.down():
         said = failures()
     assert [cloud for cloud, sentence in said.items() if "let this process reach" not in sentence] == []
 
 
-def test_a_server_that_never_answers_ends_the_call(aws, google, azure):
+def test_token_request_times_out_if_the_server_never_responds(aws, google, azure):
     with aws.slow(), google.slow(), azure.slow():
         said = failures()
     assert [cloud for cloud, sentence in said.items() if "did not answer" not in sentence] == []
@@ -86,26 +86,26 @@ def test_a_server_that_never_answers_ends_the_call(aws, google, azure):
 
 
 @pytest.mark.parametrize("body", [POD_TOKEN, json.dumps({"token": POD_TOKEN})])
-def test_a_malformed_response_is_not_quoted(aws, google, azure, body):
+def test_malformed_response_is_not_quoted(aws, google, azure, body):
     aws.answer = google.answer = azure.answer = 200, body
     assert failures().keys() == FETCHERS.keys()
 
 
 @pytest.mark.parametrize("cloud", FETCHERS)
-def test_a_token_that_would_break_a_header_is_refused(request, cloud):
+def test_token_with_a_line_break_is_rejected(request, cloud):
     request.getfixturevalue(cloud).fixed = "secret-token\nHost: other"
     fetch = Google().database_token if cloud == "google" else FETCHERS[cloud]()
     assert "not printable" in failure(fetch)
 
 
 @pytest.mark.parametrize("cloud", FETCHERS)
-def test_an_expired_token_names_the_clock(request, cloud):
+def test_already_expired_token_error_mentions_the_clock(request, cloud):
     request.getfixturevalue(cloud).lifetime_s = -60
     assert "clock" in failure(FETCHERS[cloud]())
 
 
 @pytest.mark.parametrize("cloud", FETCHERS)
-def test_a_missing_library_names_its_extra(monkeypatch, cloud):
+def test_missing_sdk_error_mentions_the_package_extra_to_install(monkeypatch, cloud):
     assert missing_extra_error(cloud) is None
     for name in {MODULES[cloud], *(name for name in sys.modules if name.startswith(MODULES[cloud]))}:
         monkeypatch.setitem(sys.modules, name, None)

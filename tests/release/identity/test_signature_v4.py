@@ -1,4 +1,4 @@
-"""A replica's requests at a server that checks Signature Version 4. What it stored is read with botocore's client."""
+"""A replica's requests to an S3 server that verifies Signature Version 4. botocore reads back the stored objects."""
 
 import json
 
@@ -58,7 +58,7 @@ def bucket(url, **settings):
         "deleted": {"method": "DELETE", "path": "/{entity_id}"},
         "relay.ping": {"method": "PUT", "path": "/ping"},
     }
-    # Soon after its start, SeaweedFS answers some concurrent writes with 500. A wrong signature gets 403.
+    # Shortly after starting, SeaweedFS returns 500 for some concurrent writes. A wrong signature gets 403.
     patient = {"max_in_flight": 1, "permanent_statuses": [400, 403]}
     return {"url": url, "auth": AUTH, "requests": requests, **patient, **settings}
 
@@ -84,7 +84,7 @@ async def test_put_and_delete_are_accepted_with_keys_that_need_encoding(installa
     assert list(stored(s3, "keys/")) == KEYS[:1]
 
 
-async def test_urls_are_accepted_however_their_path_and_query_are_written(installation, connection, gateway, s3):
+async def test_urls_with_unusual_path_and_query_encodings_are_signed_correctly(installation, connection, gateway, s3):
     urls = {
         "a:b@c/": "a:b@c?note=a/b:c,d",
         "ü~/": "%c3%bc%7E?z=%c3%bc%7e&a=1&a=2",
@@ -106,7 +106,7 @@ async def test_urls_are_accepted_however_their_path_and_query_are_written(instal
         (*READER, "AccessDenied"),
     ],
 )
-async def test_a_wrong_key_is_refused_and_ping_says_what_to_check(installation, gateway, s3, key, secret, code):
+async def test_wrong_access_key_gets_403_and_ping_suggests_what_to_check(installation, gateway, s3, key, secret, code):
     use(installation, key, secret)
     installation.configure({"mirror": bucket(f"{gateway}/mirror/refused")})
     pinged = json.loads((await installation.command("ping", "mirror", "--json")).output)

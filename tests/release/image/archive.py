@@ -1,6 +1,6 @@
-"""Built images as files in .cache, so that the tests of the image and of the cluster build each of them only once.
+"""Caches built images as archives in .cache, so that the image tests and cluster tests build each image only once.
 
-The name of a file has a digest of everything that the image is built from, so an outdated image is never used.
+An archive's name contains a digest of all build inputs, so an outdated image is never used.
 """
 
 import hashlib
@@ -23,7 +23,7 @@ REPOSITORY = "images.example/outbox-relay"
 
 @contextmanager
 def empty_store() -> Iterator[Store]:
-    """A store in a temporary folder, which is removed afterwards."""
+    """Yields an image store in a temporary directory, which is removed afterward."""
     _require_tools()
     store = Store(Path(tempfile.mkdtemp(prefix="outbox-relay-image-")))
     try:
@@ -46,7 +46,7 @@ def build(store: Store, tree: Path = ROOT, tag: str = __version__) -> None:
 
 
 def archive_path(tree: Path, tag: str) -> Path:
-    """Where `build` keeps the image of `tree` as it is now. The image's name is REPOSITORY:`tag`."""
+    """Returns the cache path for the image of `tree`'s current contents. The image is named REPOSITORY:`tag`."""
     return _file(tag, _context(tree))
 
 
@@ -57,7 +57,7 @@ def _require_tools() -> None:
 
 
 def _self_contained_python() -> Path:
-    # Debian's is spread over /usr.
+    # Debian's Python cannot be copied, because its files are spread across /usr.
     prefixes = [Path(each.partition(" in ")[2]) for each in sorted(pythons(), reverse=True)]
     self_contained = [prefix for prefix in prefixes if prefix != Path("/usr")]
     assert self_contained, "install a Python >= 3.11 outside /usr: the image's is copied from it"
@@ -65,7 +65,7 @@ def _self_contained_python() -> Path:
 
 
 def _context(tree: Path) -> list[Path]:
-    """The Dockerfile, and the files that .dockerignore lets into a build."""
+    """Returns the Dockerfile and the files that .dockerignore includes in the build context."""
     allowed = [tree / line[1:] for line in (tree / ".dockerignore").read_text().splitlines() if line.startswith("!")]
     found = [path for top in allowed for path in (top, *top.rglob("*"))]
     return [tree / "Dockerfile", *sorted(path for path in found if path.is_file() and "__pycache__" not in path.parts)]
@@ -79,7 +79,7 @@ def _file(name: str, sources: Iterable[Path]) -> Path:
 
 
 def _keep(store: Store, image: str, name: str, file: Path) -> None:
-    """Writes `image` to `file` as `name`, in place of its earlier builds."""
+    """Writes `image` to the archive `file` under the name `name`, and deletes the archives of earlier builds."""
     file.parent.mkdir(parents=True, exist_ok=True)
     for earlier in file.parent.iterdir():
         earlier.unlink()
@@ -89,6 +89,6 @@ def _keep(store: Store, image: str, name: str, file: Path) -> None:
 
 
 if __name__ == "__main__":
-    # FOLDER TREE TAG. The caller removes the folder.
+    # The arguments are FOLDER TREE TAG. The caller removes FOLDER.
     _require_tools()
     build(Store(Path(sys.argv[1])), Path(sys.argv[2]), sys.argv[3])

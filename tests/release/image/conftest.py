@@ -8,7 +8,7 @@ from tests.release.image.store import Store
 
 @pytest.fixture(scope="session")
 def store() -> Iterator[Store]:
-    """The image, built from the Dockerfile."""
+    """An image store that contains the image built from the Dockerfile."""
     with empty_store() as store:
         build(store)
         yield store

@@ -1,7 +1,7 @@
-"""Images built and run without a daemon, in a folder that is removed afterwards.
+"""Builds and runs images without a daemon, in a temporary directory.
 
-The Dockerfile's base comes from here, under the name that the Dockerfile gives it: what it needs of Debian, unpacked by
-mmdebstrap, with a Python of this machine in /usr/local.
+The Dockerfile's base image is not pulled. A substitute is built here from the required Debian packages, which
+mmdebstrap unpacks, and a copy of one of this machine's Python installations in /usr/local.
 """
 
 import json
@@ -21,7 +21,7 @@ BASE = "docker.io/library/python:3.13-slim"
 IMAGE = "localhost/outbox-relay:test"
 TOOLS = ("buildah", "podman", "runc", "mmdebstrap", "iptables")
 CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
-# What the modules of Python's standard library are linked with, and the shell and programs of the Dockerfile.
+# The libraries that Python's standard library links to, and the shell and programs that the Dockerfile uses.
 PACKAGES = (
     "ca-certificates",
     "libbz2-1.0",
@@ -39,11 +39,11 @@ PACKAGES = (
     "libc-bin",
     "sed",
 )
-# The documentation that Debian's slim images leave out, and what of Python is not for running programs.
+# The documentation and locale files that Debian's slim images omit.
 UNWANTED = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*")
-# Python's own image deletes all bytecode and tests too.
+# The parts of Python that the relay does not need. The official Python image also omits bytecode and tests.
 LEFT_OUT = {"__pycache__", "idlelib", "site-packages", "test", "tests", "tkinter", "turtledemo"}
-# Podman's health check asks for a systemd; the test runs the command of the health check itself.
+# Health checks are off because Podman needs systemd for them. The tests run the health check command directly.
 HARDENED = shlex.split(
     "--read-only --read-only-tmpfs=false --cap-drop ALL --security-opt no-new-privileges"
     " --network host --ulimit nofile=1024:1024 --ulimit nproc=1024:1024 --no-healthcheck"
@@ -52,25 +52,25 @@ HARDENED = shlex.split(
 
 @dataclass(frozen=True)
 class Store:
-    """Images and containers in `folder`, which is theirs alone."""
+    """A private store for images and containers in `folder`."""
 
     folder: Path
 
     def buildah(self, *arguments: str) -> str:
-        """What buildah said; fails with its error."""
+        """Runs buildah and returns its output. Fails with buildah's error message."""
         return self._run("buildah", *self._places(), *arguments)
 
     def podman(self, *arguments: str) -> str:
-        """What podman said; fails with its error."""
+        """Runs podman and returns its output. Fails with podman's error message."""
         return self._run(*self.argv(*arguments))
 
     def argv(self, *arguments: str) -> list[str]:
-        """The command line of podman with this store."""
+        """Returns a podman command line that uses this store."""
         tmp = ("--tmpdir", str(self.folder / "tmp"), "--cgroup-manager", "cgroupfs", "--events-backend", "none")
         return ["podman", *self._places(), *tmp, "--runtime", "runc", *arguments]
 
     def inspect(self, kind: str, name: str) -> dict[str, Any]:
-        """What podman knows of an image or a container."""
+        """Returns the output of `podman inspect` for an image or a container."""
         [found] = json.loads(self.podman("inspect", "--type", kind, name))
         return dict(found)
 
@@ -79,7 +79,7 @@ class Store:
         system, python = self.folder / "system.tar", self.folder / "python.tar"
         options = ["--dpkgopt=force-unsafe-io", *(f"--dpkgopt=path-exclude={pattern}" for pattern in UNWANTED)]
         wanted = f"--include={','.join(PACKAGES)}"
-        # Unpacked only: to configure packages takes four times as long, and there is nothing to configure.
+        # Only unpack the packages. Configuring them takes four times as long, and is not needed.
         merged = "--hook-dir=/usr/share/mmdebstrap/hooks/merged-usr"
         self._run("mmdebstrap", "--quiet", "--variant=extract", wanted, merged, *options, "bookworm", str(system))
         _pack(prefix, python)
@@ -93,9 +93,10 @@ class Store:
     def build(self, tree: Path, **arguments: str) -> None:
         """Builds the Dockerfile of `tree` with these build arguments."""
         given = [f"--build-arg={name}={value}" for name, value in arguments.items()]
-        # A volume leaves no trace in the image; docker's own format is the one with health checks.
+        # Mount the CA bundle as a volume, so that it stays out of the image. Only Docker's image format has health
+        # checks.
         volume = f"--volume={CA_BUNDLE}:{CA_BUNDLE}:ro"
-        base = f"--from={BASE}"  # in place of the first FROM, which names a digest that is not here
+        base = f"--from={BASE}"  # overrides the first FROM, whose pinned digest is not available locally
         options = ("--quiet", "--pull-never", "--format=docker", base, volume, *given, f"--tag={IMAGE}")
         self.buildah("bud", *options, str(tree))
 
@@ -116,7 +117,7 @@ class Store:
 
 
 def missing_prerequisites(folder: Path) -> list[str]:
-    """What this machine lacks to build and run an image in `folder`, each with what to do."""
+    """Returns instructions for fixing whatever prevents this machine from building and running images in `folder`."""
     if os.getuid():
         return ["run it as root"]
     if tools := [tool for tool in TOOLS if external_tools.find(tool) is None]:
@@ -126,14 +127,14 @@ def missing_prerequisites(folder: Path) -> list[str]:
         (folder / name).mkdir()
     lower, upper, work, merged = (folder / name for name in names)
     options = f"lowerdir={lower},upperdir={upper},workdir={work}"
-    # Refused in a container without CAP_SYS_ADMIN, and on a folder that is an overlay itself.
+    # This mount fails in a container without CAP_SYS_ADMIN, and in a directory that is itself on an overlay.
     mount = ("unshare", "--mount", "mount", "-t", "overlay", "overlay", "-o", options, str(merged))
     said = subprocess.run(mount, capture_output=True, text=True, check=False)
     return [f"{folder} takes no overlay, name another with TMPDIR: {said.stderr.strip()}"] if said.returncode else []
 
 
 def _pack(prefix: Path, archive: Path) -> None:
-    """Writes what runs of a Python to a tar file."""
+    """Writes the runtime files of the Python installation at `prefix` to a tar file."""
 
     def wanted(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         member.uid = member.gid = 0

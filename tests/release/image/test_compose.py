@@ -1,6 +1,6 @@
 """`docker compose up` with the real Compose, and podman in place of Docker.
 
-The image of PostgreSQL is made here, from the embedded one. Nothing is pulled.
+The PostgreSQL image is built locally from the embedded PostgreSQL binaries. Nothing is pulled.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 
-# As much of the official image's script as docker-compose.yml needs.
+# The part of the official PostgreSQL image's entrypoint that docker-compose.yml needs.
 START = """#!/bin/sh -e
 echo "$POSTGRES_PASSWORD" > /tmp/password
 initdb --username=postgres --pwfile=/tmp/password --auth-host=scram-sha-256 --encoding=UTF8 --no-sync /tmp/data
@@ -38,7 +38,7 @@ Compose = Callable[..., str]
 
 
 def build_postgres(store: Store) -> None:
-    """Build an image with the name that docker-compose.yml gives to PostgreSQL's."""
+    """Builds a PostgreSQL image under the name that docker-compose.yml uses."""
     start, users = store.folder / "start", store.folder / "passwd"
     start.write_text(START)
     users.write_text("postgres:x:65534:65534::/tmp:/bin/sh\n")
@@ -55,7 +55,7 @@ def build_postgres(store: Store) -> None:
 
 @pytest.fixture
 def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
-    """Run Compose with a podman that serves Docker's API."""
+    """A function that runs Compose against podman's Docker-compatible API."""
     build_postgres(store)
     (store.folder / "limits.conf").write_text(LIMITS)
     address = f"unix://{store.folder}/docker.sock"
@@ -83,7 +83,7 @@ def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
 
 
 def check_health(store: Store) -> None:
-    """Run the health check of PostgreSQL, if it has started; systemd would do that."""
+    """Runs the PostgreSQL container's health check, if the container has started. Normally systemd runs the check."""
     for name in store.podman("ps", "--filter=name=postgres", "--format={{.Names}}").split():
         subprocess.run(store.argv("healthcheck", "run", name), capture_output=True, check=False)
 
@@ -99,7 +99,7 @@ async def test_compose_up_delivers_and_shows_the_dashboard(compose: Compose, sto
         return (await asyncio.to_thread(compose, "logs", "receiver")).count("/acme order.paid") >= 2
 
     async def status() -> httpx.Response | None:
-        with contextlib.suppress(httpx.TransportError):  # this replica may have started after the other one
+        with contextlib.suppress(httpx.TransportError):  # this replica may still be starting
             return await browser.get("/admin/api/v1/status", headers={"Authorization": f"Bearer {TOKEN}"})
         return None
 

@@ -1,7 +1,7 @@
-"""The image, built from the Dockerfile and run as a hardened platform would run it.
+"""The container image, built from the Dockerfile and run with the restrictions of a hardened platform.
 
-Not part of the core suite: it needs root, buildah, podman, runc, mmdebstrap and iptables, a folder for temporary files
-that takes overlays, and a Python >= 3.11 outside /usr.
+These tests are not part of the core suite. They need root, buildah, podman, runc, mmdebstrap, iptables, a temporary
+directory that supports overlay mounts, and a Python >= 3.11 outside /usr.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.timeout(600)
 
 GRACE_S = 35
 SECRET = "whsec_" + "QUJD" * 8
-# The packages that the image has only for the extras aws, google and azure.
+# The packages that are in the image only because of the extras aws, google and azure.
 ONLY_FOR_CLOUDS = (
     *("botocore", "dateutil", "jmespath", "tzdata"),
     *("google/auth", "google/oauth2", "pyasn1", "pyasn1_modules", "cryptography"),
@@ -47,13 +47,13 @@ class Done:
 
 @dataclass(frozen=True)
 class Containers:
-    """Containers of the image with one configuration."""
+    """Runs containers from the image, all with the same podman options."""
 
     store: Store
     options: tuple[str, ...] = ()
 
     def run(self, *arguments: str, options: tuple[str, ...] = ()) -> Done:
-        """Runs a container to its end."""
+        """Runs a container until it exits."""
         argv = self.store.argv("run", "--rm", *HARDENED, *self.options, *options, IMAGE, *arguments)
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         return Done(done.returncode, done.stdout + done.stderr)
@@ -66,19 +66,19 @@ class Containers:
 
 @dataclass(frozen=True)
 class Replica:
-    """A container of `relay run`."""
+    """A container that runs `relay run`."""
 
     store: Store
     name: str
 
     def logs(self) -> list[dict[str, object]]:
-        """The events so far."""
+        """Returns the log events that the replica has written so far."""
         argv = self.store.argv("logs", self.name)
         done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=True)
         return [json.loads(line) for line in done.stdout.splitlines()]
 
     async def logged(self, event: str) -> None:
-        """Waits for an event."""
+        """Waits until the replica has logged `event`."""
 
         async def is_logged() -> bool:
             return any(each["event"] == event for each in await asyncio.to_thread(self.logs))
@@ -86,21 +86,21 @@ class Replica:
         await eventually(is_logged, event, every_s=0.1)
 
     def namespace(self) -> str:
-        """The process namespace of the container, which no other process shares."""
+        """Returns the container's PID namespace, which no process outside the container shares."""
         pid = self.store.inspect("container", self.name)["State"]["Pid"]
         return str(Path(f"/proc/{pid}/ns/pid").readlink())
 
     def exec(self, *argv: str) -> int:
-        """Runs a program beside the replica; its exit code."""
+        """Runs a program in the replica's container, and returns its exit code."""
         return subprocess.run(self.store.argv("exec", self.name, *argv), capture_output=True, check=False).returncode
 
     def ended(self) -> int:
-        """Waits for the end, and returns the exit code."""
+        """Waits until the container exits, and returns its exit code."""
         return int(self.store.podman("wait", self.name))
 
 
 def processes_in(namespace: str) -> list[str]:
-    """The processes of this machine that live in a process namespace."""
+    """Returns the ids of this machine's processes that are in a PID namespace."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -119,7 +119,7 @@ async def receiver() -> AsyncIterator[Receiver]:
 
 @pytest.fixture
 def containers(store: Store, receiver: Receiver, new_database: str, tmp_path: Path) -> Iterator[Containers]:
-    """Containers with a destination, its secret and a database that is empty."""
+    """Containers configured with one destination, its signing secret and an empty database."""
     (tmp_path / "secret").write_text(SECRET + "\n")
     destination = {"url": receiver.url(), "topics": ["order.*"], "secrets": [{"file": "/run/secrets/relay/secret"}]}
     settings = {
@@ -144,12 +144,12 @@ async def statuses(dsn: str) -> list[str]:
         return [row[0] for row in await (await connection.execute("SELECT status FROM outbox.job")).fetchall()]
 
 
-def test_the_image_is_small_and_says_what_it_is(store: Store, capsys: pytest.CaptureFixture[str]) -> None:
+def test_image_is_within_its_size_limit_and_has_oci_labels(store: Store, capsys: pytest.CaptureFixture[str]) -> None:
     image, base = store.inspect("image", IMAGE), store.inspect("image", BASE)
     with capsys.disabled():
         own = image["Size"] - base["Size"]
         print(f"\nimage {image['Size'] / 1e6:.0f} MB, of which {own / 1e6:.0f} MB above its base")  # noqa: T201
-    assert own < 130e6  # 11 MB of it are the standard library's bytecode, and 30 MB the clouds' libraries
+    assert own < 130e6  # includes 11 MB of standard library bytecode and 30 MB of cloud SDKs
     labels = {name.removeprefix("org.opencontainers.image."): text for name, text in image["Labels"].items()}
     assert labels["version"] == __version__
     assert {"title", "description", "licenses", "revision", "created"} <= labels.keys()
@@ -164,7 +164,7 @@ def test_relay_runs_without_root_on_a_read_only_file_system(store: Store) -> Non
     assert Containers(store).run("--version") == Done(0, f"relay, version {__version__}\n")
 
 
-def test_nothing_in_the_image_builds_or_installs_python_packages(store: Store) -> None:
+def test_image_contains_no_compilers_or_package_installers(store: Store) -> None:
     names = "['pip', 'pip3', 'gcc', 'cc', 'make', 'ld', 'hatchling', 'uv']"
     modules = "['pip', 'ensurepip', 'setuptools', 'hatchling', 'wheel']"
     probe = (
@@ -174,7 +174,7 @@ def test_nothing_in_the_image_builds_or_installs_python_packages(store: Store) -
     assert Containers(store).run("-c", probe, options=("--entrypoint", "python")) == Done(0, "[] []\n")
 
 
-def test_the_image_has_the_clouds_libraries_and_only_botocores_services_for_credentials(store: Store) -> None:
+def test_image_has_the_cloud_sdks_and_only_botocores_credential_services(store: Store) -> None:
     probe = (
         "import importlib.util as u, pathlib; from relay.identity.extras import missing_extra_error; "
         "data = pathlib.Path(u.find_spec('botocore').origin).with_name('data'); "
@@ -185,7 +185,7 @@ def test_the_image_has_the_clouds_libraries_and_only_botocores_services_for_cred
     assert done == Done(0, "None None None signin sso sso-oidc sts\n")
 
 
-def test_the_clouds_extras_add_little(store: Store, capsys: pytest.CaptureFixture[str]) -> None:
+def test_cloud_extras_add_less_than_40_mb(store: Store, capsys: pytest.CaptureFixture[str]) -> None:
     site = "pathlib.Path(sysconfig.get_path('purelib'))"
     files = f"(x for top in {ONLY_FOR_CLOUDS} for x in ({site} / top).rglob('*') if x.is_file())"
     probe = f"import pathlib, sysconfig; print(sum(x.stat().st_size for x in {files}))"
@@ -195,7 +195,7 @@ def test_the_clouds_extras_add_little(store: Store, capsys: pytest.CaptureFixtur
     assert 10e6 < size < 40e6
 
 
-def test_a_start_compiles_no_module(store: Store) -> None:
+def test_startup_imports_use_only_precompiled_bytecode(store: Store) -> None:
     imports = "import relay.cli.main, relay.runtime.run"
     done = Containers(store).run("-v", "-c", imports, options=("--entrypoint", "python"))
     loaded = re.findall(r"^# code object from '?(.+?)'?$", done.output, re.MULTILINE)
@@ -204,7 +204,7 @@ def test_a_start_compiles_no_module(store: Store) -> None:
     assert [file for file in loaded if not file.endswith(".pyc")] == []
 
 
-async def test_migrate_sync_check_run_deliver_and_stop(
+async def test_container_migrates_syncs_checks_delivers_and_stops_cleanly(
     containers: Containers, receiver: Receiver, new_database: str
 ) -> None:
     assert (await asyncio.to_thread(containers.run, "check")).code == 1
@@ -226,7 +226,7 @@ async def test_migrate_sync_check_run_deliver_and_stop(
     assert await statuses(new_database) == ["done"]
 
 
-async def test_a_stopping_container_finishes_the_jobs_in_flight(
+async def test_stopping_container_finishes_the_jobs_in_flight(
     containers: Containers, receiver: Receiver, new_database: str
 ) -> None:
     answer = asyncio.Event()
@@ -250,7 +250,7 @@ async def test_a_stopping_container_finishes_the_jobs_in_flight(
 
 
 @pytest.mark.parametrize(("init", "code"), [(True, 128 + signal.SIGTERM), (False, 128 + signal.SIGKILL)])
-async def test_the_small_deployment_stops_during_its_migration_only_with_init(
+async def test_documented_compose_service_obeys_sigterm_during_migration_only_with_init(
     store: Store, *, init: bool, code: int
 ) -> None:
     service = yaml.safe_load(snippet("docs/deploy/small.md", "compose"))["services"]["relay"]
@@ -263,7 +263,7 @@ async def test_the_small_deployment_stops_during_its_migration_only_with_init(
     assert replica.ended() == code
 
 
-async def test_the_health_check_fails_where_no_replica_answers(store: Store) -> None:
+async def test_health_check_fails_if_no_replica_is_listening(store: Store) -> None:
     [_, program, *arguments] = store.inspect("image", IMAGE)["Healthcheck"]["Test"]
     done = await asyncio.to_thread(
         Containers(store).run, *arguments, options=("--entrypoint", program, "--env", "RELAY_WEB_PORT=1")
@@ -271,7 +271,7 @@ async def test_the_health_check_fails_where_no_replica_answers(store: Store) -> 
     assert done.code != 0
 
 
-def test_the_documented_docker_command_runs(store: Store, new_database: str, tmp_path: Path) -> None:
+def test_documented_docker_command_runs(store: Store, new_database: str, tmp_path: Path) -> None:
     page = "docs/deploy/installing.md"
     [[command]] = [inline_code(cells[1]) for cells in table(page, "with") if cells[0] == "Docker"]
     [configuration] = blocks("README.md", "yaml")

@@ -1,4 +1,4 @@
-"""Where Go keeps its modules and builds between runs."""
+"""The location of Go's module and build cache, which is kept between test runs."""
 
 from tests.support.repository import ROOT
 

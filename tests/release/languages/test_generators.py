@@ -1,6 +1,6 @@
-"""The models of docs/produce/node.md meet the tools that make a database match them, which must leave the outbox alone.
+"""ORM schema tools must not change the outbox when they are run on the models in docs/produce/node.md.
 
-The tools run as the outbox's owner, as in an installation with one login.
+The tools run as the owner of the outbox schema, as they would in an installation with a single login.
 """
 
 import json
@@ -20,7 +20,7 @@ from tests.support.markdown import blocks
 from tests.support.npm import PACKAGES, modules
 from tests.support.queries import rows
 
-# The first test installs the packages.
+# The timeout is long because the first test installs the npm packages.
 pytestmark = pytest.mark.timeout(600)
 
 DRIVERS = Path(__file__).parent / "producers"
@@ -28,7 +28,7 @@ DRIVERS = Path(__file__).parent / "producers"
 
 @pytest.fixture
 async def outbox(new_database: str, tmp_path: Path) -> str:
-    """A migrated database with one job. The page's code is in `tmp_path`."""
+    """The DSN of a migrated database with one job. Also writes the code of docs/produce/node.md to `tmp_path`."""
     (tmp_path / "node_modules").symlink_to(modules("generators", (*PACKAGES, "drizzle-kit@0.31")))
     (tmp_path / "page.mjs").write_text("\n".join(blocks("docs/produce/node.md", "js")))
     await migrate(new_database)
@@ -63,10 +63,10 @@ async def test_sequelize_syncs_only_the_applications_tables(outbox: str, tmp_pat
 
 
 def drizzle_kit(dsn: str, folder: Path, *arguments: str) -> None:
-    """Runs it with the whole page as its schema file, of which it reads the exported tables."""
+    """Runs drizzle-kit with the documented code as its schema file. drizzle-kit reads only the exported tables."""
     with (folder / "page.mjs").open("a") as page:
         page.write("\nexport { orders };\n")
-    # With an address that names nothing, pg takes the PG variables.
+    # With an empty URL, the pg driver takes its connection settings from the PG* variables.
     config = {"dialect": "postgresql", "schema": "page.mjs", "dbCredentials": {"url": "postgresql://"}}
     (folder / "drizzle.config.json").write_text(json.dumps({**config, "schemaFilter": ["public"]}))
     run(dsn, folder, "node_modules/.bin/drizzle-kit", *arguments)

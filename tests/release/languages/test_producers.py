@@ -1,8 +1,8 @@
-"""Compiles and runs the producers' pages in languages other than Python.
+"""Compiles and runs the documented producer examples in languages other than Python.
 
-Debian: nodejs npm default-jdk-headless libpostgresql-jdbc-java golang-go golang-github-jackc-pgx-v4-dev
-ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm installs the other packages for Node. A test fails
-if its language is not installed.
+Required Debian packages: nodejs npm default-jdk-headless libpostgresql-jdbc-java golang-go
+golang-github-jackc-pgx-v4-dev ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm installs the other packages for
+Node. A test fails if its language is not installed.
 """
 
 import os
@@ -26,7 +26,7 @@ JDBC = "/usr/share/java/postgresql.jar"
 
 
 def page(folder: Path, name: str, language: str, *files: str) -> None:
-    """Writes the code of a page to the first of `files` in a folder, and copies the driver, which is the second."""
+    """Writes a documentation page's code and its driver program to `folder`. `files` is (code file, driver file)."""
     source, driver = files
     (folder / source).write_text("\n".join(blocks(f"docs/produce/{name}.md", language)))
     shutil.copy(DRIVERS / driver, folder)
@@ -57,21 +57,21 @@ def run_program(shop: str, folder: Path, *command: str, **environment: str) -> N
 
 
 @pytest.mark.parametrize("client", ["pg", "knex", "drizzle", "sequelize"])
-def test_node(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
+def test_node_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
     page(tmp_path, "node", "js", "page.mjs", "main.mjs")
     (tmp_path / "node_modules").symlink_to(modules())
     run_program(shop, tmp_path, "node", "main.mjs", client)
     assert_created(shop_owner, compact=True)
 
 
-def test_java(shop: str, shop_owner: str, tmp_path: Path) -> None:
+def test_java_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
     page(tmp_path, "java", "java", "Orders.java", "Main.java")
     subprocess.run(["javac", "-d", tmp_path, *tmp_path.glob("*.java")], check=True)
     run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", f"{tmp_path}:{JDBC}", "Main")
     assert_created(shop_owner)
 
 
-def test_go(shop: str, shop_owner: str, tmp_path: Path) -> None:
+def test_go_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
     page(tmp_path, "go", "go", "page.go", "main.go")
     # Debian packages Go libraries for GOPATH, not as modules.
     build = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(GO_CACHE)}
@@ -81,19 +81,19 @@ def test_go(shop: str, shop_owner: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("client", ["pg", "active_record"])
-def test_ruby(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
+def test_ruby_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
     page(tmp_path, "ruby", "ruby", "page.rb", "main.rb")
     run_program(shop, tmp_path, "ruby", "main.rb", client)
     assert_created(shop_owner, compact=True)
 
 
-def test_php(shop: str, shop_owner: str, tmp_path: Path) -> None:
+def test_php_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
     page(tmp_path, "php", "php", "page.php", "main.php")
     run_program(shop, tmp_path, "php", "main.php")
     assert_created(shop_owner, compact=True)
 
 
-async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
+async def test_rails_migration_example_installs_the_schema(new_database: str, tmp_path: Path) -> None:
     [migration] = blocks("schema/README.md", "ruby")
     (tmp_path / "outbox.sql").write_text(build_script())
     (tmp_path / "outbox.rb").write_text(migration)
@@ -103,7 +103,7 @@ async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
     assert await migrate(new_database) == []
 
 
-def test_the_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:
+def test_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:
     code = snippet("docs/receive/deduplication.md", "javascript")
     (tmp_path / "page.mjs").write_text(code)
     (tmp_path / "short_timeout.mjs").write_text(code.replace("'5s'", "'100ms'"))

@@ -33,19 +33,19 @@ Check = Callable[[Program], Awaitable[None]]
 
 @pytest.fixture(params=["usual", pytest.param("bad_day", marks=pytest.mark.timeout(300))])
 def run(request: pytest.FixtureRequest, sandbox: Sandbox, installation: Installation, connection: Connection) -> Check:
-    """Check one program with a replica, or with a backlog and a restart of its database."""
+    """A function that checks a receiver program: in normal operation, or with a backlog and a database restart."""
     if request.param == "bad_day":
         return lambda program: check_backlog_and_restart(program, installation, connection)
     return lambda program: check({"shop": program}, sandbox, installation, connection)
 
 
-async def test_express(run: Check, tmp_path: Path) -> None:
+async def test_express_receiver_example_handles_deliveries(run: Check, tmp_path: Path) -> None:
     write_page_code("express", tmp_path, {"shop.mjs": None})
     (tmp_path / "node_modules").symlink_to(modules("receivers", NODE))
     await run(Program(tmp_path, ("node", "shop.mjs"), {}))
 
 
-async def test_go(run: Check, tmp_path: Path) -> None:
+async def test_go_receiver_example_handles_deliveries(run: Check, tmp_path: Path) -> None:
     write_page_code("go", tmp_path, {"shop.go": None})
     # Debian packages Go libraries for GOPATH, not as modules.
     build = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(GO_CACHE)}
@@ -53,7 +53,7 @@ async def test_go(run: Check, tmp_path: Path) -> None:
     await run(Program(tmp_path, ("./shop",), {}))
 
 
-async def test_spring(run: Check, tmp_path: Path) -> None:
+async def test_spring_receiver_example_handles_deliveries(run: Check, tmp_path: Path) -> None:
     write_page_code("spring", tmp_path, {"HooksController.java": None})
     shutil.copy(DRIVERS / "Main.java", tmp_path)
     compiler = ["javac", "-parameters", "--release", "8", "-Xlint:-options", "-cp", JARS]
@@ -61,7 +61,7 @@ async def test_spring(run: Check, tmp_path: Path) -> None:
     await run(Program(tmp_path, ("java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JARS}", "Main"), {}))
 
 
-async def test_rails(run: Check, tmp_path: Path) -> None:
+async def test_rails_receiver_example_handles_deliveries(run: Check, tmp_path: Path) -> None:
     write_page_code("rails", tmp_path, {"models.rb": "models", "hooks_controller.rb": "controller"})
     shutil.copy(DRIVERS / "config.ru", tmp_path)
     await run(Program(tmp_path, ("puma", "--port", "{port}", "config.ru"), {"RAILS_ENV": "production"}))

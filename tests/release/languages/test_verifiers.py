@@ -1,4 +1,4 @@
-"""The middleware for Node.js of GitHub and Shopify accepts the presets (Debian: nodejs npm)."""
+"""GitHub's and Shopify's Node.js middleware accepts the relay's signature presets. Needs Debian's nodejs and npm."""
 
 import os
 import shutil
@@ -46,7 +46,7 @@ def middleware(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         ("shopify", "without.handler", b"", 404, None),
     ],
 )
-async def test_the_services_own_middleware_handles_a_genuine_request(
+async def test_github_and_shopify_middleware_accept_only_unmodified_signed_requests(
     loaded: Load, middleware: str, *, preset: str, topic: str, added: bytes, status: int, handled: str
 ) -> None:
     shop = replace(

@@ -1,4 +1,4 @@
-"""The wake request of docs/produce/waking.md in each language other than Python."""
+"""The wake request examples in docs/produce/waking.md, in each language other than Python."""
 
 import asyncio
 import os
@@ -12,7 +12,8 @@ from tests.support.markdown import blocks
 from tests.support.receiver import Receiver, status
 
 TOKEN = "the-token-that-only-wakes"
-# The file, what follows the page's code in it, and the command. Each program lives until its input ends.
+# Each entry is (file name, code appended to the example, command). A program that sends in the background stays alive
+# until the test writes to its standard input.
 PROGRAMS = {
     "js": ("main.mjs", 'wake("north"); process.stdin.resume();', "node main.mjs"),
     "java": (
@@ -28,7 +29,9 @@ PROGRAMS = {
 
 @pytest.mark.parametrize("code", [202, 307, 401])
 @pytest.mark.parametrize("language", PROGRAMS)
-async def test_one_request_is_sent_and_no_answer_is_an_error(language: str, code: int, tmp_path: Path) -> None:
+async def test_wake_example_sends_one_request_and_does_not_fail_on_a_redirect_or_401(
+    language: str, code: int, tmp_path: Path
+) -> None:
     file, call, command = PROGRAMS[language]
     [example] = blocks("docs/produce/waking.md", language)
     (tmp_path / file).write_text(f"{example}\n{call}\n")

@@ -29,7 +29,7 @@ def shop_python():
 
 @pytest.fixture
 def shop(shop_python, new_database):
-    """Runs a command of shop.py with this tree's Django app, and returns the result."""
+    """A function that runs a shop.py command with this working tree's Django app, and returns the JSON result."""
     environment = environment_with(PYTHONPATH=str(ROOT / "producers/python"))
 
     async def run(*arguments):

@@ -1,4 +1,4 @@
-"""The filtered table sync from the guide, between a django-oscar shop and Meilisearch."""
+"""The filtered table sync in docs/produce/mirroring.md, from a django-oscar shop to Meilisearch."""
 
 import signal
 from collections import Counter
@@ -35,7 +35,7 @@ async def installation(sandbox, tmp_path, new_database, meilisearch):
         yield installation
 
 
-async def test_the_index_equals_the_public_products_after_an_outage_and_a_killed_replica(
+async def test_index_equals_the_public_products_after_an_outage_and_a_killed_replica(
     shop, meilisearch, installation, connection, seed, length, report
 ):
     edits = Counter()

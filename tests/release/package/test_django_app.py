@@ -41,7 +41,7 @@ def test_jobs_do_not_leak(repetition):
     ],
     ids=["wheel", "sdist", "git"],
 )
-def test_the_page_leads_to_passing_tests(
+def test_django_guide_yields_a_project_whose_tests_pass(
     built: Distributions, server: Postgres, tmp_path: Path, source: str, requirements: str
 ) -> None:
     for name in ("sources", "project"):

@@ -1,4 +1,4 @@
-"""The commands with which the pages install the three packages from a git URL."""
+"""The documented commands that install the relay, producer and receiver packages from a Git URL."""
 
 import os
 import subprocess
@@ -14,7 +14,7 @@ COMMIT = """
 git init --quiet && git add . && git -c user.name=test -c user.email=test@example.com commit --quiet --message test
 git tag v1
 """
-# test_installed.py installs the dependencies.
+# Skip the dependencies, because test_installed.py already tests their installation.
 WITHOUT_DEPENDENCIES = 'pip() { command pip "$@" --no-deps; }\n'
 INSTALLED = """
 python -c 'import outbox_producer, outbox_receiver'

@@ -1,7 +1,7 @@
 """Installs the wheel into a clean environment for every Python on this machine, and runs the demo.
 
-The short form uses only the newest Python, and leaves out pipx. Not part of the core suite, because every dependency is
-downloaded and installed for each Python.
+The short run uses only the newest Python and skips pipx. These tests are not part of the core suite, because every
+dependency is downloaded and installed for each Python.
 """
 
 import asyncio
@@ -72,11 +72,11 @@ def installed(
     shutil.rmtree(home)
 
 
-def test_the_requirements_cover_the_wheels_dependencies(installed: Installed) -> None:
+def test_requirements_cover_the_wheels_dependencies(installed: Installed) -> None:
     assert "No broken requirements" in installed.run("python", "-m", "pip", "check")
 
 
-def test_the_imported_package_is_the_wheels(installed: Installed) -> None:
+def test_relay_is_imported_from_the_installed_wheel(installed: Installed) -> None:
     place = installed.run("python", "-c", "import relay; print(relay.__file__)").strip()
     assert Path(place).is_relative_to(installed.environment)
 
@@ -85,24 +85,24 @@ def test_relay_prints_its_version(installed: Installed) -> None:
     assert installed.run("relay", "--version") == f"relay, version {__version__}\n"
 
 
-def test_the_module_runs_as_the_command(installed: Installed) -> None:
+def test_python_m_relay_runs_the_cli(installed: Installed) -> None:
     assert installed.run("python", "-m", "relay", "--version") == f"relay, version {__version__}\n"
 
 
-def test_a_plain_installation_can_export_traces(installed: Installed) -> None:
+def test_installation_without_extras_can_export_traces(installed: Installed) -> None:
     endpoint = "import os; os.environ['OTEL_EXPORTER_OTLP_ENDPOINT'] = 'http://127.0.0.1:9'"
     code = f"{endpoint}; from relay.telemetry import otlp; print(type(otlp.start_traces('one')).__name__)"
     assert installed.run("python", "-c", code) == "Traces\n"
 
 
-def test_the_demo_keeps_the_promise(installed: Installed) -> None:
+def test_demo_loses_and_reorders_no_jobs(installed: Installed) -> None:
     output = installed.run("relay", "demo", "--seconds", "5", "--json")
     summary = json.loads(output.splitlines()[-1])
     assert (summary["lost"], summary["inversions"], summary["killed_replicas"]) == (0, 0, 1)
     assert summary["delivered"] > 0
 
 
-async def test_an_owner_who_may_not_create_roles_gets_a_captured_row_delivered(
+async def test_owner_without_createrole_can_migrate_capture_and_deliver_a_row(
     installed: Installed, receiver, tmp_path: Path
 ) -> None:
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as server:
@@ -125,7 +125,7 @@ async def test_an_owner_who_may_not_create_roles_gets_a_captured_row_delivered(
     assert [json.loads(each.body)["row"] for each in receiver.arrivals] == [{"id": 42}]
 
 
-def test_the_stand_runs_without_make(installed: Installed) -> None:
+def test_local_development_environment_runs_without_make(installed: Installed) -> None:
     start = [f"{installed.environment}/bin/python", "-m", "relay.local.devenv"]
     with subprocess.Popen(start, cwd=installed.folder, stdout=subprocess.PIPE, text=True) as stand:
         assert stand.stdout is not None
@@ -137,14 +137,14 @@ def test_the_stand_runs_without_make(installed: Installed) -> None:
 
 
 def typed(way: str) -> str:
-    """Returns the first command in the row `way` of the page's table, with `--version` in place of `run`."""
+    """Returns the documented install command for the tool `way`, with `--version` in place of `run`."""
     [row] = [cells for cells in table("docs/deploy/installing.md", "with") if cells[0] == way]
     return inline_code(row[1])[0].removesuffix(" run") + (" --version" if row[1].startswith("`uvx") else "")
 
 
 @pytest.mark.parametrize(("way", "program"), [("uv", None), ("pipx", "relay")])
 @pytest.mark.long
-def test_a_tool_of_python_installs_the_relay(
+def test_documented_uv_and_pipx_commands_install_the_relay(
     built: Distributions, tmp_path: Path, way: str, program: str | None
 ) -> None:
     uv = Path(sys.executable).parent

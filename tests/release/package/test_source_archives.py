@@ -22,7 +22,7 @@ def sdist(package, request, tmp_path_factory):
     return build(ROOT / f"{package}s/python", tmp_path_factory.mktemp("dist")).sdist
 
 
-def test_the_archive_contains_no_links(sdist):
+def test_archive_contains_no_links(sdist):
     """Installers reject a link that leaves the archive, and Windows may be unable to create any link."""
     with tarfile.open(sdist) as archive:
         assert [member.name for member in archive if not (member.isfile() or member.isdir())] == []

@@ -1,4 +1,4 @@
-"""Actionlint reads the workflows. It takes too long for `make test`."""
+"""Checks the GitHub Actions workflows with actionlint, which is too slow for `make test`."""
 
 import json
 import subprocess
@@ -16,10 +16,10 @@ console.log(JSON.stringify(found.map(({ file, line, kind, message }) => ({ file,
 
 
 def test_actionlint_accepts_the_workflows() -> None:
-    # Without --liftoff-only, Node.js spends far longer on optimising the WebAssembly than on running it.
+    # Without --liftoff-only, Node.js spends far longer optimizing the WebAssembly than running it.
     argv = ["node", "--liftoff-only", "--input-type=module", "--eval", LINT % npm.modules(), *map(str, WORKFLOWS)]
     done = subprocess.run(argv, capture_output=True, text=True, check=True)
-    # The package is older than these runners, and than the variables of a repository.
+    # This actionlint package predates the runner labels that the workflows use, and the `vars` context.
     outdated = ("runner-label", 'undefined variable "vars"')
     found = [f"{each['file']}:{each['line']} {each['kind']}: {each['message']}" for each in json.loads(done.stdout)]
     assert [each for each in found if not any(word in each for word in outdated)] == []

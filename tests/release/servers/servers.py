@@ -62,7 +62,7 @@ def caddy(folder: Path, upstream: int) -> contextlib.AbstractAsyncContextManager
 
 
 def apache(folder: Path, upstream: int, directives: str) -> contextlib.AbstractAsyncContextManager[int]:
-    """Runs Apache as a proxy for the port `upstream`. It has one process, since mod_evasive counts in each."""
+    """Runs Apache as a proxy to the port `upstream`. It uses one process, because mod_evasive counts per process."""
 
     def argv(port: int) -> list[str]:
         modules = "\n".join(f"LoadModule {each}_module /usr/lib/apache2/modules/mod_{each}.so" for each in _MODULES)

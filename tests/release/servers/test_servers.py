@@ -1,4 +1,4 @@
-"""What real servers answer in place of a receiver, and what the relay makes of it."""
+"""How the relay handles responses that come from a real web server or firewall instead of the receiving application."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ SSLCACertificateFile {authority}
     SSLVerifyClient require
 </Location>
 """
-# Beyond 20 requests a second it answers 403, until it has got none for 2 s.
+# Above 20 requests per second, mod_evasive returns 403 until it has received no request for 2 s.
 THROTTLE = "DOSPageCount 20\nDOSPageInterval 1\nDOSSiteCount 1000\nDOSBlockingPeriod 2"
 
 
@@ -33,8 +33,8 @@ async def insert(connection, jobs):
     return await Jobs(connection).add_many(jobs, destination="shop")
 
 
-async def test_a_firewall_that_begins_to_challenge_loses_no_job_and_is_reported(installation, receiver, connection):
-    """The firewall is a mock, which answers as AWS WAF is documented to."""
+async def test_waf_challenge_with_status_202_loses_no_job_and_is_reported(installation, receiver, connection):
+    """The firewall is a mock that returns the response documented for AWS WAF."""
     installation.base_settings = {}
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.succeed("sync")
@@ -56,7 +56,7 @@ async def test_a_firewall_that_begins_to_challenge_loses_no_job_and_is_reported(
     assert sorted(each.sequence for each in receiver.arrivals if each.status == 204) == jobs
 
 
-async def test_caddys_200_for_a_path_without_a_route_is_found_by_ping_and_fails_with_success_statuses(
+async def test_caddy_200_for_an_unrouted_path_is_caught_by_ping_and_success_statuses(
     installation, receiver, connection, tmp_path, report
 ):
     async with caddy(tmp_path, receiver.port) as port:
@@ -80,7 +80,7 @@ async def test_caddys_200_for_a_path_without_a_route_is_found_by_ping_and_fails_
     assert sorted(each.sequence for each in receiver.arrivals) == jobs
 
 
-async def test_a_fatal_error_of_php_with_200_is_found_by_ping_and_by_the_replica(
+async def test_php_fatal_error_with_status_200_is_reported_by_ping_and_the_replica(
     installation, connection, tmp_path, report
 ):
     script = tmp_path / "hook.php"
@@ -105,7 +105,7 @@ async def test_a_fatal_error_of_php_with_200_is_found_by_ping_and_by_the_replica
     report(finding)
 
 
-async def test_apache_gets_the_client_certificate_that_it_asks_for_after_the_handshake(
+async def test_client_certificate_is_sent_when_apache_requests_it_after_the_handshake(
     installation, receiver, connection, tmp_path
 ):
     authority, server = CertificateAuthority(tmp_path / "authority"), tmp_path / "server.pem"
@@ -131,7 +131,7 @@ async def test_apache_gets_the_client_certificate_that_it_asks_for_after_the_han
 async def test_mod_evasive_slows_the_relay_down_if_403_is_in_rate_limit_statuses(
     installation, receiver, connection, tmp_path, report, listed
 ):
-    """Without the setting, it only reports what has arrived after 150 s."""
+    """If 403 is not in `rate_limit_statuses`, the test only reports how many jobs arrived within 150 s."""
     installation.base_settings, jobs = {}, 412
     async with apache(tmp_path, receiver.port, THROTTLE) as port:
         installation.configure({"shop": {"url": f"http://127.0.0.1:{port}/hook", "rate_limit_statuses": listed}})

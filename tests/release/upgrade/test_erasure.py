@@ -20,7 +20,9 @@ async def echo(_arrival):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("done_s", [0, pytest.param(0.1, marks=pytest.mark.long)])
-async def test_an_older_replica_leaves_no_response_behind(sandbox, tmp_path, new_database, receiver, done_s):
+async def test_stored_error_responses_are_cleared_when_an_older_replica_deletes_a_job(
+    sandbox, tmp_path, new_database, receiver, done_s
+):
     await migrate(new_database)
     old = await asyncio.to_thread(release_installation, RELEASE_1_13, sandbox, tmp_path, new_database, fresh=False)
     old.configure({"crm": {"url": receiver.url(), "topics": ["*"]}}, retention={"done_s": done_s, "sweep_s": 0.1})

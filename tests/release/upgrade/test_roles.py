@@ -36,7 +36,8 @@ LINES = (
     *commands.LAST,
     *(f"endpoint {each}" for each in endpoints.COMMANDS[1:]),
 )
-# Starts each command without the imports, and prints those that the database has refused a privilege, and the others.
+# Runs each command in a forked process to avoid repeating the imports. Prints a JSON object that maps each command to
+# whether the database denied it a privilege.
 DRIVER = """
 import importlib, json, os, pkgutil, sys, tempfile
 import relay.__main__, relay.cli
@@ -61,7 +62,7 @@ print(json.dumps(refused))
 
 
 def refusals(installation: Installation, python: str, dsn: str, lines: list[str]) -> dict[str, bool]:
-    """Returns for each command that the release knows whether it lacked a privilege."""
+    """Maps each command that the release supports to whether it failed for lack of a database privilege."""
     environment = installation.environment | {"RELAY_DATABASE_DSN": dsn}
     done = subprocess.run(
         [python, "-c", DRIVER], input=json.dumps(lines), env=environment, capture_output=True, text=True, check=True
@@ -72,7 +73,9 @@ def refusals(installation: Installation, python: str, dsn: str, lines: list[str]
 @pytest.mark.timeout(300)
 @pytest.mark.usefixtures("template")
 @pytest.mark.long
-async def test_each_role_keeps_the_commands_of_schema_44(sandbox, postgres, tmp_path, new_database, receiver):
+async def test_each_role_can_still_run_its_commands_after_an_upgrade_from_schema_44(
+    sandbox, postgres, tmp_path, new_database, receiver
+):
     [commit] = [each for each, schema in RELEASES.items() if schema == 44]
     name, owner = conninfo_to_dict(new_database)["dbname"], f"owner_{commit}"
     async with connected(new_database) as admin:

@@ -1,6 +1,6 @@
-"""Today's replica can use the endpoints that a release has encrypted.
+"""The current code can use the endpoints that an earlier release encrypted.
 
-make test-upgrade
+Run with `make test-upgrade`.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ FIRST_WITH_ENDPOINTS = 43
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("commit", [commit for commit, schema in RELEASES.items() if schema >= FIRST_WITH_ENDPOINTS])
-async def test_an_endpoint_keeps_its_url_its_headers_and_both_secrets(
+async def test_endpoint_from_an_earlier_release_keeps_its_url_headers_and_both_secrets(
     sandbox, tmp_path, new_database, receiver, commit
 ):
     old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)

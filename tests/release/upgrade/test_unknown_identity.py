@@ -1,11 +1,11 @@
-"""A replica of the last release without cloud identities gets a configuration that has one."""
+"""The last release without cloud identities rejects a configuration that contains an identity."""
 
 import signal
 
 from tests.support.releases import release_installation
 
 
-async def test_an_older_replica_refuses_an_identity_and_says_so(sandbox, tmp_path, new_database, receiver):
+async def test_older_replica_rejects_an_identity_setting_as_an_unknown_key(sandbox, tmp_path, new_database, receiver):
     old = release_installation("33e3bd7", sandbox, tmp_path, new_database, fresh=False)
     try:
         old.configure({"shop": {"url": receiver.url()}})

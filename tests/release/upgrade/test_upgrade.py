@@ -1,8 +1,8 @@
-"""The database of each release is migrated while that release's own replicas and three producers run.
+"""Migrates the database of each earlier release while that release's replicas and three producers are running.
 
-It also has a user's views, rules and functions, which depend on every documented function and column.
+The database also has user-defined views, rules and functions that depend on every documented function and column.
 
-make test-upgrade
+Run with `make test-upgrade`.
 """
 
 import asyncio
@@ -48,7 +48,7 @@ class Producers:
         rng = random.Random(name)
         async with connected(self._dsn) as connection:
             connection.add_notice_handler(lambda notice: self.warnings.append(notice.message_primary))
-            # The server fails an INSERT that waits so long for a lock, however slow the test's own process is.
+            # Let the server enforce the limit on lock waits, so that a slow test process cannot affect the result.
             await connection.execute(f"SET ROLE outbox_producer; SET lock_timeout = '{self._lock_timeout}'")
             while not self.stopping:
                 key = f"{name}-{len(self.committed)}"
@@ -79,7 +79,8 @@ async def with_another_tool(dsn, schema):
         await connection.execute(build_script(schema).encode())
 
 
-# The script from the oldest schema has all migrations, so those of the schemas in between are left to the long tests.
+# The script for the oldest schema contains every migration, so the scripts for intermediate schemas are tested only in
+# the long run.
 UPGRADES = [
     pytest.param(commit, schema, upgrade, marks=() if is_quick else pytest.mark.long)
     for commit, schema in OLDER.items()
@@ -93,7 +94,7 @@ UPGRADES = [
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
 @pytest.mark.parametrize(("commit", "schema", "upgrade"), UPGRADES)
-async def test_a_release_is_migrated_under_load(
+async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_jobs(
     sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
 ):
     old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)
@@ -138,7 +139,7 @@ async def test_a_release_is_migrated_under_load(
         assert sorted(each.key for each in arrivals) == sorted(producers.committed)
         assert oracle.find_violations(oracle.from_arrivals(arrivals)) == []
     if upgrade is with_the_command:
-        # The release's commands and new replicas work on today's schema, too.
+        # The earlier release's commands and newly started replicas also work with the current schema.
         assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]
         assert await (await old.start("later")).stop() == 0
     await old.close()

@@ -1,4 +1,4 @@
-"""The portal in a real replica, and in the tests' own loop with a history to look at."""
+"""Fixtures for the customer portal, served either by a real replica or in the test process with a sample history."""
 
 from collections.abc import AsyncIterator
 
@@ -10,12 +10,12 @@ from tests.support.endpoints.fixtures import acme, database, installation  # noq
 from tests.support.queries import Connection
 from tests.support.web.portal_history import History, portal_with_history
 
-# A condition is awaited for as long as an action is.
+# Give `expect` assertions the same timeout as Playwright's actions.
 expect.set_options(timeout=30_000)
 
 
 @pytest.fixture
 async def history(acme: TenantScope, connection: Connection) -> AsyncIterator[History]:  # noqa: F811
-    """No replica runs, so nothing is sent to the endpoints."""
+    """A portal with a sample delivery history. No replica runs, so nothing is sent to the endpoints."""
     async with portal_with_history(acme, connection) as found:
         yield found

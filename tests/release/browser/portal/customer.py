@@ -1,4 +1,4 @@
-"""What a customer does in the portal, and the events that they find there."""
+"""Helpers that click through the portal as a customer, insert events and wait for their statuses."""
 
 import json
 
@@ -25,7 +25,7 @@ async def insert(connection, key, entity="order-1", topic="order.paid", total=10
 
 
 async def wait_for_statuses(connection, **statuses):
-    """Waits until the events with these keys have these statuses."""
+    """Waits until each event has the expected status. The keyword names are idempotency keys."""
 
     async def have_them() -> bool:
         return (

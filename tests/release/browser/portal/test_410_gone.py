@@ -1,4 +1,4 @@
-"""A customer whose endpoint has answered 410 enables it, and misses nothing."""
+"""A customer re-enables an endpoint that was disabled by a 410 response, and misses no events."""
 
 from playwright.async_api import expect
 
@@ -13,7 +13,7 @@ from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import KEYS, policy
 
 
-async def test_the_next_order_is_kept_until_the_customer_enables_the_endpoint(
+async def test_events_after_a_410_are_kept_and_delivered_when_the_endpoint_is_enabled(
     chromium, installation, acme, receiver, connection
 ):
     port = free_port()

@@ -1,4 +1,4 @@
-"""Every page of the portal by axe, light on a desktop and dark on a phone, and the keyboard."""
+"""Portal accessibility: axe-core checks in desktop light mode and phone dark mode, and keyboard navigation."""
 
 import pytest
 from playwright.async_api import expect
@@ -9,7 +9,7 @@ from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import event
 
 OVERFLOW = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
-# The markup is the same in each scheme and width, so the second run needs only the rules that read styles.
+# The markup does not depend on color scheme or width, so the second axe run needs only the style-dependent rules.
 STYLE_VIOLATIONS = """axe.run({runOnly: ["color-contrast", "link-in-text-block", "scrollable-region-focusable"]})
     .then((found) => found.violations.map((each) => [each.id, each.nodes.map((node) => node.html)]))"""
 
@@ -22,7 +22,7 @@ async def show_as(page, scheme, width):
 
 
 @pytest.mark.timeout(300)
-async def test_no_page_has_a_finding_of_axe_or_is_wider_than_the_window(chromium, history, rules):
+async def test_portal_pages_have_no_axe_violations_or_horizontal_overflow(chromium, history, rules):
     paths = [each.path for each in history.site.portal.pages if each.method == "GET"]
     paths = [
         each.replace("/events/{event}", event(history.blocking)).format(endpoint=history.endpoint) for each in paths
@@ -40,7 +40,7 @@ async def test_no_page_has_a_finding_of_axe_or_is_wider_than_the_window(chromium
             assert await page.evaluate(OVERFLOW) == 0, url
 
 
-async def test_the_keyboard_alone_opens_a_link_and_adds_an_endpoint(chromium, history):
+async def test_customer_can_enter_the_portal_and_add_an_endpoint_by_keyboard(chromium, history):
     async def tab_to(target):
         await expect(target).to_be_visible()
         await page.wait_for_load_state()

@@ -1,4 +1,4 @@
-"""The project of docs/produce/customer-webhooks.md, deployed as the page says, behind a real nginx."""
+"""The example project in docs/produce/customer-webhooks.md, deployed as documented behind a real nginx."""
 
 import asyncio
 import re
@@ -13,7 +13,7 @@ from tests.support.doc_examples.shop import shop
 from tests.support.nginx import nginx
 from tests.support.ports import wait_for_port
 
-# Creates two customers with an order each, and prints the cookie of a session of the second one's user.
+# Creates two customers with one order each, and prints a session cookie for the second customer's user.
 LOG_IN = """
 from django.contrib.auth.models import User
 from django.test import Client
@@ -30,13 +30,13 @@ PAY = "from shop.orders import pay; pay(1); pay(2)"
 
 
 async def in_django(project, code):
-    """Runs code as the application does, and returns what it prints."""
+    """Runs Python code in the project's Django shell, and returns its output."""
     return await asyncio.to_thread(project.run, f"python manage.py shell --verbosity 0 --command {shlex.quote(code)}")
 
 
 @pytest.fixture
 async def deployed(tmp_path):
-    """The project with all its processes."""
+    """The deployed example project, with the relay, Django and nginx running."""
     with shop(tmp_path) as project:
         project.export("secrets")
         project.export("local")
@@ -53,7 +53,7 @@ async def deployed(tmp_path):
 
 
 @pytest.mark.timeout(300)
-async def test_a_customer_adds_an_endpoint_and_gets_its_own_order(chromium, deployed, receiver):
+async def test_customer_adds_an_endpoint_and_receives_a_signed_event_for_their_order(chromium, deployed, receiver):
     origin = f"https://127.0.0.1:{deployed.ports[443]}"
     async with await chromium.new_context(base_url=origin, ignore_https_errors=True) as context:
         anonymous = await context.request.get("/settings/webhooks/", max_redirects=0)

@@ -1,4 +1,4 @@
-"""The portal in an iframe on another site, and below the path of a real nginx."""
+"""The portal embedded in an iframe on another site, and served under a path prefix by a real nginx."""
 
 import contextlib
 
@@ -15,18 +15,19 @@ from tests.support.web.portal import site
 from tests.support.web.portal_history import BRAND
 
 IFRAME = snippet("docs/produce/portal.md", "iframe")
-# A browser refuses a page with this header in a window that has inherited a sandbox.
+# Browsers block a page with this header in a window that has inherited an iframe's sandbox.
 ISOLATED = {"Cross-Origin-Opener-Policy": "same-origin"}
-# With this directive, Chromium stands in for a browser that knows no partitioned cookies.
+# Strips the `Partitioned` cookie attribute, so that Chromium behaves like a browser without partitioned cookies.
 UNPARTITIONED = r"proxy_hide_header Set-Cookie; add_header Set-Cookie $plain_cookie;"
 PLAIN_COOKIE = r'map $upstream_http_set_cookie $plain_cookie { "~^(.*); Partitioned$" $1; }'
 
 
 @contextlib.asynccontextmanager
 async def application(scope, folder, *, target="", directives=""):
-    """Yields the address of an application on localhost, and a portal below /relay of a proxy on 127.0.0.1.
+    """Yields the origin of an application on localhost, and a portal under /relay behind a proxy on 127.0.0.1.
 
-    The application's /frame embeds a new link, /redirect leads to one, and /back is where sessions end.
+    In the application, /frame embeds a new portal link, /redirect redirects to a new portal link, and /back is the
+    return URL for ended sessions.
     """
 
     async def answer(arrival):
@@ -47,7 +48,7 @@ async def application(scope, folder, *, target="", directives=""):
 
 
 async def activate(control):
-    """Chromium can lose a mouse click on a frame of another site that has just loaded."""
+    """Dispatches a click event, because Chromium can lose a real click on a cross-site frame that has just loaded."""
     await control.dispatch_event("click")
 
 
@@ -58,7 +59,7 @@ async def add_endpoint(page):
     await expect(page.get_by_role("status")).to_contain_text("The endpoint was added")
 
 
-async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chromium, acme, tmp_path):
+async def test_portal_works_in_an_iframe_while_third_party_cookies_are_blocked(chromium, acme, tmp_path):
     async with application(acme, tmp_path) as (origin, portal), portal_window(chromium) as page:
         await page.goto(f"{origin}/frame")
         frame = page.frame_locator("iframe")
@@ -75,7 +76,7 @@ async def test_it_works_in_an_iframe_while_third_party_cookies_are_blocked(chrom
 
 
 async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromium, acme, tmp_path):
-    """This also shows that third-party cookies are blocked in these windows, as in any private one of Chromium."""
+    """This test also confirms that third-party cookies are blocked here, as in any incognito window of Chromium."""
     async with application(acme, tmp_path, directives=UNPARTITIONED) as (origin, _), portal_window(chromium) as page:
         await page.goto(f"{origin}/frame")
         async with page.context.expect_page() as opened:
@@ -86,8 +87,10 @@ async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromi
             await expect(window.get_by_role("heading", name="Settings")).to_be_visible()
 
 
-async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_back(chromium, acme, connection, tmp_path):
-    """This proxy removes the path. Those of the iframes pass it on."""
+async def test_redirect_keeps_the_proxy_prefix_and_an_expired_session_goes_to_return_url(
+    chromium, acme, connection, tmp_path
+):
+    """Here the proxy strips the path prefix. In the iframe tests, the proxy forwards the prefix."""
     async with application(acme, tmp_path, target="/") as (origin, _), portal_window(chromium) as page:
         await page.goto(f"{origin}/back")
         await page.evaluate("location.href = '/redirect'")
@@ -101,10 +104,10 @@ async def test_a_redirect_leads_below_the_proxys_path_and_an_expired_session_bac
         await expect(page).to_have_url(f"{origin}/back")
 
 
-async def test_two_tenants_are_open_in_one_browser_and_a_link_works_in_one_browser_only(chromium, acme, history):
+async def test_one_browser_can_open_two_tenants_and_a_used_link_fails_in_another_browser(chromium, acme, history):
     link = await history.link()
     async with portal_window(chromium) as page, portal_window(chromium) as stranger:
-        await stranger.goto(link)  # a preview that runs scripts
+        await stranger.goto(link)  # simulates a link preview that runs scripts
         await expect(stranger.get_by_role("button", name="Continue")).to_be_visible()
         await enter_portal(page, link)
         second = await page.context.new_page()

@@ -1,4 +1,4 @@
-"""Forms under Back, Reload and a double click, with the back/forward cache on."""
+"""Portal forms after Back, Reload or a double click, with the browser's back/forward cache enabled."""
 
 import contextlib
 
@@ -18,7 +18,7 @@ NOTE_RESTORING = "addEventListener('pageshow', (event) => event.persisted && (se
 
 @pytest.fixture(scope="module")
 async def caching(chromium):
-    """Chromium as people run it. Playwright turns the back/forward cache off."""
+    """Chromium with the back/forward cache enabled, as it is for real users. Playwright disables it by default."""
     async with launch_chromium(chromium.browser_type, ignore_default_args=["--disable-back-forward-cache"]) as browser:
         yield browser
 
@@ -47,7 +47,9 @@ async def urls(scope):
     ("choice", "outcome", "saved"),
     [("Correct that endpoint", "were saved", [CORRECT]), ("Add another endpoint", "was added", [TYPO, CORRECT])],
 )
-async def test_back_and_a_corrected_url_asks_what_is_meant(caching, acme, choice, outcome, saved):
+async def test_resubmitting_a_changed_url_after_back_offers_to_correct_or_add_an_endpoint(
+    caching, acme, choice, outcome, saved
+):
     async with opened(caching, acme, "/endpoints/new") as page:
         await page.get_by_label("URL").fill(TYPO)
         await press(page, "Add endpoint", "was added")
@@ -60,7 +62,7 @@ async def test_back_and_a_corrected_url_asks_what_is_meant(caching, acme, choice
     assert await urls(acme) == saved
 
 
-async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
+async def test_back_button_after_a_secret_rotation_shows_the_current_secret(caching, acme):
     name = await create_endpoint(acme)
     async with opened(caching, acme, f"/endpoints/{name}/secret") as page:
         await page.get_by_text("Rotate…").click()
@@ -72,7 +74,7 @@ async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
         assert await page.evaluate("sessionStorage.restored") == "yes"
 
 
-async def test_a_double_click_and_a_reload_send_one_test(caching, acme, receiver):
+async def test_double_click_and_reload_send_only_one_test_event(caching, acme, receiver):
     async with opened(caching, acme, f"/endpoints/{await create_endpoint(acme, receiver.url())}/test") as page:
         button = page.get_by_role("button", name="Send test event")
         second_click = (
@@ -85,7 +87,7 @@ async def test_a_double_click_and_a_reload_send_one_test(caching, acme, receiver
     assert len(receiver.arrivals) == 1
 
 
-async def test_a_reload_resends_nothing(caching, acme, connection):
+async def test_reloading_after_a_bulk_resend_does_not_repeat_the_resend(caching, acme, connection):
     name = await create_endpoint(acme)
     await job(connection, "acme", DEAD)
     async with opened(caching, acme, f"/endpoints/{name}/resend") as page:
@@ -95,7 +97,7 @@ async def test_a_reload_resends_nothing(caching, acme, connection):
     assert await rows(connection, "SELECT id FROM outbox.job WHERE status = 'dead'") == [(later,)]
 
 
-async def test_an_expired_session_says_that_nothing_was_saved_and_shows_the_input(caching, acme, connection):
+async def test_form_submitted_after_session_expiry_saves_nothing_and_shows_the_input(caching, acme, connection):
     async with opened(caching, acme, "/endpoints/new") as page:
         await page.get_by_label("URL").fill(CORRECT)
         await connection.execute("UPDATE outbox.portal_session SET expires_at = now()")
@@ -104,7 +106,7 @@ async def test_an_expired_session_says_that_nothing_was_saved_and_shows_the_inpu
     assert await urls(acme) == []
 
 
-async def test_a_change_to_https_asks_for_the_headers(caching, acme):
+async def test_changing_the_url_to_https_requires_reentering_the_headers(caching, acme):
     name, secure = await create_endpoint(acme, headers={"X-Key": "k3y"}), URL.replace("http:", "https:")
     async with opened(caching, acme, f"/endpoints/{name}/settings") as page:
         await page.get_by_label("URL").fill(secure)

@@ -1,4 +1,4 @@
-"""A customer who has repaired the receiver waits for no backoff."""
+"""A customer who has fixed their receiver can retry immediately instead of waiting for the backoff."""
 
 import re
 
@@ -21,7 +21,7 @@ WAITING = "SELECT count(*) = %s FROM outbox.job WHERE status = 'pending' AND run
 
 @pytest.fixture
 async def page(chromium, installation, acme, receiver):
-    """The overview of acme's endpoint. A failed event waits for six hours."""
+    """The portal's overview page for acme's endpoint. A failed event is retried after six hours."""
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     installation.configure(
@@ -36,7 +36,7 @@ async def page(chromium, installation, acme, receiver):
         yield found
 
 
-async def test_retry_one_event_then_the_endpoint_and_resend_without_losing_the_record(page, receiver, connection):
+async def test_retry_now_works_per_event_and_per_endpoint_and_resend_keeps_the_history(page, receiver, connection):
     receiver.answer = refuse
     for key, entity in (("first", "order-1"), ("second", "order-1"), ("other", "order-2")):
         await insert(connection, key, entity, topic="invoice.sent" if key == "other" else "order.paid")
@@ -68,7 +68,7 @@ async def test_retry_one_event_then_the_endpoint_and_resend_without_losing_the_r
     await expect(page.get_by_role("table", name="Your endpoints")).to_contain_text("3 done")
 
 
-async def test_a_new_url_ends_a_retry_after_of_years(page, receiver, connection):
+async def test_changing_the_url_cancels_a_very_long_retry_after(page, receiver, connection):
     receiver.answer = status(503, Retry_After="99999999")
     for key in ("first", "second"):
         await insert(connection, key)

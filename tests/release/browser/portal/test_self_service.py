@@ -1,4 +1,4 @@
-"""What a customer does without help, in the portal of a real replica."""
+"""Self-service tasks of a customer, in a portal served by a real replica."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ from tests.support.web.portal import KEYS, policy
 
 @pytest.fixture
 async def page(chromium, installation, acme):
-    """The first page of acme's portal. An event fails for good at its second attempt."""
+    """The home page of acme's portal. An event becomes a dead letter after two failed attempts."""
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     retry = {**SECTION["retry"], "max_attempts": 2}
@@ -43,7 +43,7 @@ async def verified_by_node(snippet, secrets, arrival):
     return json.loads((await node.communicate())[0])
 
 
-async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver, connection):
+async def test_customer_adds_tests_pauses_and_deletes_an_endpoint_and_verifies_its_events(page, receiver, connection):
     await click_link(page, "Browse the topics")
     await expect(page.get_by_role("group", name="Example of order.paid")).to_contain_text('"order_id": 42')
     await click_link(page, "Endpoints")
@@ -96,7 +96,7 @@ async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver,
     await expect(page.get_by_role("heading", name="Get your first webhook")).to_be_visible()
 
 
-async def test_find_an_event_see_what_it_waits_behind_skip_that_and_resend(page, acme, receiver, connection):
+async def test_customer_finds_a_blocked_event_skips_its_blocker_and_resends_the_event(page, acme, receiver, connection):
     await create_endpoint(acme, receiver.url(), description="ERP", on_dead="block")
     receiver.answer = refuse
     await insert(connection, "paid")
@@ -129,7 +129,7 @@ async def test_find_an_event_see_what_it_waits_behind_skip_that_and_resend(page,
     assert [each.key for each in await receiver.wait_for(4)] == ["paid", "paid", "shipped", "shipped"]
 
 
-async def test_resend_all_that_failed_since_a_time_in_order(page, acme, receiver, connection):
+async def test_events_that_failed_since_a_given_time_are_resent_in_order(page, acme, receiver, connection):
     await create_endpoint(acme, receiver.url(), description="ERP")
     receiver.answer = refuse
     for key in ("old", "a", "b", "c"):

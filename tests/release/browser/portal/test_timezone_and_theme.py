@@ -1,4 +1,4 @@
-"""The pages match the browser's zone, and the look that the application has chosen."""
+"""Portal pages use the browser's time zone and the theme that the application chose."""
 
 from urllib.parse import parse_qs, urlsplit
 
@@ -9,8 +9,8 @@ from tests.support.endpoints.rows import job
 from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import event
 
-GROUND = "getComputedStyle(document.body).backgroundColor"
-GROUNDS = {"light": "rgb(246, 247, 249)", "dark": "rgb(20, 23, 26)"}
+BACKGROUND_COLOR = "getComputedStyle(document.body).backgroundColor"
+BACKGROUND_COLORS = {"light": "rgb(246, 247, 249)", "dark": "rgb(20, 23, 26)"}
 BERLIN = {"timezone_id": "Europe/Berlin", "locale": "en-GB"}
 
 
@@ -21,7 +21,7 @@ async def search(page):
     return query["since"][0], query["until"][0]
 
 
-async def test_a_time_has_the_offset_of_its_own_day(chromium, history, connection):
+async def test_timestamps_use_the_utc_offset_in_effect_at_that_instant(chromium, history, connection):
     async with portal_window(chromium, **BERLIN) as page:
         home = await enter_portal(page, await history.link())
         for created, shown in {"00:30Z": "02:30:00 CEST", "01:30Z": "02:30:00 CET"}.items():
@@ -33,7 +33,7 @@ async def test_a_time_has_the_offset_of_its_own_day(chromium, history, connectio
         await expect(page.get_by_text("Times are in Europe/Berlin.")).to_be_visible()
 
 
-async def test_inputs_are_local_and_a_change_of_the_clocks_widens_the_range(chromium, history):
+async def test_time_filters_take_local_time_and_widen_at_a_daylight_saving_change(chromium, history):
     async with portal_window(chromium, **BERLIN) as page:
         home = await enter_portal(page, await history.link())
         await page.goto(f"{home}/events")
@@ -53,7 +53,7 @@ async def test_inputs_are_local_and_a_change_of_the_clocks_widens_the_range(chro
         assert await search(page) == ("2025-10-26T01:10", "2025-10-26T01:20:30")
 
 
-async def test_without_scripts_the_pages_work_in_utc_and_say_so(chromium, history):
+async def test_without_javascript_times_are_in_utc_and_labeled_as_utc(chromium, history):
     async with portal_window(chromium) as first, portal_window(chromium, java_script_enabled=False, **BERLIN) as page:
         home = await enter_portal(first, await history.link())
         await page.context.add_cookies(await first.context.cookies())
@@ -67,13 +67,18 @@ async def test_without_scripts_the_pages_work_in_utc_and_say_so(chromium, histor
 @pytest.mark.parametrize(
     ("theme", "preferred", "shown"), [("dark", "light", "dark"), ("light", "dark", "light"), ("auto", "dark", "dark")]
 )
-async def test_the_look_of_a_link_holds_from_its_first_page_to_its_end(chromium, history, theme, preferred, shown):
+async def test_link_theme_applies_to_entry_error_and_session_ended_pages_too(
+    chromium, history, theme, preferred, shown
+):
     sessions = history.site.sessions
     link = await sessions.create_link("acme", theme=theme, hide_header=True)
 
     async def check():
         await page.wait_for_load_state()
-        assert (await page.evaluate(GROUND), await page.locator(".brand").count()) == (GROUNDS[shown], 0)
+        assert (await page.evaluate(BACKGROUND_COLOR), await page.locator(".brand").count()) == (
+            BACKGROUND_COLORS[shown],
+            0,
+        )
 
     async with portal_window(chromium, color_scheme=preferred) as page:
         await page.goto(link.url)

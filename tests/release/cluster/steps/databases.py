@@ -1,4 +1,4 @@
-"""One release for two databases."""
+"""Cluster test steps for one Helm release that serves two databases."""
 
 import copy
 from typing import Any
@@ -13,7 +13,7 @@ NAMES = ("north", "south")
 
 
 async def prepare(it: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
-    """Creates the page's databases and their Secrets. Returns the values for them, and a producer in each."""
+    """Creates the guide's databases and their Secrets. Returns their Helm values and one producer per database."""
     for name in NAMES:
         await it.query(f"CREATE DATABASE {name}")
         await it.query(f"GRANT CREATE ON DATABASE {name} TO outbox_owner")
@@ -23,14 +23,14 @@ async def prepare(it: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
 
 
 def assert_isolated(traffic: list[Traffic]) -> None:
-    """Each job has arrived once, with the name of its database."""
+    """Asserts that no job arrived twice, and that every request had the right `Relay-Database` header."""
     for each in traffic:
         assert {arrival.headers["Relay-Database"] for arrival in each.arrivals()} == {each.name}
         assert each.duplicates() == 0
 
 
 async def upgrade_with_an_unreachable_database(it: HelmRelease) -> None:
-    """A second release shares the namespace. It is upgraded only when it is told to skip what it cannot reach."""
+    """With an unreachable database, upgrading a second release in the namespace requires `skipUnreachable`."""
     values, traffic = await prepare(it)
     upgrade = "helm upgrade --install shards charts/relay --namespace outbox --values shards.yaml --wait"
     values |= {"fullnameOverride": "shards", "replicaCount": 1, "setup": {"backoffLimit": 0}}

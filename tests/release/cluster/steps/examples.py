@@ -1,4 +1,4 @@
-"""The examples of docs/deploy/chart-examples.md that need nothing else in the cluster."""
+"""Cluster test steps for the examples in docs/deploy/chart-examples.md that need no other software in the cluster."""
 
 import contextlib
 import copy
@@ -42,7 +42,7 @@ async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
     await it.kubectl(f"create secret generic relay-admin --from-literal=token={token}")
     async with Collector(host=it.receiver.host) as collector:
         [endpoint] = page.values("values monitoring")["extraEnv"]
-        # Without a producer's trace, no job is sampled.
+        # Sample only the jobs that have a trace context from their producer.
         sampler = {"name": "OTEL_TRACES_SAMPLER", "value": "parentbased_always_off"}
         variables = [endpoint | {"value": collector.endpoint}, sampler]
         async with upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
@@ -50,7 +50,7 @@ async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
             await until(lambda: collector.named("deliver billing"), "a span of the job")
             assert [link.trace_id for span in collector.named("deliver billing") for link in span.links] == [trace]
 
-    # The API server finds a pod among the Service's endpoints.
+    # Request the metrics through the API server's proxy, which picks one of the Service's pods.
     metrics = await it.kubectl(f"get --raw /api/v1/namespaces/{it.terminal.namespace}/services/relay:web/proxy/metrics")
     assert re.search(r'^relay_\w+\{.*destination="billing"', metrics, re.MULTILINE), metrics
 
@@ -70,7 +70,7 @@ async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
 
 
 async def sidecar(it: HelmRelease) -> None:
-    """The replicas and the Jobs reach the database through the proxy in their pod."""
+    """The replicas and the Jobs reach the database through a sidecar proxy in their pod."""
     [proxy] = page.values("values sidecar")["initContainers"]
     proxy |= {"image": IMAGE, "command": ["python", "-c", PROXY], "args": [it.database.host, str(it.database.port)]}
     listens = ["python", "-c", "import socket; socket.create_connection(('127.0.0.1', 5432))"]
@@ -87,7 +87,7 @@ async def sidecar(it: HelmRelease) -> None:
 
 @contextlib.asynccontextmanager
 async def upgraded(it: HelmRelease, values: dict[str, Any]) -> AsyncIterator[None]:
-    """Upgrades with these values on top. The next upgrade after the context is without them."""
+    """Upgrades with `values` added to the release's values. Upgrades after the context exits no longer use them."""
     before = copy.deepcopy(it.values)
     it.values |= values
     await it.upgrade()

@@ -1,15 +1,15 @@
-"""Installs and upgrades that fail. Afterwards every registered destination is served, or Helm has said otherwise."""
+"""Failing installs and upgrades. Afterward, every registered destination is served, or Helm has printed a warning."""
 
 from tests.release.cluster.helm_release import UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
 
-#: For a command that waits for a pod which cannot start.
+#: A short timeout for a command that waits for a pod that cannot start.
 IMPATIENT = " --timeout 10s"
 KINDS = "all,configmaps,serviceaccounts,poddisruptionbudgets"
 
 
 async def upgrade_without_a_secret(it: HelmRelease) -> None:
-    """The upgrade times out, and registers nothing when the Secret appears later."""
+    """An upgrade with a missing Secret times out, and registers no destination when the Secret is created later."""
     before = await it.pod_names()
     secrets = [{"secretKeyRef": {"name": "relay-search", "key": "secret"}}]
     it.values["destinations"]["search"] = it.destination("search") | {"secrets": secrets}
@@ -22,7 +22,7 @@ async def upgrade_without_a_secret(it: HelmRelease) -> None:
 
 
 async def upgrade_whose_pods_do_not_start(it: HelmRelease) -> None:
-    """Helm warns that the destination waits. The next upgrade delivers its jobs, and those that a rollback left."""
+    """Helm warns about the unserved destination. The next upgrade delivers its jobs, even those from a rollback."""
     # The old pods reload the new configuration too, and would serve the destination if they had its Secret.
     await it.kubectl(f"create secret generic relay-audit --from-literal=secret={await it.signing_secret()}")
     secrets = [{"secretKeyRef": {"name": "relay-audit", "key": "secret"}}]
@@ -48,7 +48,7 @@ async def upgrade_whose_pods_do_not_start(it: HelmRelease) -> None:
 
 
 async def uninstall_and_install_again(it: HelmRelease) -> None:
-    """Neither an uninstall nor a failed install leaves anything. The jobs wait for the install that succeeds."""
+    """An uninstall leaves no resources, even after a failed install. Jobs wait until an install succeeds."""
     for words in ("helm uninstall", "delete job,pod", "delete configmap,serviceaccount"):
         await it.type(words)
     await _gone(it, KINDS, "app.kubernetes.io/instance=relay")

@@ -1,4 +1,4 @@
-"""Install, test, upgrade and roll back."""
+"""Cluster test steps that install, test, upgrade and roll back the release."""
 
 import re
 
@@ -14,7 +14,7 @@ WAITING = "SELECT idempotency_key FROM outbox.job WHERE destination = 'audit' AN
 
 
 async def install(it: HelmRelease) -> None:
-    """The namespace enforces Pod Security "restricted", as it does in every later step."""
+    """Installs the release. The namespace enforces the "restricted" Pod Security Standard here and in later steps."""
     privileged = await it.terminal.refused("kubectl --namespace outbox run root --image=none --dry-run=server")
     assert 'violates PodSecurity "restricted' in privileged, privileged
     for name in SECRETS:
@@ -33,7 +33,7 @@ async def install_released(it: HelmRelease, commit: str) -> None:
 
 
 async def upgrade_from_release(it: HelmRelease) -> None:
-    """The schema is migrated under the release's replicas, and they can return to it afterwards."""
+    """Migrates the schema while the earlier release's replicas run, then checks that a rollback still works."""
     newest = max(int(file.name[:4]) for file in (ROOT / "schema/migrations").glob("*.sql"))
     commit = it.values["image"].pop("tag")
     it.use_chart_of(ROOT)
@@ -46,7 +46,7 @@ async def upgrade_from_release(it: HelmRelease) -> None:
     await it.rolled_out()
     assert {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in await it.pods()} == {commit}
     await it.traffic.caught_up()
-    # No replica of the release has the added destination, so its check fails and names the remedy.
+    # The earlier revision does not serve the added destination, so `relay check` fails and suggests the fix.
     assert "relay sync --retire archive" in await it.terminal.refused(it.documented(CHECK))
     await it.terminal.run(it.documented("--retire audit").replace("audit", "archive"))
     assert await it.registered() == {"billing"}
@@ -55,7 +55,7 @@ async def upgrade_from_release(it: HelmRelease) -> None:
 
 
 async def helm_test(it: HelmRelease) -> None:
-    """Both tests pass and print their logs."""
+    """Both `helm test` pods pass and print their logs."""
     before = _pings(it)
     output = await it.type("helm test")
     assert "notifications arrive" in output, output
@@ -74,7 +74,7 @@ async def add_destination(it: HelmRelease) -> None:
     before = await it.pod_names()
     it.values["destinations"]["audit"] = it.destination("audit")
     output = await it.upgrade()
-    # If the rollout fails, this is what the operator has.
+    # Helm prints the command that the operator would need if the rollout failed.
     assert "`relay sync --retire audit`" in output, output
     assert "every registered destination is served" in output, output
     assert not before & await it.pod_names()
@@ -82,7 +82,7 @@ async def add_destination(it: HelmRelease) -> None:
 
 
 async def roll_back(it: HelmRelease) -> None:
-    """The destination of the last upgrade stays registered. Helm says so with the command, and its jobs are kept."""
+    """After a rollback, the added destination stays registered with its jobs. Helm prints the command to retire it."""
     del it.values["destinations"]["audit"]
     output = await it.type("helm rollback")
     advice = re.search(r"WARNING: audit is registered.*(kubectl .* --retire audit)", output)
@@ -94,7 +94,7 @@ async def roll_back(it: HelmRelease) -> None:
     await it.terminal.run(advice[1])
     assert await it.registered() == {"billing"}
     await it.type(CHECK)
-    # The destination got every job from its first to its last, and each is either delivered or still waiting.
+    # The destination's jobs have no gaps: from the first to the last, each is either delivered or still waiting.
     waiting = await it.query(WAITING)
     assert waiting
     numbers = {int(key.rpartition("-")[2]) for key in (*waiting, *it.traffic.answered("audit"))}

@@ -1,4 +1,4 @@
-"""What happens to pods between two upgrades."""
+"""Cluster test steps that restart, scale, evict and delete pods, or rotate their secret, between upgrades."""
 
 import asyncio
 import base64
@@ -19,14 +19,14 @@ IMPORTED = "python -v -c 'import relay.cli.main, relay.runtime.run' 2>&1 | grep 
 
 
 async def find_bytecode(it: HelmRelease) -> None:
-    """The bytecode is still valid after the image has been written to a file and unpacked on a node."""
+    """The image's precompiled bytecode is still valid after the image is archived and unpacked on a node."""
     files = (await it.kubectl(f"exec deploy/relay -- {IMPORTED}")).splitlines()
     compiled = [file for file in files if not file.endswith(".pyc'")]
     assert not compiled, f"a pod compiles {len(compiled)} modules at every start: {compiled[:3]}"
 
 
 async def rotate_secret(it: HelmRelease) -> None:
-    """The same pods sign with the old secret, and then with the new one."""
+    """Pods switch from the old signing secret to the new secret without being replaced."""
     before, first = await it.pod_names(), len(it.traffic.arrivals("billing"))
     old, new = await it.signing_secret(), f"whsec_{base64.b64encode(secrets.token_bytes(32)).decode()}"
     assert _signed(it.traffic.arrivals("billing")[-1], old)
@@ -52,12 +52,12 @@ async def restart(it: HelmRelease) -> None:
 
 
 async def scale(it: HelmRelease) -> None:
-    """An upgrade and a rollback work after `kubectl scale`, and `replicaCount` still sets the number."""
+    """Upgrades and rollbacks work after `kubectl scale`, and `replicaCount` can still set the number of replicas."""
     await it.type("scale deploy/relay")
     await it.rolled_out()
     await it.traffic.caught_up()
     await it.upgrade()
-    # Helm 4 applies server-side, where the number now belongs to kubectl.
+    # Helm 4 uses server-side apply, so kubectl now owns `spec.replicas` and its value stays.
     assert len(await it.pods()) == (2 if it.major == "3" else 3)
 
     it.values["replicaCount"] = 1
@@ -74,7 +74,7 @@ async def scale(it: HelmRelease) -> None:
         await it.type("helm rollback")
     else:
         *_, wanted, _ = json.loads(await it.terminal.run(f"{it.documented('helm history')} --output json"))
-        # The refused rollback adds a revision, so the forced one has to name its target.
+        # The rejected rollback adds a revision, so the forced rollback must specify its target revision.
         assert "conflict" in await it.terminal.refused(it.documented("helm rollback"))
         await it.terminal.run(it.documented("--force-conflicts").replace("REVISION", str(wanted["revision"])))
     await it.rolled_out()
@@ -84,7 +84,7 @@ async def scale(it: HelmRelease) -> None:
 
 
 async def evict(it: HelmRelease) -> None:
-    """As in a node drain: the PodDisruptionBudget lets one pod go, and the next only when it is replaced."""
+    """Evicts each pod as a node drain would, waiting until the PodDisruptionBudget allows the next eviction."""
 
     async def allowed() -> bool:
         return bool((await it.terminal.get("poddisruptionbudget/relay"))["status"]["disruptionsAllowed"] == 1)
@@ -100,7 +100,7 @@ async def evict(it: HelmRelease) -> None:
 
 
 async def delete_by_force(it: HelmRelease) -> None:
-    """Every pod is killed with requests in flight, which are repeated when their leases have expired."""
+    """Kills every pod with requests in flight. Those requests are sent again after their leases expire."""
     held: set[str] = set()
 
     async def never(arrival: Arrival) -> web.StreamResponse:

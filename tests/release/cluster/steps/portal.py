@@ -1,4 +1,4 @@
-"""The example of docs/produce/portal.md. The cluster has no ingress controller, so the Ingress's backend is asked."""
+"""The example in docs/produce/portal.md. Without an ingress controller, requests go to the Ingress's backend."""
 
 import contextlib
 import re
@@ -32,7 +32,7 @@ async def portal_beside_the_replicas(it: HelmRelease) -> None:
             address, _, fragment = link.partition("#")
             assert address == f"https://{rule['host']}{base}/open", address
 
-            # The client keeps no Secure cookie of plain HTTP, so they are passed by hand.
+            # httpx does not send Secure cookies over plain HTTP, so pass the cookies manually.
             browser = {"Origin": f"https://{rule['host']}", "Cookie": "portal_probe=1"}
             opened = await portal.post(f"{base}/open", data={"token": fragment}, headers=browser)
             cookie = {"Cookie": opened.headers["set-cookie"].partition(";")[0]}
@@ -47,7 +47,7 @@ async def portal_beside_the_replicas(it: HelmRelease) -> None:
 
 @contextlib.asynccontextmanager
 async def _forwarded(it: HelmRelease, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
-    """Yields a client of a Service's port, through any free local port."""
+    """Yields an HTTP client for a Service's port, forwarded through a free local port."""
     async with it.terminal.started(f"kubectl --namespace outbox port-forward service/{service} :{port}") as forward:
         assert forward.stdout is not None
         said = (await forward.stdout.readline()).decode()
