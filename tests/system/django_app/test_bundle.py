@@ -12,7 +12,7 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("source", ["wheel", "checkout"])
-def test_a_new_migration_needs_no_change_to_the_app(project: Project, tmp_path: Path, source: str) -> None:
+def test_new_migration_needs_no_change_to_the_app(project: Project, tmp_path: Path, source: str) -> None:
     project.manage("migrate")
     for folder in ("relay", "schema", "producers"):
         shutil.copytree(ROOT / folder, tmp_path / folder)
@@ -25,7 +25,7 @@ def test_a_new_migration_needs_no_change_to_the_app(project: Project, tmp_path: 
     assert project.query("SELECT count(added) FROM outbox.job") == [0]
 
 
-def test_a_build_outside_the_repository_explains_the_missing_migrations(project: Project, tmp_path: Path) -> None:
+def test_package_built_outside_the_repository_reports_its_missing_migrations(project: Project, tmp_path: Path) -> None:
     package = shutil.copytree(ROOT / "producers/python", tmp_path / "vendor/producer")
     project.path = [build(package, tmp_path / "dist").wheel]
     assert "built without the relay's migrations" in project.manage("migrate", code=1)

@@ -52,7 +52,7 @@ def test_makemigrations_finds_no_changes(project: Project) -> None:
     assert "No changes detected" in project.manage("makemigrations", "--check")
 
 
-def test_showing_the_plan_installs_nothing(project: Project) -> None:
+def test_migrate_plan_does_not_install_the_schema(project: Project) -> None:
     project.manage("migrate", "--plan")
     assert project.version() is None
 
@@ -64,7 +64,7 @@ def test_dumpdata_omits_jobs(project: Project) -> None:
 
 
 @pytest.mark.parametrize("command", ["flush --no-input", "migrate shop zero", "test"])
-def test_a_command_keeps_the_jobs_of_the_real_database(project: Project, command: str) -> None:
+def test_flush_reverse_migration_and_test_commands_keep_existing_jobs(project: Project, command: str) -> None:
     project.add_cases()
     project.manage("migrate")
     project.manage("shell", "-c", PAY)
@@ -79,7 +79,7 @@ def test_tests_run_in_parallel(project: Project, method: str) -> None:
     assert "Cloning test database" in project.manage("test", "--parallel=2")
 
 
-def test_a_kept_test_database_can_be_reused(project: Project) -> None:
+def test_test_database_can_be_reused_with_keepdb(project: Project) -> None:
     project.add_cases()
     for _ in range(2):
         project.manage("test", "--keepdb")
@@ -109,7 +109,7 @@ def test_only_the_selected_and_allowed_postgresql_database_is_migrated(project: 
     assert [project.version(name) for name in ("shop", "other", "excluded")] == [None, LATEST, None]
 
 
-def test_using_selects_the_database(project: Project) -> None:
+def test_using_argument_selects_the_database(project: Project) -> None:
     project.configure(DATABASES)
     project.append("shop/tests.py", USING)
     assert "Ran 3 tests" in project.manage("test")

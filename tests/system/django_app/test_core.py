@@ -10,18 +10,18 @@ from relay.database.schema.upgrade import build_script
 from tests.support.django_app.project import LATEST, Project
 
 
-def test_a_project_passes_its_tests_without_permission_to_create_roles(project: Project) -> None:
+def test_project_passes_its_tests_without_permission_to_create_roles(project: Project) -> None:
     project.add_cases()
     assert "Ran 22 tests" in project.manage("test")
 
 
-async def test_an_older_schema_is_upgraded(project: Project) -> None:
+async def test_older_schema_is_upgraded(project: Project) -> None:
     await migrate(project.dsn(), load_migrations()[:9])
     assert f"from version 9 to {LATEST}" in project.manage("migrate")
     assert await migrate(project.dsn()) == []
 
 
-def test_the_wheel_contains_the_documented_script_for_every_version(unpacked_wheel: Path) -> None:
+def test_wheel_contains_the_documented_script_for_every_version(unpacked_wheel: Path) -> None:
     bundle = Bundle(**json.loads((unpacked_wheel / "outbox_producer/django/bundle.json").read_text()))
     different = [
         (after, one_login)
@@ -32,5 +32,5 @@ def test_the_wheel_contains_the_documented_script_for_every_version(unpacked_whe
     assert different == []
 
 
-def test_every_migration_can_run_in_the_transaction_of_the_app() -> None:
+def test_every_migration_is_transactional_as_the_django_app_requires() -> None:
     assert [each.name for each in load_migrations() if not each.transactional] == []

@@ -29,7 +29,9 @@ NO_CREATE = "REVOKE CREATE ON DATABASE shop FROM owner"
     ],
     ids=["single login", "creates roles", "existing roles", "empty schema"],
 )
-async def test_installing_leaves_nothing_for_relay_migrate(project: Project, setup: str, *, has_roles: bool) -> None:
+async def test_relay_migrate_has_nothing_to_do_after_django_installs_the_schema(
+    project: Project, setup: str, *, has_roles: bool
+) -> None:
     project.query(setup)
     assert f"installed schema version {LATEST}" in project.manage("migrate")
     assert project.query("SELECT to_regclass('outbox.one_login') IS NULL") == [has_roles]
@@ -39,7 +41,7 @@ async def test_installing_leaves_nothing_for_relay_migrate(project: Project, set
 
 
 @pytest.mark.parametrize("version", [LATEST, LATEST + 1], ids=["current", "newer"])
-async def test_a_migrated_schema_is_not_changed_or_locked(project: Project, version: int) -> None:
+async def test_migrated_schema_is_not_changed_or_locked(project: Project, version: int) -> None:
     await migrate(project.dsn())
     if version > LATEST:
         project.query("INSERT INTO outbox.migration SELECT max(version) + 1, 'next', '', false FROM outbox.migration")
@@ -51,7 +53,7 @@ async def test_a_migrated_schema_is_not_changed_or_locked(project: Project, vers
 
 
 @pytest.mark.parametrize("roles", [True, False])
-async def test_an_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *, roles: bool) -> None:
+async def test_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *, roles: bool) -> None:
     project.query(ROLES)
     await migrate(project.dsn(), load_migrations()[:OLDER], roles=roles)
     project.query(INSERT)
@@ -68,7 +70,9 @@ async def test_an_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *
         ("SELECT 1", "cannot read"),
     ],
 )
-async def test_an_older_schema_of_another_owner_causes_a_warning(project: Project, setup: str, reason: str) -> None:
+async def test_older_schema_owned_by_another_role_is_not_upgraded_and_causes_a_warning(
+    project: Project, setup: str, reason: str
+) -> None:
     await migrate(project.dsn("postgres"), load_migrations()[:OLDER])
     project.query(setup)
     output = project.manage("migrate", "--verbosity=0")
@@ -78,20 +82,20 @@ async def test_an_older_schema_of_another_owner_causes_a_warning(project: Projec
     assert project.query("SELECT name FROM django_migrations") == ["0001"]
 
 
-async def test_the_suggested_grant_ends_the_warning_for_a_current_schema(project: Project) -> None:
+async def test_suggested_grant_ends_the_warning_for_a_current_schema(project: Project) -> None:
     await migrate(project.dsn("postgres"))
     project.query(project.manage("migrate", "--verbosity=0").partition("run: ")[2])
     assert project.manage("migrate", "--verbosity=0") == ""
 
 
-async def test_the_producer_role_can_enqueue(project: Project) -> None:
+async def test_producer_role_can_enqueue(project: Project) -> None:
     await migrate(project.dsn("postgres"))
     project.query("GRANT outbox_producer TO owner")
     project.manage("shell", "-c", "from outbox_producer.django import enqueue; enqueue('a', {})")
     assert project.query("SELECT topic FROM outbox.job") == ["a"]
 
 
-async def test_a_schema_only_dump_is_left_to_relay_migrate(project: Project) -> None:
+async def test_schema_only_dump_causes_advice_to_run_relay_migrate(project: Project) -> None:
     await migrate(project.dsn())
     project.query("DELETE FROM outbox.migration")
     assert "schema-only dump; run `relay migrate`" in project.manage("migrate")
@@ -104,14 +108,14 @@ async def test_a_schema_only_dump_is_left_to_relay_migrate(project: Project) -> 
         (["DROP DATABASE shop", "CREATE DATABASE shop OWNER owner ENCODING SQL_ASCII TEMPLATE template0"], "use UTF8"),
     ],
 )
-def test_an_unsuitable_database_is_rejected(project: Project, setup: list[str], remedy: str) -> None:
+def test_database_without_create_privilege_or_utf8_is_rejected(project: Project, setup: list[str], remedy: str) -> None:
     for statement in setup:
         project.query(statement, "postgres")
     assert remedy in project.manage("migrate", code=1)
     assert project.version() is None
 
 
-def test_an_unrelated_schema_named_outbox_is_rejected(project: Project) -> None:
+def test_unrelated_schema_named_outbox_is_rejected(project: Project) -> None:
     project.query("CREATE SCHEMA outbox AUTHORIZATION owner CREATE TABLE job ()")
     assert "rename the schema" in project.manage("migrate", code=1)
 
@@ -140,7 +144,7 @@ async def test_producers_continue_while_an_upgrade_waits_for_its_lock(project: P
             assert "upgraded" in process.communicate()[0]
 
 
-async def test_a_lock_timeout_changes_nothing(project: Project) -> None:
+async def test_lock_timeout_fails_the_upgrade_and_leaves_the_schema_unchanged(project: Project) -> None:
     await migrate(project.dsn(), load_migrations()[:OLDER])
     project.query("ALTER ROLE owner SET lock_timeout = '100ms'")
     with psycopg.connect(project.dsn()) as slow:
@@ -170,13 +174,13 @@ def test_project_migrations_can_capture_and_enqueue_without_a_dependency(project
     assert project.query("SELECT topic FROM outbox.job ORDER BY id") == ["orders.created", "migrated"]
 
 
-def test_a_migration_with_an_exported_script_still_applies(project: Project) -> None:
+def test_migration_with_an_exported_script_still_applies(project: Project) -> None:
     project.add_migration(f"migrations.RunSQL({build_script(one_login=True)!r})")
     project.manage("migrate")
     assert project.version() == LATEST
 
 
-def test_the_app_upgrades_after_the_script_of_an_earlier_release(project: Project) -> None:
+def test_app_upgrades_after_the_script_of_an_earlier_release(project: Project) -> None:
     parts = [part.decode() for part in script_parts(0, one_login=True)]
     # Omit the last migration and its record.
     project.add_migration(f"migrations.RunSQL({parts[:-3] + parts[-1:]!r})")

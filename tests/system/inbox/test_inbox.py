@@ -1,4 +1,4 @@
-"""The code of docs/receive/python.md processes each event once, with every driver."""
+"""The code in docs/receive/python.md processes each event once, with every database driver."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -20,7 +20,7 @@ CREDIT = "INSERT INTO effect VALUES ('{}')"
 
 @pytest.fixture
 def page() -> dict[str, Any]:
-    """The functions of the page."""
+    """The functions defined by the code in docs/receive/python.md."""
     found: dict[str, Any] = {}
     exec("\n".join(blocks("docs/receive/python.md", "python")), found)  # noqa: S102
     return found
@@ -28,7 +28,7 @@ def page() -> dict[str, Any]:
 
 @pytest.fixture
 def connection(new_database: str) -> Iterator[psycopg.Connection[Any]]:
-    """A connection to a receiver's database, with the inbox and a table of effects."""
+    """A connection to the receiver's database, which has the inbox tables and an `effect` table of processed events."""
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute(outbox.SCHEMA.encode())
         connection.execute("CREATE TABLE effect (key text)")
@@ -36,7 +36,7 @@ def connection(new_database: str) -> Iterator[psycopg.Connection[Any]]:
 
 
 def effects(connection: psycopg.Connection[Any]) -> list[str]:
-    """Returns the keys of the events that had an effect."""
+    """Returns the keys of the events that were processed."""
     return [key for (key,) in connection.execute("SELECT key FROM effect ORDER BY key").fetchall()]
 
 
@@ -44,13 +44,15 @@ def process(connection: psycopg.Connection[Any], event: Event) -> None:
     connection.execute(CREDIT.format(event.key).encode())
 
 
-def test_psycopg(page: dict[str, Any], connection: psycopg.Connection[Any]) -> None:
+def test_psycopg_example_processes_each_event_once(page: dict[str, Any], connection: psycopg.Connection[Any]) -> None:
     for event in (FIRST, SECOND, FIRST):
         page["receive"](connection, event, process)
     assert effects(connection) == ["a", "b"]
 
 
-async def test_asyncpg(page: dict[str, Any], connection: psycopg.Connection[Any], new_database: str) -> None:
+async def test_asyncpg_example_processes_each_event_once(
+    page: dict[str, Any], connection: psycopg.Connection[Any], new_database: str
+) -> None:
     async def process_asyncpg(driver: Any, event: Event) -> None:
         await driver.execute(CREDIT.format(event.key))
 
@@ -63,7 +65,9 @@ async def test_asyncpg(page: dict[str, Any], connection: psycopg.Connection[Any]
     assert effects(connection) == ["a", "b"]
 
 
-def test_sqlalchemy(page: dict[str, Any], connection: psycopg.Connection[Any], new_database: str) -> None:
+def test_sqlalchemy_example_processes_each_event_once(
+    page: dict[str, Any], connection: psycopg.Connection[Any], new_database: str
+) -> None:
     engine = create_engine(driver_url(new_database, "postgresql+psycopg"))
     with Session(engine) as session:
         for event in (FIRST, SECOND, FIRST):
@@ -75,7 +79,9 @@ def test_sqlalchemy(page: dict[str, Any], connection: psycopg.Connection[Any], n
     assert effects(connection) == ["a", "b"]
 
 
-def test_a_rolled_back_effect_leaves_the_event_new(page: dict[str, Any], connection: psycopg.Connection[Any]) -> None:
+def test_event_is_processed_again_after_its_transaction_rolls_back(
+    page: dict[str, Any], connection: psycopg.Connection[Any]
+) -> None:
     def fail(connection: psycopg.Connection[Any], event: Event) -> None:
         process(connection, event)
         raise RuntimeError
@@ -87,7 +93,7 @@ def test_a_rolled_back_effect_leaves_the_event_new(page: dict[str, Any], connect
     assert effects(connection) == ["a"]
 
 
-def test_an_older_event_is_dropped_only_where_its_order_counts(
+def test_older_event_is_dropped_only_for_the_same_entity_and_unless_redriven(
     page: dict[str, Any], connection: psycopg.Connection[Any]
 ) -> None:
     receive: Callable[..., None] = page["receive_newest"]
@@ -105,12 +111,12 @@ def test_an_older_event_is_dropped_only_where_its_order_counts(
 
 
 def of(database: str | None, sequence: int) -> Event:
-    """An event of the entity order-1, whose key is its database and its number."""
+    """Returns an event for the entity order-1, whose key consists of its database name and sequence number."""
     return Event(f"{database} {sequence}", b"", "t", "order-1", sequence, database=database)
 
 
 @pytest.mark.parametrize("receive", ["receive_newest", "receive_newest_of_several"])
-def test_events_of_different_databases_never_drop_each_other(
+def test_sequence_numbers_of_different_databases_are_compared_separately(
     page: dict[str, Any], connection: psycopg.Connection[Any], receive: str
 ) -> None:
     for event in (of(None, 70), of("north", 90), of("south", 5), of("west", 5), of("south", 4), of("north", 80)):
@@ -118,16 +124,16 @@ def test_events_of_different_databases_never_drop_each_other(
     assert set(effects(connection)) == {"None 70", "north 90", "south 5", "west 5"}
 
 
-def test_stored_numbers_count_for_the_first_database_with_and_without_its_name(
+def test_first_database_shares_its_stored_sequence_with_events_that_have_no_database(
     page: dict[str, Any], connection: psycopg.Connection[Any]
 ) -> None:
-    connection.execute("INSERT INTO received_entity VALUES ('order-1', 5)")  # as every release writes it
+    connection.execute("INSERT INTO received_entity VALUES ('order-1', 5)")  # the format of every release
     for event in (of("north", 4), of("south", 1), of("north", 7), of(None, 6), of(None, 9), of("north", 8)):
         page["receive_newest_of_several"](connection, event, process)
     assert set(effects(connection)) == {"south 1", "north 7", "None 9"}
 
 
-def test_stored_numbers_drop_no_event_of_a_database_that_may_be_another(
+def test_sequence_stored_without_a_database_drops_no_event_of_a_named_database(
     page: dict[str, Any], connection: psycopg.Connection[Any]
 ) -> None:
     connection.execute("INSERT INTO received_entity VALUES ('order-1', 5)")
@@ -136,7 +142,7 @@ def test_stored_numbers_drop_no_event_of_a_database_that_may_be_another(
     assert effects(connection) == ["south 1"]
 
 
-def test_every_driver_compares_the_same_rows() -> None:
+def test_every_driver_gets_the_same_statement_parameters() -> None:
     for event in (of("north", 1), of("south", 1)):
         _, values = outbox.psycopg(event, drop_older=True, first_database="north")
         assert list(outbox.asyncpg(event, drop_older=True, first_database="north")[1:]) == values

@@ -23,29 +23,29 @@ def signed(job: Job = JOB, *secrets: str, age_s: int = 0) -> dict[str, str]:
     return dict(build_headers(job, Destination("billing", "http://x/", secrets=keys), int(time.time()) - age_s))
 
 
-def test_the_event_has_what_the_producer_inserted() -> None:
+def test_verified_event_contains_the_jobs_fields() -> None:
     job = replace(JOB, entity_key="Zoë 100%", redrive=True, body=b"\xff")
     event = outbox.verify(signed(job), job.body, [SECRET])
     assert event == outbox.Event(JOB.idempotency_key, b"\xff", "order.paid", "Zoë 100%", 7, redrive=True)
     assert outbox.verify(signed(replace(JOB, entity_key=None)), JOB.body, [SECRET]).entity_key is None
 
 
-def test_a_test_event_is_told_from_a_real_one() -> None:
+def test_relay_test_header_marks_an_event_as_a_test() -> None:
     marked = [outbox.verify(signed() | more, JOB.body, [SECRET]).test for more in ({}, {"Relay-Test": "true"})]
     assert marked == [False, True]
 
 
-def test_the_tenant_is_decoded() -> None:
+def test_tenant_is_decoded() -> None:
     assert outbox.verify(signed() | {"Relay-Tenant": "Zo%C3%AB%20100%25"}, JOB.body, [SECRET]).tenant == "Zoë 100%"
 
 
-def test_the_database_is_read_but_not_signed() -> None:
+def test_database_header_is_read_but_not_covered_by_the_signature() -> None:
     sent = signed(replace(JOB, database_name="north"))
     assert outbox.verify(sent, JOB.body, [SECRET]).database == "north"
     assert outbox.verify(sent | {"Relay-Database": "south"}, JOB.body, [SECRET]).database == "south"
 
 
-def test_a_request_to_an_endpoint_is_only_checked_for_being_a_copy() -> None:
+def test_event_without_a_sequence_is_deduplicated_but_not_checked_for_order() -> None:
     sent = signed()
     del sent["Relay-Sequence"]
     event = outbox.verify(sent, JOB.body, [SECRET])
@@ -53,7 +53,7 @@ def test_a_request_to_an_endpoint_is_only_checked_for_being_a_copy() -> None:
     assert outbox.psycopg(event, drop_older=True) == outbox.psycopg(event)
 
 
-def test_any_secret_may_match_any_signature() -> None:
+def test_verification_succeeds_if_any_secret_matches_any_signature() -> None:
     assert outbox.verify(signed(), JOB.body, [OTHER, SECRET.rstrip("=")])
     assert outbox.verify(signed(JOB, OTHER, SECRET), JOB.body, [SECRET])
 
@@ -67,12 +67,12 @@ def test_any_secret_may_match_any_signature() -> None:
         ({"webhook-timestamp": "9" * 19}, "outside the tolerance"),
     ],
 )
-def test_a_changed_header_is_refused(changed: dict[str, str], why: str) -> None:
+def test_changed_signature_id_or_timestamp_header_is_rejected(changed: dict[str, str], why: str) -> None:
     with pytest.raises(outbox.SignatureError, match=why):
         outbox.verify({**signed(), **changed}, JOB.body, [SECRET])
 
 
-def test_another_body_secret_or_time_is_refused() -> None:
+def test_changed_body_wrong_secret_bad_timestamp_or_missing_headers_are_rejected() -> None:
     for sent, body, secret in (
         (signed(), JOB.body + b" ", SECRET),
         (signed(), JOB.body, OTHER),
@@ -85,13 +85,13 @@ def test_another_body_secret_or_time_is_refused() -> None:
 
 
 @pytest.mark.parametrize("secrets", [[], [""], ["whsec_c2hvcnQ="], ["whsec_hunter2!"]])
-def test_an_unusable_secret_is_no_wrong_signature(secrets: list[str]) -> None:
+def test_invalid_secret_raises_value_error_not_signature_error(secrets: list[str]) -> None:
     with pytest.raises(ValueError, match="secret") as error:
         outbox.verify(signed(), JOB.body, secrets)
     assert not isinstance(error.value, outbox.SignatureError)
     assert "hunter2" not in str(error.value)
 
 
-def test_one_text_is_no_list_of_secrets() -> None:
+def test_single_string_instead_of_a_list_of_secrets_raises_type_error() -> None:
     with pytest.raises(TypeError, match="not a single string"):
         outbox.verify(signed(), JOB.body, SECRET)

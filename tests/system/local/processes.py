@@ -1,4 +1,4 @@
-"""Looks at other processes through /proc (Linux)."""
+"""Inspects other processes through /proc (Linux only)."""
 
 from pathlib import Path
 

@@ -20,7 +20,7 @@ REQUIRED = {"committed", "delivered", "lost", "duplicates", "inversions", "dead"
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    """The folder for temporary files; open to others, because PostgreSQL may run as another user."""
+    """The demo's temporary directory. Other users can enter it, because PostgreSQL may run as another user."""
     with tempfile.TemporaryDirectory(prefix="demo-test-") as name:
         Path(name).chmod(0o711)
         yield Path(name).resolve()
@@ -38,7 +38,7 @@ def start(folder: Path, *arguments: str, **variables: str) -> subprocess.Popen[s
 
 
 @pytest.mark.long
-def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder: Path) -> None:
+def test_demo_upholds_all_guarantees_and_ignores_libpq_environment_variables(folder: Path) -> None:
     variables = {
         "PGHOST": "/nowhere", "PGHOSTADDR": "no address", "PGPORT": "1", "PGUSER": "nobody", "PGDATABASE": "none",
         "PGSERVICE": "none", "PGTARGETSESSIONATTRS": "standby", "PGOPTIONS": "-c default_transaction_read_only=on",
@@ -65,7 +65,7 @@ def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder:
 
 
 @pytest.mark.long
-def test_the_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Path) -> None:
+def test_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Path) -> None:
     with start(folder, "--tenants", "--seconds", "5", "--json") as demo:
         output, _ = demo.communicate()
     assert demo.returncode == 0, output
@@ -81,7 +81,7 @@ def _maps(demo: subprocess.Popen[str]) -> str:
     return Path(f"/proc/{demo.pid}/maps").read_text()
 
 
-# The stage of the demo at which Ctrl-C is pressed, and how to recognise it.
+# Maps each startup stage at which Ctrl-C is pressed to a function that detects the stage.
 STAGES: dict[str, Callable[[subprocess.Popen[str], Path], bool]] = {
     "python imports": lambda demo, _: "_psycopg" in _maps(demo) or "psycopg_binary" in _maps(demo),
     "the folder exists": lambda _, folder: any(folder.iterdir()),
@@ -103,14 +103,14 @@ def test_ctrl_c_at_any_stage_cleans_up(folder: Path, stage: str) -> None:
         output, _ = demo.communicate()
     assert "Traceback" not in output
     assert output.splitlines()[-1].partition(";")[0].removeprefix("relay: ") == "interrupted"
-    # A shell shows 130 for both: Python is killed by the signal if it arrives during some imports.
+    # A shell reports both as 130. The signal kills Python directly if it arrives during certain imports.
     assert demo.returncode in (130, -signal.SIGINT)
     assert processes_in(folder) == []
     assert list(folder.iterdir()) == []
 
 
 @pytest.mark.long
-def test_a_second_ctrl_c_does_not_stop_the_cleanup(folder: Path) -> None:
+def test_second_ctrl_c_does_not_stop_the_cleanup(folder: Path) -> None:
     with start(folder, "--seconds", "60") as demo:
         eventually_sync(lambda: STAGES["a replica runs"](demo, folder), within_s=90)
         os.killpg(demo.pid, signal.SIGINT)
@@ -122,7 +122,7 @@ def test_a_second_ctrl_c_does_not_stop_the_cleanup(folder: Path) -> None:
     eventually_sync(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [], within_s=90)
 
 
-def test_a_full_disk_ends_the_demo_with_one_line(folder: Path) -> None:
+def test_demo_exits_with_a_one_line_error_if_stdout_is_on_a_full_disk(folder: Path) -> None:
     with Path("/dev/full").open("wb") as full:
         demo = subprocess.run(
             [sys.executable, "-m", "relay", "demo"], env={**os.environ, "TMPDIR": str(folder)},
@@ -153,6 +153,6 @@ def test_ctrl_c_under_load_cleans_up(folder: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_killed_demo_is_cleaned_up(folder: Path) -> None:
+def test_killed_demo_is_cleaned_up(folder: Path) -> None:
     assert interrupt_under_load(folder, signal.SIGKILL) == -signal.SIGKILL
     eventually_sync(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [], within_s=90)

@@ -1,4 +1,4 @@
-"""The words with which the demos end."""
+"""The final report that `relay demo` and `relay demo --tenants` print."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ TENANTS = replace(NO_OUTAGE, committed=9, delivered=9, refused=2, caught_up=3)
 
 
 @pytest.mark.parametrize("summary", [SHOP, TENANTS])
-def test_a_kept_promise_is_said_without_the_names_of_the_json(summary: Summary | tenants.Summary) -> None:
+def test_passing_report_uses_plain_words_instead_of_json_keys(summary: Summary | tenants.Summary) -> None:
     text = format_report(summary)
     assert text.splitlines()[-1].startswith("All guarantees held")
     assert [word for word in ("True", "phantom", "poison", "inversion", "p50", "None", "WRONG") if word in text] == []
@@ -31,12 +31,12 @@ def test_a_kept_promise_is_said_without_the_names_of_the_json(summary: Summary |
         *(replace(TENANTS, **{name: 77}) for name in ("lost", "leaked", "unverified", "inversions", "held_up")),
     ],
 )
-def test_a_broken_promise_marks_its_figure(summary: Summary | tenants.Summary) -> None:
+def test_violated_guarantee_marks_its_count_as_wrong(summary: Summary | tenants.Summary) -> None:
     *lines, verdict = format_report(summary).splitlines()
     assert verdict.startswith("A delivery guarantee was violated")
     assert [line.split()[-2] for line in lines if line.endswith("WRONG")] == ["77"]
 
 
 @pytest.mark.parametrize("summary", [NO_JOBS, NO_OUTAGE])
-def test_a_run_in_which_nothing_happened_says_so(summary: Summary | tenants.Summary) -> None:
+def test_run_without_activity_is_reported_as_inconclusive(summary: Summary | tenants.Summary) -> None:
     assert format_report(summary).splitlines()[-1].startswith("The run is inconclusive")

@@ -1,4 +1,4 @@
-"""`relay listen`, as the relay's own HTTP client sees it."""
+"""`relay listen`, tested with requests from the relay's own HTTP client."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ SECRET, OTHER = b"s" * 32, b"o" * 32
 
 @dataclass
 class Listening:
-    """A listener in a thread, and what it would print."""
+    """A listener running in a thread, and the requests that it has printed."""
 
     listener: Listener
     requests: list[Received] = field(default_factory=list)
@@ -41,7 +41,7 @@ class Listening:
     async def send(
         self, job: Job = JOB, *, secret: bytes | None = SECRET, age_s: int = 0, deadline_s: float = 15.0
     ) -> RequestResult:
-        """Sends a delivery as a replica does, and returns the answer."""
+        """Sends a delivery as a replica does, and returns the response or error."""
         secrets = () if secret is None else (secret,)
         url = f"{self.listener.url}/hooks"
         destination = Destination("billing", url, secrets=secrets, deadline_s=deadline_s)
@@ -54,7 +54,7 @@ Listen = Callable[..., Listening]
 
 @pytest.fixture
 def listen() -> Iterator[Listen]:
-    """Starts a listener with this behaviour."""
+    """A function that starts a listener with the given `Behavior` options."""
     with ExitStack() as stack:
 
         def start(**behaviour: Any) -> Listening:
@@ -74,7 +74,7 @@ def listen() -> Iterator[Listen]:
         yield start
 
 
-async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_delivery_is_verified_printed_and_accepted(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
     listening = listen(secrets=(OTHER, SECRET))
     assert await listening.send() == Response(204, {}, b"")
     [received] = listening.requests
@@ -94,7 +94,9 @@ async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsy
         ({"age_s": 400}, "invalid: webhook-timestamp is 4"),
     ],
 )
-async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delivery: dict[str, Any], why: str) -> None:
+async def test_invalid_or_missing_signature_gets_401_with_an_explanation(
+    listen: Listen, delivery: dict[str, Any], why: str
+) -> None:
     listening = listen(secrets=(SECRET,))
     answer = await listening.send(**delivery)
     assert isinstance(answer, Response)
@@ -103,14 +105,16 @@ async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delive
     assert listening.requests[0].signature.startswith(why)
 
 
-async def test_the_order_counts_within_one_database(listen: Listen) -> None:
+async def test_out_of_order_detection_is_per_database(listen: Listen) -> None:
     listening = listen()
     for database, sequence in (("north", 9), ("south", 7), ("north", 8)):
         await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), database_name=database))
     assert [each.out_of_order for each in listening.requests] == [False, False, True]
 
 
-async def test_duplicates_and_the_order_are_reported(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_duplicate_and_out_of_order_requests_are_reported(
+    listen: Listen, capsys: pytest.CaptureFixture[str]
+) -> None:
     listening = listen()
     later = replace(JOB, id=9, idempotency_key="later")
     for job in (later, JOB, JOB, replace(JOB, idempotency_key="another entity", entity_key="order-1")):
@@ -122,14 +126,14 @@ async def test_duplicates_and_the_order_are_reported(listen: Listen, capsys: pyt
     assert printed.count("\nout of order: ") == 2
 
 
-async def test_a_refused_request_makes_its_retry_no_duplicate(listen: Listen) -> None:
+async def test_retry_of_a_rejected_request_is_not_reported_as_a_duplicate(listen: Listen) -> None:
     listening = listen(refuse=b"19.990")
     answers = [await listening.send(), await listening.send()]
     assert [each.status for each in answers if isinstance(each, Response)] == [422, 422]
     assert [each.duplicate for each in listening.requests] == [False, False]
 
 
-async def test_the_forwarded_request_and_its_answer_are_the_same(listen: Listen, receiver: Receiver) -> None:
+async def test_forwarding_passes_the_request_and_response_through_unchanged(listen: Listen, receiver: Receiver) -> None:
     async def busy(_: Arrival) -> web.Response:
         return web.Response(status=503, headers={"Retry-After": "7"}, text="later")
 
@@ -143,7 +147,7 @@ async def test_the_forwarded_request_and_its_answer_are_the_same(listen: Listen,
     assert arrival.headers["webhook-signature"] == listening.requests[0].headers["webhook-signature"]
 
 
-async def test_a_forwarded_response_is_printed_uncompressed(listen, receiver):
+async def test_forwarded_response_is_printed_uncompressed(listen, receiver):
     async def compress_if_accepted(_):
         response = web.Response(status=422, text="email is invalid")
         response.enable_compression()
@@ -155,27 +159,27 @@ async def test_a_forwarded_response_is_printed_uncompressed(listen, receiver):
     assert "email is invalid" in listening.requests[0].as_text()
 
 
-async def test_a_duplicate_reaches_the_program_twice(listen: Listen, receiver: Receiver) -> None:
+async def test_duplicate_option_forwards_a_request_twice(listen: Listen, receiver: Receiver) -> None:
     receiver.answer = status(200)
     listening = listen(forward=urlsplit(receiver.url("/own")), duplicate=1.0)
     await listening.send()
     assert [(each.path, each.key) for each in receiver.arrivals] == [("/own", JOB.idempotency_key)] * 2
 
 
-async def test_a_program_that_does_not_run_is_named(listen: Listen) -> None:
+async def test_unreachable_forward_target_returns_502_with_its_address(listen: Listen) -> None:
     address = f"http://127.0.0.1:{free_port()}"
     answer = await listen(forward=urlsplit(address)).send()
     assert isinstance(answer, Response)
     assert (answer.status, answer.body.decode()) == (502, f"no response from {address}: Connection refused")
 
 
-async def test_an_injected_failure_is_an_answer_that_says_so(listen: Listen) -> None:
+async def test_fail_option_returns_500_with_an_explanation(listen: Listen) -> None:
     answer = await listen(fail=1.0).send()
     assert isinstance(answer, Response)
     assert (answer.status, answer.body) == (500, b"injected by --fail")
 
 
-async def test_a_client_that_did_not_wait_for_the_answer_is_noticed(listen: Listen, receiver: Receiver) -> None:
+async def test_client_disconnect_before_the_response_is_reported(listen: Listen, receiver: Receiver) -> None:
     async def late(_: Arrival) -> web.Response:
         await gone.wait()
         return web.Response()
@@ -193,40 +197,40 @@ async def test_a_client_that_did_not_wait_for_the_answer_is_noticed(listen: List
     assert "no response sent: the client closed the connection" in listening.requests[0].as_text()
 
 
-async def test_a_request_that_expires_behind_another_is_unanswered(listen: Listen) -> None:
+async def test_request_that_times_out_while_output_is_blocked_is_recorded_without_a_status(listen: Listen) -> None:
     listening = listen()
     with listening.output:
         first = asyncio.create_task(listening.send())
         await asyncio.to_thread(listening.printed.wait)
         listening.printed.clear()
         assert isinstance(await listening.send(deadline_s=1), RequestError)
-        await asyncio.sleep(0)  # The event loop closes an aborted socket in its next turn.
+        await asyncio.sleep(0)  # The event loop closes an aborted socket in its next iteration.
     await first
     await asyncio.to_thread(listening.printed.wait)
     assert [each.status for each in listening.requests] == [204, None]
 
 
-async def test_an_answer_can_be_delayed(listen: Listen) -> None:
+async def test_delay_option_delays_the_response(listen: Listen) -> None:
     listening = listen(delay_s=0.05)
     await listening.send()
     assert listening.requests[0].duration_s >= 0.05
 
 
-async def test_a_payload_that_is_no_text_is_printed_in_base64(listen: Listen) -> None:
+async def test_binary_payload_is_printed_in_base64(listen: Listen) -> None:
     listening = listen()
     await listening.send(replace(JOB, body=b"\xff\x1b"))
     assert (listening.requests[0].body, listening.requests[0].body_base64) == (None, "/xs=")
     assert json.loads(listening.requests[0].as_json())["body_base64"] == "/xs="
 
 
-def test_a_port_that_is_taken_is_a_sentence() -> None:
+def test_port_in_use_error_suggests_another_port() -> None:
     with Listener(0, Behavior()) as first, pytest.raises(ConfigError) as error:
         Listener(first.server_address[1], Behavior())
     port = first.server_address[1]
     assert str(error.value) == f"cannot listen on 127.0.0.1:{port}: Address already in use; choose another --port"
 
 
-async def test_json_has_a_payload_without_raw_controls(listen: Listen) -> None:
+async def test_json_output_escapes_control_characters_in_the_payload(listen: Listen) -> None:
     listening = listen()
     await listening.send(replace(JOB, body='"\x9b\u202e"'.encode()))
     await asyncio.to_thread(listening.printed.wait)
@@ -236,7 +240,9 @@ async def test_json_has_a_payload_without_raw_controls(listen: Listen) -> None:
 
 
 @pytest.mark.parametrize("method", ["PUT", "PATCH", "DELETE", "OPTIONS"])
-async def test_another_method_is_printed_and_forwarded(listen: Listen, receiver: Receiver, method: str) -> None:
+async def test_methods_other_than_post_are_printed_and_forwarded(
+    listen: Listen, receiver: Receiver, method: str
+) -> None:
     listening = listen(forward=urlsplit(receiver.url("")))
     destination = Destination("search", f"{listening.listener.url}/docs")
     async with Sender() as sender:
@@ -246,7 +252,7 @@ async def test_another_method_is_printed_and_forwarded(listen: Listen, receiver:
     assert (arrival.method, arrival.target, received.status) == (method, "/docs/a%2Fb", 204)
 
 
-def test_a_deeply_nested_payload_is_printed_without_indentation() -> None:
+def test_deeply_nested_payload_is_printed_without_indentation() -> None:
     body = "[" * 400 + ",".join("0" * 20_000) + "]" * 400
     empty: dict[str, Any] = dict.fromkeys(each.name for each in fields(Received))
     known = {"received_at": datetime.now(UTC), "duration_s": 0.0, "response": "", "headers": {}, "body": body}

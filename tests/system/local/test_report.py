@@ -16,20 +16,20 @@ def arrival(
     accepted: bool = True,
     verified: bool = True,
 ) -> ReceivedRequest:
-    """Returns a request of the lane (audit, order-1); without `at`, it starts after all earlier ones have ended."""
+    """Returns a request in the lane (audit, order-1). Without `at`, it starts after all earlier requests ended."""
     started_s, ended_s = at or (tick := float(next(_clock)), tick + 0.5)
     return ReceivedRequest("audit", "order-1", sequence, key, started_s, ended_s, accepted, verified)
 
 
 def abandoned(sequence: int, key: str, *, at: tuple[float, float] | None = None) -> ReceivedRequest:
-    """Returns a request whose connection the replica closed before the answer."""
+    """Returns a request whose connection the replica closed before the response was sent."""
     return replace(arrival(sequence, key, at=at, accepted=False), abandoned=True)
 
 
-def summarise(
+def summarize(
     *, events: str = "", arrivals: tuple[ReceivedRequest, ...] = (), rows: tuple[JobRow, ...] = ()
 ) -> Summary:
-    """Returns the summary of these committed events (one letter each, only for audit), requests and rows."""
+    """Returns the demo's summary. Each letter of `events` is the key of an event committed for `audit`."""
     tally = Counters()
     for key in events:
         tally.record_commit(Event(key, "stock.moved", 0.0))
@@ -42,7 +42,7 @@ def row(number: int, key: str, status: str) -> JobRow:
     return JobRow(number, "audit", "order-1", key, status)
 
 
-def test_an_event_is_expected_at_every_subscriber() -> None:
+def test_event_is_expected_at_every_subscriber() -> None:
     tally = Counters()
     tally.record_commit(Event("a", "order.paid", 0.0))
     tally.record_commit(Event("b", "order.created", 0.0))
@@ -54,8 +54,8 @@ def test_an_event_is_expected_at_every_subscriber() -> None:
     }  # fmt: skip
 
 
-def test_accepted_jobs_in_order_keep_every_promise() -> None:
-    summary = summarise(
+def test_summary_passes_if_all_jobs_are_accepted_in_order() -> None:
+    summary = summarize(
         events="ab",
         arrivals=(arrival(1, "a"), arrival(2, "b")),
         rows=(row(1, "a", "done"), row(2, "b", "done")),
@@ -64,109 +64,109 @@ def test_accepted_jobs_in_order_keep_every_promise() -> None:
     assert (summary.committed, summary.delivered, summary.lost, summary.inversions) == (2, 2, 0, 0)
 
 
-def test_a_demo_without_jobs_proves_nothing() -> None:
-    assert not summarise().passed
+def test_summary_without_jobs_does_not_pass() -> None:
+    assert not summarize().passed
 
 
 @pytest.mark.parametrize("rows", [(), (row(1, "a", "done"),)], ids=["no row", "a row that says done"])
-def test_a_committed_job_that_never_arrived_is_lost(rows: tuple[JobRow, ...]) -> None:
-    summary = summarise(events="a", rows=rows)
+def test_committed_job_that_never_arrived_is_lost(rows: tuple[JobRow, ...]) -> None:
+    summary = summarize(events="a", rows=rows)
     assert summary.lost == 1
     assert not summary.passed
 
 
 @pytest.mark.parametrize("status", ["pending", "running", "blocked", "unrouted", "discarded"])
-def test_an_undelivered_job_in_the_table_is_unfinished_not_lost(status: str) -> None:
-    summary = summarise(events="a", rows=(row(1, "a", status),))
+def test_undelivered_job_in_the_table_is_unfinished_not_lost(status: str) -> None:
+    summary = summarize(events="a", rows=(row(1, "a", status),))
     assert (summary.lost, summary.unfinished) == (0, 1)
     assert not summary.passed
 
 
-def test_only_jobs_behind_a_dead_letter_may_wait() -> None:
+def test_waiting_job_counts_as_unfinished_unless_a_dead_letter_blocks_it() -> None:
     rows = (row(1, "a", "pending"), row(2, "b", "dead"), row(3, "c", "blocked"), row(4, "d", "pending"))
-    summary = summarise(events="abcd", rows=rows)
+    summary = summarize(events="abcd", rows=rows)
     assert (summary.lost, summary.unfinished, summary.dead, summary.waiting_behind_dead) == (0, 1, 1, 2)
 
 
-def test_only_the_poisoned_job_may_die() -> None:
-    assert not summarise(events="a", rows=(row(1, "a", "dead"),)).passed
+def test_summary_fails_if_a_job_other_than_the_poison_message_is_dead() -> None:
+    assert not summarize(events="a", rows=(row(1, "a", "dead"),)).passed
 
 
-def test_retries_follow_a_refusal_and_duplicates_an_acceptance() -> None:
-    summary = summarise(
+def test_repeat_counts_as_a_retry_after_a_rejection_and_as_a_duplicate_after_success() -> None:
+    summary = summarize(
         events="a",
         arrivals=(arrival(1, "a", accepted=False), arrival(1, "a"), arrival(1, "a"), arrival(1, "a")),
     )
     assert (summary.delivered, summary.retries, summary.duplicates, summary.inversions) == (1, 1, 2, 0)
 
 
-def test_a_request_for_an_earlier_job_is_an_inversion() -> None:
-    assert summarise(arrivals=(arrival(2, "b"), arrival(1, "a"))).inversions == 1
+def test_request_for_an_earlier_job_is_an_inversion() -> None:
+    assert summarize(arrivals=(arrival(2, "b"), arrival(1, "a"))).inversions == 1
 
 
-def test_a_next_job_before_an_acceptance_is_an_inversion() -> None:
-    assert summarise(arrivals=(arrival(1, "a", accepted=False), arrival(2, "b"))).inversions == 1
+def test_sending_a_job_before_its_predecessor_is_accepted_is_an_inversion() -> None:
+    assert summarize(arrivals=(arrival(1, "a", accepted=False), arrival(2, "b"))).inversions == 1
 
 
-def test_a_next_job_after_a_refused_duplicate_is_no_inversion() -> None:
+def test_next_job_after_a_rejected_duplicate_is_not_an_inversion() -> None:
     arrivals = (arrival(1, "a"), arrival(1, "a", accepted=False), arrival(2, "b"))
-    assert summarise(arrivals=arrivals).inversions == 0
+    assert summarize(arrivals=arrivals).inversions == 0
 
 
 @pytest.mark.parametrize("sequence", [1, 2], ids=["of one job", "of two jobs"])
-def test_simultaneous_requests_of_a_lane_are_an_inversion(sequence: int) -> None:
+def test_concurrent_requests_in_one_lane_are_an_inversion(sequence: int) -> None:
     arrivals = (arrival(1, "a", at=(1.0, 3.0)), arrival(sequence, "a", at=(2.9, 4.0)))
-    assert summarise(arrivals=arrivals).inversions == 1
+    assert summarize(arrivals=arrivals).inversions == 1
 
 
-def test_a_short_request_within_a_long_one_is_an_inversion() -> None:
+def test_request_that_starts_and_ends_during_another_request_is_an_inversion() -> None:
     arrivals = (arrival(1, "a", at=(2.0, 3.0)), arrival(1, "a", at=(1.0, 4.0)))
-    assert summarise(arrivals=arrivals).inversions == 1
+    assert summarize(arrivals=arrivals).inversions == 1
 
 
-def test_a_retry_may_overlap_an_abandoned_request() -> None:
-    assert summarise(arrivals=(abandoned(1, "a", at=(1.0, 4.0)), arrival(1, "a", at=(3.0, 5.0)))).inversions == 0
+def test_retry_that_overlaps_an_abandoned_request_is_not_an_inversion() -> None:
+    assert summarize(arrivals=(abandoned(1, "a", at=(1.0, 4.0)), arrival(1, "a", at=(3.0, 5.0)))).inversions == 0
 
 
-def test_an_abandoned_request_may_end_after_the_next_job() -> None:
-    assert summarise(arrivals=(arrival(1, "a"), arrival(2, "b"), abandoned(1, "a"), arrival(3, "c"))).inversions == 0
+def test_abandoned_request_that_ends_after_the_next_job_is_not_an_inversion() -> None:
+    assert summarize(arrivals=(arrival(1, "a"), arrival(2, "b"), abandoned(1, "a"), arrival(3, "c"))).inversions == 0
 
 
-def test_a_next_job_after_an_abandoned_one_is_an_inversion() -> None:
-    assert summarise(arrivals=(abandoned(1, "a"), arrival(2, "b"))).inversions == 1
+def test_next_job_after_only_an_abandoned_request_is_an_inversion() -> None:
+    assert summarize(arrivals=(abandoned(1, "a"), arrival(2, "b"))).inversions == 1
 
 
-def test_an_early_job_is_an_inversion_even_if_abandoned() -> None:
-    assert summarise(arrivals=(arrival(1, "a", accepted=False), abandoned(2, "b"))).inversions == 1
+def test_job_sent_too_early_is_an_inversion_even_if_its_request_is_abandoned() -> None:
+    assert summarize(arrivals=(arrival(1, "a", accepted=False), abandoned(2, "b"))).inversions == 1
 
 
-def test_an_early_job_is_found_even_if_its_retry_ends_first() -> None:
+def test_job_sent_too_early_is_an_inversion_even_if_its_retry_ends_first() -> None:
     arrivals = (arrival(1, "a", at=(1.0, 3.0)), arrival(2, "b", at=(5.0, 6.0)), abandoned(2, "b", at=(2.0, 7.0)))
-    assert summarise(arrivals=arrivals).inversions == 1
+    assert summarize(arrivals=arrivals).inversions == 1
 
 
-def test_each_lane_has_its_own_order() -> None:
+def test_ordering_is_checked_separately_for_each_lane() -> None:
     arrivals = (
         ReceivedRequest("audit", "order-1", 9, "a", 1.0, 3.0, accepted=False, verified=True),
         ReceivedRequest("audit", "order-2", 5, "b", 1.5, 3.1, accepted=True, verified=True),
         ReceivedRequest("billing", "order-1", 4, "a", 1.6, 3.2, accepted=True, verified=True),
     )
-    assert summarise(arrivals=arrivals).inversions == 0
+    assert summarize(arrivals=arrivals).inversions == 0
 
 
-def test_a_delivery_of_a_rolled_back_event_is_a_phantom() -> None:
-    summary = summarise(events="a", arrivals=(arrival(1, "a"), arrival(2, "rolled back")))
+def test_delivery_of_an_uncommitted_event_counts_as_a_phantom_and_fails_the_summary() -> None:
+    summary = summarize(events="a", arrivals=(arrival(1, "a"), arrival(2, "rolled back")))
     assert summary.phantoms == 1
     assert not summary.passed
 
 
-def test_a_signature_that_does_not_verify_breaks_the_promise() -> None:
-    summary = summarise(events="a", arrivals=(arrival(1, "a", verified=False),))
+def test_invalid_signature_fails_the_summary() -> None:
+    summary = summarize(events="a", arrivals=(arrival(1, "a", verified=False),))
     assert summary.unverified == 1
     assert not summary.passed
 
 
-def test_latency_ends_with_the_first_request_of_a_delivery() -> None:
+def test_latency_is_measured_from_commit_to_the_first_request() -> None:
     tally = Counters()
     tally.record_commit(Event("a", "stock.moved", 10.0))
     tally.record_request(arrival(1, "a", at=(10.004, 10.1), accepted=False))
@@ -174,6 +174,6 @@ def test_latency_ends_with_the_first_request_of_a_delivery() -> None:
     assert tally.latency_ms() == Latency(p50=4.0, p99=4.0)
 
 
-def test_a_percentile_is_the_nearest_rank() -> None:
+def test_percentile_uses_the_nearest_rank() -> None:
     values = [float(n) for n in range(1, 101)]
     assert (percentile(values, 0.5), percentile(values, 0.99), percentile([], 0.5)) == (51.0, 100.0, None)

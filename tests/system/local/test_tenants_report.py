@@ -1,4 +1,4 @@
-"""The demo with tenants notices each broken promise."""
+"""The counters of `relay demo --tenants` detect violated guarantees."""
 
 import pytest
 
@@ -18,7 +18,7 @@ FIRST, SECOND = {"idempotency-key": "first"}, {"idempotency-key": "second"}
         ([("acme", FIRST)], "held_up"),
     ],
 )
-def test_what_arrives_during_the_outage_is_judged(
+def test_summary_detects_leaked_reordered_and_delayed_events_during_the_outage(
     requests: list[tuple[str, dict[str, str]]], broken: str | None
 ) -> None:
     tally = Counters(outage=True)

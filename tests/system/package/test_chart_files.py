@@ -1,4 +1,4 @@
-"""What of the chart is written from something else is up to date; `make generate` writes it."""
+"""The Helm chart's generated files are up to date, and the chart renders. `make generate` updates the files."""
 
 import pytest
 import yaml
@@ -12,11 +12,11 @@ from tools.generators import chart_readme as table
 from tools.generators.chart_schema import SCHEMA, schema
 
 
-def test_the_schema_of_values_knows_exactly_the_relays_settings() -> None:
+def test_values_schema_matches_the_relay_settings() -> None:
     assert SCHEMA.read_text() == schema(), "run `make generate`"
 
 
-def test_the_table_of_values_is_that_of_the_comments() -> None:
+def test_readme_values_table_matches_the_comments_in_values_yaml() -> None:
     assert (CHART / "README.md").read_text() == table.readme(), "run `make generate`"
 
 
@@ -24,17 +24,17 @@ def test_every_value_has_a_comment() -> None:
     assert table.undocumented() == []
 
 
-def test_the_golden_render_is_what_the_chart_renders() -> None:
+def test_golden_file_matches_the_rendered_chart() -> None:
     assert golden.FILE.read_text() == golden.render(), "look at the difference, then run `make generate`"
 
 
-def test_the_chart_is_of_this_version_of_the_relay() -> None:
+def test_chart_version_matches_the_relay_version() -> None:
     about = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert (about["appVersion"], about["version"]) == (__version__, __version__)
 
 
 @pytest.mark.parametrize("name", long_except(MATRIX, "smallest", "rich destinations", "portal"))
-def test_the_chart_lints_and_renders_with_helm_4(name: str) -> None:
+def test_chart_lints_and_renders_with_helm_4(name: str) -> None:
     helm = Helm4()
     assert helm.lint(MATRIX[name]) == []
     assert helm.render(MATRIX[name])

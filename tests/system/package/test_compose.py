@@ -53,13 +53,13 @@ def relay_services(project: dict[str, Any]) -> dict[str, Service]:
 
 @dataclass(frozen=True)
 class Host:
-    """Replaces the host names, ports and paths of the containers by those of this machine."""
+    """Maps the containers' host names, ports and paths to equivalents on this machine."""
 
     folder: Path
     replaced: dict[str, str]
 
     def mapped(self, text: str) -> str:
-        """Returns the text with every name replaced."""
+        """Returns `text` with all container host names, ports and paths replaced."""
         for name, place in self.replaced.items():
             text = text.replace(name, place)
         return text
@@ -128,7 +128,7 @@ def test_every_relay_service_runs_without_privileges(project: dict[str, Any]) ->
 
 
 def test_no_two_services_build_the_same_tag() -> None:
-    """Compose builds them at once, and Docker may then refuse the second because the image already exists."""
+    """Compose builds images concurrently, and Docker may reject a second build because the image already exists."""
     images = compose("config", "--images").split()
     assert len(images) == len(set(images))
 
@@ -158,7 +158,7 @@ def host(tmp_path: Path, new_database: str) -> Host:
 
 
 async def up(project: dict[str, Any], host: Host, sandbox: Sandbox) -> dict[Path, subprocess.Popen[bytes]]:
-    """Starts the services of the relay's image, and returns the log and the process of each that keeps running."""
+    """Starts the services that use the relay's image. Returns the long-running processes, keyed by log file."""
     services = relay_services(project)
     one_shot = {
         name
@@ -178,7 +178,7 @@ async def up(project: dict[str, Any], host: Host, sandbox: Sandbox) -> dict[Path
 
 
 @pytest.mark.long
-async def test_one_trace_leads_from_the_producer_through_a_retry_to_the_receiver(host: Host, sandbox: Sandbox) -> None:
+async def test_one_trace_covers_the_producer_both_attempts_and_the_receiver(host: Host, sandbox: Sandbox) -> None:
     project = json.loads(compose(*MONITORING, "config", "--format", "json"))
     async with Collector() as collector:
 
@@ -204,7 +204,9 @@ async def test_one_trace_leads_from_the_producer_through_a_retry_to_the_receiver
 
 
 @pytest.mark.long
-async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host, sandbox: Sandbox) -> None:
+async def test_compose_services_deliver_jobs_and_stop_on_sigterm(
+    project: dict[str, Any], host: Host, sandbox: Sandbox
+) -> None:
     running = await up(project, host, sandbox)
     logs = {log.stem: log for log in running}
     assert set(logs) == {"receiver", "relay", "second-relay", "producer"}

@@ -35,11 +35,11 @@ def metadata(built: Distributions) -> Message:
         return message_from_bytes(wheel.read(f"outbox_relay-{__version__}.dist-info/METADATA"))
 
 
-def test_the_wheel_contains_every_migration(built: Distributions) -> None:
+def test_wheel_contains_every_migration(built: Distributions) -> None:
     assert {f"relay/_migrations/{name}" for name in MIGRATIONS} <= in_wheel(built)
 
 
-def test_the_wheel_contains_every_sql_statement(built: Distributions) -> None:
+def test_wheel_contains_every_sql_statement(built: Distributions) -> None:
     assert set(map(str, STATEMENTS)) <= in_wheel(built)
 
 
@@ -47,37 +47,38 @@ def test_no_two_sql_statements_have_the_same_name() -> None:
     assert sorted(path.stem for path in STATEMENTS) == sorted([*SQL, *FRAGMENTS])
 
 
-def test_the_wheel_contains_the_licence_and_py_typed(built: Distributions) -> None:
+def test_wheel_contains_the_license_and_py_typed(built: Distributions) -> None:
     assert {"relay/py.typed", f"outbox_relay-{__version__}.dist-info/licenses/LICENSE"} <= in_wheel(built)
 
 
-def test_the_wheel_contains_only_the_package(built: Distributions) -> None:
+def test_wheel_contains_only_the_package(built: Distributions) -> None:
     tops = {name.partition("/")[0] for name in in_wheel(built)}
     assert tops == {"relay", f"outbox_relay-{__version__}.dist-info"}
 
 
-def test_the_sdist_can_be_built_and_tested(built: Distributions) -> None:
+def test_sdist_contains_the_files_needed_to_build_and_test(built: Distributions) -> None:
     wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements.txt", "requirements-demo.txt",
               "requirements-dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
     assert wanted | {f"schema/migrations/{name}" for name in MIGRATIONS} <= in_sdist(built)
 
 
 @pytest.mark.long
-def test_the_sdist_builds_the_same_wheel(built: Distributions, tmp_path: Path) -> None:
+def test_sdist_builds_the_same_wheel(built: Distributions, tmp_path: Path) -> None:
     again = build(unpack(built, tmp_path), tmp_path / "dist")
     assert again.wheel.read_bytes() == built.wheel.read_bytes()
 
 
-def test_no_link_of_the_package_page_is_relative(built: Distributions) -> None:
+def test_package_description_has_no_relative_links(built: Distributions) -> None:
     page = prose(metadata(built).get_payload(decode=True).decode())
     links = re.findall(r"\]\(([^)]+)\)", page)
-    # test_repository.py checks the page of a release, which keeps its links.
+    # This build reduces relative links to their labels. test_repository.py checks a release build, which keeps the
+    # links.
     labels = re.findall(r"(?<!!)\[([^\[\]]+)\]\(", prose((ROOT / "README.md").read_text()))
     assert [label for label in labels if label not in page] == []
     assert [link for link in links if not link.startswith("https://")] == []
 
 
-def test_the_version_is_defined_once(built: Distributions) -> None:
+def test_version_is_defined_once(built: Distributions) -> None:
     assert metadata(built)["Version"] == __version__
     sources = [ROOT / "pyproject.toml", *(ROOT / "relay").rglob("*.py")]
     quoted = re.compile(rf"""["']{re.escape(__version__)}["']""")
@@ -87,7 +88,7 @@ def test_the_version_is_defined_once(built: Distributions) -> None:
 
 
 @pytest.mark.parametrize("name", [path.name for path in ROOT.glob("requirements*.txt")])
-def test_requirements_are_pinned_by_hash_and_name_no_address(name: str) -> None:
+def test_requirements_are_pinned_by_hash_and_contain_no_urls_or_options(name: str) -> None:
     text = (ROOT / name).read_text()
     assert "://" not in text
     assert not re.search(r"^ *-", re.sub(r"--hash=sha256:[0-9a-f]{64}", "", text), re.MULTILINE)
@@ -96,7 +97,7 @@ def test_requirements_are_pinned_by_hash_and_name_no_address(name: str) -> None:
     assert [line for line in logical if "==" not in line or "--hash=sha256:" not in line] == []
 
 
-def test_the_requirements_files_pin_the_same_versions() -> None:
+def test_requirements_files_pin_the_same_versions() -> None:
     versions = defaultdict(set)
     for path in ROOT.glob("requirements*.txt"):
         pins = re.findall(r"^(\S+)==(\S+)", path.read_text(), re.MULTILINE)
@@ -105,13 +106,13 @@ def test_the_requirements_files_pin_the_same_versions() -> None:
     assert {name: found for name, found in versions.items() if len(found) > 1} == {}
 
 
-def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Distributions) -> None:
+def test_otlp_http_exporter_is_a_core_dependency_and_the_otlp_extra_still_exists(built: Distributions) -> None:
     [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
     assert "extra" not in exporter
     assert "otlp" in metadata(built).get_all("Provides-Extra", [])
 
 
-def test_the_requirements_pin_every_dependency_of_the_wheel(built: Distributions) -> None:
+def test_requirements_pin_every_dependency_of_the_wheel(built: Distributions) -> None:
     def name(requirement: str) -> str:
         return re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower().replace("_", "-").replace(".", "-")
 

@@ -1,4 +1,4 @@
-"""What can be said of the Dockerfile without building it; image.py builds and runs it."""
+"""Static checks of the Dockerfile. tests/release/image builds and runs the image."""
 
 import re
 import subprocess
@@ -17,18 +17,18 @@ def test_hadolint_finds_nothing() -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
-def test_the_base_image_is_no_debian_with_a_slow_openssl() -> None:
+def test_base_image_is_not_a_debian_release_with_a_slow_openssl() -> None:
     [release] = re.findall(r"^FROM python:[\d.]+-slim-(\w+)@", DOCKERFILE, re.MULTILINE)
     assert release not in {"bullseye", "bookworm"}
 
 
-def test_only_one_image_is_pulled_and_by_its_digest() -> None:
+def test_only_one_base_image_is_pulled_and_it_is_pinned_by_digest() -> None:
     images = re.findall(r"^FROM (\S+)", DOCKERFILE, re.MULTILINE)
     assert re.fullmatch(r"python:[\d.]+-slim-\w+@sha256:[0-9a-f]{64}", images[0])
     assert set(images[1:]) == {"python"}
 
 
-def test_every_package_is_installed_by_its_hash() -> None:
+def test_every_pip_install_requires_hashes_or_uses_no_index() -> None:
     installs = re.findall(r"pip (?:--python \S+ )?install (.*)", DOCKERFILE)
     assert len(installs) == 3
     assert [each for each in installs if "--require-hashes" not in each and "--no-index" not in each] == []
@@ -42,12 +42,12 @@ def test_every_source_that_the_wheel_includes_is_copied() -> None:
         assert any(Path(source).is_relative_to(folder) for folder in copied & sent), source
 
 
-def test_the_user_is_a_number_other_than_roots() -> None:
+def test_image_user_is_numeric_and_not_root() -> None:
     [user] = re.findall(r"^USER (.*)$", DOCKERFILE, re.MULTILINE)
     assert re.fullmatch(r"[1-9]\d*:[1-9]\d*", user)
 
 
-def test_the_relay_is_started_without_a_shell() -> None:
+def test_relay_is_started_without_a_shell() -> None:
     commands = re.findall(r"^(?:ENTRYPOINT|CMD| +CMD) (.*)$", DOCKERFILE, re.MULTILINE)
     assert len(commands) == 3
     assert [each for each in commands if not each.startswith("[")] == []

@@ -1,4 +1,4 @@
-"""A clone works with what a developer's laptop has: Git for Windows, an old Python, and a long TMPDIR."""
+"""The repository works on a typical developer laptop: with Git for Windows, an old Python, or a long TMPDIR."""
 
 import shutil
 import subprocess
@@ -28,7 +28,7 @@ def script(file, text):
 
 
 @pytest.mark.needs("git")
-def test_a_clone_with_autocrlf_has_the_same_bytes(tmp_path):
+def test_clone_with_autocrlf_has_the_same_bytes(tmp_path):
     origin, names = tmp_path / "origin", ("schema/migrations/0001_job.sql", "Makefile", ".ci/run")
     for name in (*names, ".gitattributes"):
         (origin / name).parent.mkdir(parents=True, exist_ok=True)
@@ -54,7 +54,7 @@ def test_make_replaces_a_venv_only_if_its_python_is_too_old(tmp_path, programs, 
     assert (tmp_path / ".venv/pyvenv.cfg").exists() != is_kept
 
 
-def test_the_demos_database_starts_although_its_socket_would_not_fit_into_tmpdir(monkeypatch):
+def test_demo_database_starts_even_if_tmpdir_is_too_long_for_a_unix_socket(monkeypatch):
     with Sandbox() as outer:
         long = outer.path / ("t" * 100)
         long.mkdir(mode=0o755)

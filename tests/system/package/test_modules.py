@@ -1,4 +1,4 @@
-"""The packages for applications: each is installed without the relay."""
+"""The producer and receiver packages, which applications install without the relay."""
 
 import zipfile
 from email import message_from_bytes
@@ -11,7 +11,7 @@ from tests.support.build import ROOT, build
 
 
 @pytest.mark.parametrize("module", ["producers/python/outbox_producer", "receivers/python/outbox_receiver"])
-def test_a_module_for_applications_comes_alone(module: str, tmp_path: Path) -> None:
+def test_wheel_contains_only_its_own_module_and_has_no_required_dependencies(module: str, tmp_path: Path) -> None:
     source = ROOT / module
     information = f"{source.name}-{__version__}.dist-info"
     with zipfile.ZipFile(build(source.parent, tmp_path).wheel) as wheel:

@@ -1,4 +1,4 @@
-"""A program that was written against a release keeps working: today's product has every surface of every release."""
+"""Backward compatibility: every public interface recorded in surfaces.txt for any release still exists."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ FIRST_RELEASE = "c051702"
 
 
 @pytest.mark.timeout(600)
-async def test_every_surface_of_every_release_still_exists(
+async def test_every_public_interface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
     today = collect_declared() | await scenarios(sandbox, postgres, tmp_path)
@@ -26,14 +26,14 @@ async def test_every_surface_of_every_release_still_exists(
 
 
 @pytest.mark.needs("git")
-def test_the_list_has_every_line_that_an_earlier_commit_had() -> None:
+def test_no_line_was_ever_removed_from_the_public_api_baseline() -> None:
     removed = baseline.find_removed(baseline.FILE, FIRST_RELEASE)
     assert not removed, f"{baseline.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
 
 
 @pytest.mark.parametrize("later", ["header A\n", "header A\nheader C\n"], ids=["removed", "changed"])
 @pytest.mark.needs("git")
-def test_a_line_is_missed_even_after_its_removal_was_committed(later: str, tmp_path: Path) -> None:
+def test_removed_baseline_line_is_detected_even_after_the_removal_is_committed(later: str, tmp_path: Path) -> None:
     file, author = tmp_path / "surfaces.txt", ("-c", "user.name=test", "-c", "user.email=test@localhost")
     git(tmp_path, "init")
     for text in ("", "# comment\nheader A\n", "header A\nheader B\n", later, f"{later}header D\n"):
@@ -43,27 +43,27 @@ def test_a_line_is_missed_even_after_its_removal_was_committed(later: str, tmp_p
     assert baseline.find_removed(file, "HEAD~4") == ["header B"]
 
 
-def test_adding_keeps_every_line_and_skips_what_is_implied(tmp_path: Path) -> None:
+def test_adding_to_the_baseline_keeps_existing_lines_and_skips_implied_entries(tmp_path: Path) -> None:
     file, replaced = tmp_path / "surfaces.txt", "exit b: 1\n    now: exit b: 2\n    why: a reason\n"
     file.write_text(f"# comment\n{replaced}exit b: 2\njson c\n")
     assert baseline.add({"exit a: 0", "exit b", "exit b: 2", "json c: id", "json c: id: number"}, file) == 2
     assert file.read_text() == f"# comment\nexit a: 0\n{replaced}exit b: 2\njson c\njson c: id: number\n"
 
 
-def test_the_list_is_sorted_and_has_every_kind_of_surface() -> None:
+def test_baseline_is_sorted_and_covers_every_kind_of_public_interface() -> None:
     assert RECORDED.entries == sorted(set(RECORDED.entries))
     kinds = "chart command configuration error event exit header http json log metric package prometheus python route"
     assert {entry.split()[0] for entry in RECORDED.entries} >= {*kinds.split(), "setting", "span", "sql", "variable"}
 
 
-def test_an_entry_is_replaced_only_by_another_recorded_value() -> None:
+def test_baseline_entry_is_replaced_only_by_another_recorded_value() -> None:
     for old, new in RECORDED.replaced.items():
         assert new in set(RECORDED.entries) - {old}
         assert old.rpartition(": ")[0] == new.rpartition(": ")[0]
 
 
 @pytest.mark.long
-def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removed_cli_option_is_reported_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     before, redrive = collect_declared(), main.commands["dead"].commands["redrive"]
     monkeypatch.setattr(redrive, "params", [each for each in redrive.params if each.name != "force"])
     lost = set(RECORDED.missing(collect_declared())) - set(RECORDED.missing(before))
@@ -80,21 +80,23 @@ def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["more keys and values", "a removed key", "another type", "another word"],
 )
-def test_json_may_grow_but_not_change(today: object, missing: list[str], tmp_path: Path) -> None:
+def test_baseline_allows_new_json_keys_but_detects_removed_or_changed_keys(
+    today: object, missing: list[str], tmp_path: Path
+) -> None:
     file = tmp_path / "surfaces.txt"
     file.touch()
     baseline.add(set(shapes.describe_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
     assert baseline.read(file).missing(shapes.describe_value(today)) == missing
 
 
-def test_a_replacement_needs_a_reason(tmp_path: Path) -> None:
+def test_baseline_replacement_without_a_reason_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "surfaces.txt"
     file.write_text("exit relay check: 1\n    now: exit relay check: 2\nheader Host\n")
     with pytest.raises(ValueError, match="has no reason"):
         baseline.read(file)
 
 
-def test_a_command_or_route_that_the_scenario_does_not_call_is_named() -> None:
+def test_command_or_route_that_no_scenario_calls_is_reported_as_uncovered() -> None:
     found = {
         "command relay job show --json: flag",
         "command relay job showcase --json: flag",

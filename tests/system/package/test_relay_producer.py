@@ -1,4 +1,4 @@
-"""`relay.producer` is the producers' module under the relay's name, in the wheel and in a clone."""
+"""`relay.producer` is an alias of the `outbox_producer` module, both in the wheel and in a Git checkout."""
 
 import json
 import subprocess
@@ -21,7 +21,7 @@ print(json.dumps(producer.psycopg(Job("order.paid", '{"order_id": 42}', entity_k
 """
 
 
-async def test_an_application_inserts_a_job_with_the_wheel_and_the_standard_library_alone(
+async def test_application_inserts_a_job_with_the_wheel_and_the_standard_library_alone(
     built: Distributions, connection: Connection, tmp_path: Path
 ) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
@@ -37,13 +37,13 @@ def run_without_packages(program: str, folder: Path) -> bytes:
     return subprocess.check_output([sys.executable, "-E", "-S", "-c", program], cwd=folder)
 
 
-def test_the_wheel_has_the_source_of_the_producers_module_once(built: Distributions) -> None:
+def test_wheel_contains_one_copy_of_outbox_producer_as_relay_producer(built: Distributions) -> None:
     with zipfile.ZipFile(built.wheel) as wheel:
         assert wheel.namelist().count("relay/producer.py") == 1
         assert wheel.read("relay/producer.py") == (ROOT / "producers/python/outbox_producer/__init__.py").read_bytes()
 
 
-def test_a_clone_has_every_name_of_the_producers_module() -> None:
+def test_relay_producer_in_a_checkout_exports_every_name_of_outbox_producer() -> None:
     defined = {
         name: value
         for name, value in vars(outbox_producer).items()

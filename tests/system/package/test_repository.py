@@ -1,4 +1,4 @@
-"""The files for GitHub: what the workflows trust, and the addresses that a release writes into its packages."""
+"""The GitHub workflows: pinned actions, publishing environments, and the URLs written into released packages."""
 
 import re
 import subprocess
@@ -21,13 +21,13 @@ LINK = re.compile(r"\]\(([^)]+)\)")
 
 
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
-def test_a_workflow_pins_its_actions(workflow: Path) -> None:
+def test_workflow_pins_its_actions(workflow: Path) -> None:
     steps = [step for job in yaml.safe_load(workflow.read_text())["jobs"].values() for step in job["steps"]]
     for action in (step["uses"] for step in steps if "uses" in step):
         assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40}", action)
 
 
-def test_each_package_is_published_from_an_environment_of_its_name() -> None:
+def test_each_package_is_published_from_a_github_environment_of_the_same_name() -> None:
     job = yaml.safe_load(text(".github/workflows/release.yml"))["jobs"]["packages"]
     environments = {
         job["environment"].replace("${{ matrix.package }}", p) for p in job["strategy"]["matrix"]["package"]
@@ -40,7 +40,7 @@ def test_each_package_is_published_from_an_environment_of_its_name() -> None:
 def released(built: Distributions, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the sources, into which the release workflow's script has written the repository's address."""
     sources = unpack(built, tmp_path_factory.mktemp("released"))
-    (sources / "PKG-INFO").unlink()  # a checkout has none, and the build would take the README from it
+    (sources / "PKG-INFO").unlink()  # a checkout has no PKG-INFO, and the build would take the README from it
     script = [sys.executable, ROOT / ".github/addresses.py", REPOSITORY, "v1", REGISTRY]
     subprocess.run(script, cwd=sources, check=True)
     return sources
@@ -48,7 +48,7 @@ def released(built: Distributions, tmp_path_factory: pytest.TempPathFactory) -> 
 
 @pytest.mark.parametrize("folder", [".", "producers/python", "receivers/python"])
 @pytest.mark.long
-def test_a_released_package_links_to_files_of_the_repository(released: Path, folder: str, tmp_path: Path) -> None:
+def test_released_package_links_to_files_of_the_repository(released: Path, folder: str, tmp_path: Path) -> None:
     with zipfile.ZipFile(build(released / folder, tmp_path).wheel) as wheel:
         [name] = [name for name in wheel.namelist() if name.endswith("/METADATA")]
         metadata = message_from_bytes(wheel.read(name))
@@ -62,13 +62,13 @@ def test_a_released_package_links_to_files_of_the_repository(released: Path, fol
         assert (ROOT / found[1]).exists(), link
 
 
-def test_the_released_chart_names_the_repository(released: Path) -> None:
+def test_released_chart_links_to_the_repository(released: Path) -> None:
     before = yaml.safe_load(text("charts/relay/Chart.yaml"))
     after = yaml.safe_load((released / "charts/relay/Chart.yaml").read_text())
     assert after == before | {"home": REPOSITORY, "sources": [REPOSITORY]}
 
 
-def test_the_released_chart_pulls_the_image_that_the_release_pushes(released: Path) -> None:
+def test_released_chart_pulls_the_image_that_the_release_pushes(released: Path) -> None:
     steps = yaml.safe_load(text(".github/workflows/release.yml"))["jobs"]["image"]["steps"]
     commands = "\n".join(step.get("run", "") for step in steps)
     assert 'addresses.py "$REPOSITORY_URL" "$VERSION" "$REGISTRY"' in commands

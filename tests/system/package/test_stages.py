@@ -1,4 +1,4 @@
-"""The stages of `.ci/run` and `make nightly`, tried with small commands."""
+"""The stage runner behind `.ci/run` and `make nightly`, tested with small dummy commands."""
 
 import os
 import re
@@ -34,7 +34,7 @@ os.wait() if os.fork() else wait_for_ever()
 
 
 def project(folder: Path, parts: str) -> Path:
-    """Returns a folder with the real Makefile and stages, whose nightly run has these parts."""
+    """Sets up `folder` with the real Makefile and stage runner, and a nightly script with the stages in `parts`."""
     (folder / ".ci").mkdir()
     for script in ("stages", "watch"):
         shutil.copy(ROOT / ".ci" / script, folder / ".ci")
@@ -48,8 +48,8 @@ def nightly(folder: Path, *variables: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["make", "nightly", *variables], cwd=folder, capture_output=True, text=True, check=False)
 
 
-def gate(folder: Path, targets: str, *stages: str) -> subprocess.CompletedProcess[str]:
-    """Runs stages of the real gate with a Makefile that has these targets."""
+def run_ci(folder: Path, targets: str, *stages: str) -> subprocess.CompletedProcess[str]:
+    """Runs stages of the real `.ci/run` with a Makefile that contains `targets`."""
     shutil.copy(ROOT / ".ci/run", project(folder, "") / ".ci")
     (folder / ".ci/with").write_text("#!/bin/sh\n")
     (folder / ".ci/with").chmod(0o755)
@@ -61,27 +61,27 @@ def results(output: str) -> list[tuple[str, str]]:
     return re.findall(r"^([\w-]+) +\d+ +\d+  (.+)$", output, re.MULTILINE)
 
 
-def test_a_failed_part_fails_the_run_and_stops_no_other(tmp_path: Path) -> None:
+def test_failed_stage_fails_the_run_but_later_stages_still_run(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, PARTS))
     assert results(done.stdout) == [("first", "passed"), ("failing", "failed with code 3"), ("last", "passed")]
     assert done.returncode != 0
 
 
-def test_one_part_runs_alone_and_its_target_does_not_see_the_choice(tmp_path: Path) -> None:
+def test_only_variable_selects_one_stage_and_is_not_passed_to_nested_make(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, PARTS), "ONLY=last")
     assert (done.returncode, results(done.stdout)) == (0, [("last", "passed")])
     assert (tmp_path / "last").read_text() == "ONLY=\n"
     assert not (tmp_path / "first").exists()
 
 
-def test_an_unknown_name_is_refused_with_the_list_before_anything_runs(tmp_path: Path) -> None:
+def test_unknown_stage_name_is_rejected_before_any_stage_runs(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, PARTS), "ONLY=first fail")
     assert 'nothing is named "fail"; choose from: first failing last\n' in done.stderr
     assert done.returncode != 0
     assert not (tmp_path / "first").exists()
 
 
-def test_a_part_that_hangs_is_ended_and_the_next_one_runs(tmp_path: Path) -> None:
+def test_hanging_stage_is_killed_and_the_next_stage_runs(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, "HANG_S=0\nstage hanging 1 sleep 600\nstage next 60 true"))
     assert results(done.stdout) == [("hanging", "hung"), ("next", "passed")]
     assert re.search(r"^process \d+: .*sleep 600", done.stdout, re.MULTILINE)
@@ -89,28 +89,28 @@ def test_a_part_that_hangs_is_ended_and_the_next_one_runs(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-def test_a_hang_ends_a_descendant_with_its_own_session_and_leaves_its_stack(tmp_path: Path) -> None:
+def test_hang_watchdog_kills_a_descendant_in_another_session_and_prints_its_stack(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", HANGING], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout.readline() == b"waiting\n"
         argv = [project(tmp_path, "") / ".ci/watch", str(parent.pid), os.devnull, "0"]
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         assert (done.returncode, parent.wait()) == (1, -signal.SIGTERM)
-        assert parent.stdout.read() == b""  # the descendant has the pipe too
+        assert parent.stdout.read() == b""  # EOF shows that the descendant, which shares the pipe, has exited
     assert "wait_for_ever (<string>" in done.stdout
 
 
-def test_a_part_far_over_its_budget_is_only_reported(tmp_path: Path) -> None:
+def test_stage_over_its_time_budget_is_reported_but_passes(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, "stage slow 1 sleep 3"))
     assert (done.returncode, results(done.stdout)) == (0, [("slow", "passed")])
     assert "over budget: slow\n" in done.stdout
 
 
-def test_a_part_that_keeps_printing_does_not_hang(tmp_path: Path) -> None:
+def test_stage_that_keeps_printing_is_not_treated_as_hanging(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, "HANG_S=3\nstage slow 1 bash -c 'for _ in {1..25}; do echo; sleep 0.2; done'"))
     assert (done.returncode, results(done.stdout)) == (0, [("slow", "passed")])
 
 
-def test_a_failure_in_the_second_lane_is_printed_while_the_first_runs(tmp_path: Path) -> None:
+def test_failure_of_a_parallel_stage_is_printed_while_the_other_stage_still_runs(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     lanes = LANES.format("stage reading 60 cat pipe", "stage failing 60 sh -c 'echo the cause; exit 3'")
     with subprocess.Popen(["bash", project(tmp_path, lanes) / ".ci/nightly"], stdout=subprocess.PIPE, text=True) as run:
@@ -122,13 +122,13 @@ def test_a_failure_in_the_second_lane_is_printed_while_the_first_runs(tmp_path: 
         assert ("reading", "passed") in results(run.stdout.read())
 
 
-def test_a_part_that_the_machine_cannot_run_is_reported_as_skipped(tmp_path: Path) -> None:
+def test_stage_with_exit_code_77_is_reported_as_skipped(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, "stage special 60 sh -c 'exit 77'"))
     assert (done.returncode, results(done.stdout)) == (0, [("special", "skipped")])
     assert "this machine cannot run: special\n" in done.stdout
 
 
-def test_a_group_and_a_former_name_select_their_stages(tmp_path: Path) -> None:
+def test_stages_can_be_selected_by_group_or_former_name(tmp_path: Path) -> None:
     stages = "group both a b\nrenamed old d\n" + "".join(f"stage {name} 60 true\n" for name in "abcd")
     done = nightly(project(tmp_path, stages), "ONLY=both old")
     assert [name for name, _ in results(done.stdout)] == ["a", "b", "d"]
@@ -143,7 +143,9 @@ def test_a_group_and_a_former_name_select_their_stages(tmp_path: Path) -> None:
         ("echo 1 failed, 1 skipped in 0.20s; exit 1", "failed with code 1"),
     ],
 )
-def test_a_stage_is_skipped_if_all_its_tests_were(tmp_path: Path, command: str, result: str) -> None:
+def test_stage_is_reported_as_skipped_only_if_all_its_tests_were_skipped(
+    tmp_path: Path, command: str, result: str
+) -> None:
     assert results(nightly(project(tmp_path, f"stage a 60 sh -c '{command}'")).stdout) == [("a", result)]
 
 
@@ -175,7 +177,7 @@ def test_overlapping_runs_publish_only_their_own_results(tmp_path: Path) -> None
 
 
 @pytest.mark.needs("git")
-def test_a_rerun_with_an_uncommitted_fix_replaces_the_result_and_is_marked_dirty(tmp_path: Path) -> None:
+def test_rerun_with_an_uncommitted_fix_replaces_the_result_and_is_marked_dirty(tmp_path: Path) -> None:
     commit = recording(tmp_path, a="test -e fix")
     nightly(tmp_path)
     assert published(tmp_path) == [("a", commit, "failed")]
@@ -184,7 +186,7 @@ def test_a_rerun_with_an_uncommitted_fix_replaces_the_result_and_is_marked_dirty
     assert published(tmp_path) == [("a", f"{commit}-dirty", "passed")]
 
 
-def test_two_lanes_run_at_the_same_time_and_the_second_can_fail_the_run(tmp_path: Path) -> None:
+def test_parallel_stages_run_concurrently_and_a_background_failure_fails_the_run(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     lanes = LANES.format("stage reading 60 cat pipe", "stage writing 60 sh -c 'echo > pipe; echo wrote; exit 3'")
     done = nightly(project(tmp_path, lanes))
@@ -194,7 +196,7 @@ def test_two_lanes_run_at_the_same_time_and_the_second_can_fail_the_run(tmp_path
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_ends_the_second_lane_too_and_prints_its_output(tmp_path: Path, number: signal.Signals) -> None:
+def test_signal_also_stops_the_background_stage_and_prints_its_output(tmp_path: Path, number: signal.Signals) -> None:
     os.mkfifo(tmp_path / "pipe")
     lanes = LANES.format("stage first 600 sleep 600", "stage second 600 sh -c 'exec sleep 600 > pipe'")
     argv = ["bash", project(tmp_path, lanes) / ".ci/nightly"]
@@ -205,14 +207,14 @@ def test_a_signal_ends_the_second_lane_too_and_prints_its_output(tmp_path: Path,
     assert run.returncode == 130
 
 
-def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> None:
+def test_ctrl_c_stops_the_running_stage_and_prints_the_summary(tmp_path: Path) -> None:
     parts = "stage first 60 true\nstage long 600 sh -c 'echo begun; exec sleep 600'\nstage last 60 true"
     argv = ["bash", project(tmp_path, parts) / ".ci/nightly"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
         assert "begun\n" in run.stdout
         run.send_signal(signal.SIGINT)
-        # The pipe ends only when the part, which has it too, has ended.
+        # The running stage shares the pipe, so this read returns only after the stage has exited.
         output = run.stdout.read()
     assert (run.returncode, results(output)) == (130, [("first", "passed"), ("long", "interrupted")])
 
@@ -221,18 +223,16 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
     ("lint", "last_line"),
     [("true", r"=== 5 passed in 1s ==="), ("false", r"=== 1 failed \(stages: lint\) in \d+s ===")],
 )
-def test_the_last_line_of_the_gate_is_that_of_the_tests_unless_a_stage_has_failed(
-    tmp_path: Path, lint: str, last_line: str
-) -> None:
-    done = gate(tmp_path, f"lint:\n\t{lint}\ntest:\n\t@echo '=== 5 passed in 1s ==='\n", "lint", "test")
+def test_ci_run_ends_with_the_pytest_summary_unless_a_stage_failed(tmp_path: Path, lint: str, last_line: str) -> None:
+    done = run_ci(tmp_path, f"lint:\n\t{lint}\ntest:\n\t@echo '=== 5 passed in 1s ==='\n", "lint", "test")
     assert re.fullmatch(last_line, done.stdout.splitlines()[-1])
     assert (done.returncode == 0) == (lint == "true")
 
 
-def test_the_gate_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None:
+def test_ci_run_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None:
     lines = [f"{seconds}.50s call     test_{seconds}" for seconds in range(40, 0, -1)]
     (tmp_path / "test.txt").write_text("\n".join(lines[::2]))
     (tmp_path / "test-slow.txt").write_text("\n".join(lines[1::2]))
     targets = "test test-slow:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
-    done = gate(tmp_path, targets, "test", "test-slow")
+    done = run_ci(tmp_path, targets, "test", "test-slow")
     assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "part"]) in done.stdout

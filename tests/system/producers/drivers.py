@@ -1,4 +1,4 @@
-"""The code of the producers' pages, and connection strings for their drivers."""
+"""Helpers that run the documented producer examples and build connection URLs for their drivers."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from tests.support.markdown import blocks
 
 
 def exec_page(page: str) -> dict[str, Any]:
-    """Returns the names that the Python code of a page defines."""
+    """Runs the Python code of a page in docs/produce, and returns the names that the code defines."""
     found: dict[str, Any] = {"__name__": page}
     exec("\n".join(blocks(f"docs/produce/{page}.md", "python")), found)  # noqa: S102
     return found

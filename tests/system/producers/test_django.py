@@ -1,4 +1,4 @@
-"""The producers' page for Django, and the schema as a Django migration."""
+"""The examples in docs/produce/django.md, and installing the schema through a Django migration."""
 
 import asyncio
 import contextlib
@@ -35,7 +35,7 @@ from tests.system.producers.drivers import exec_page
 
 @pytest.fixture(scope="module")
 def fresh(postgres: Postgres) -> str:
-    """The DSN of a database without the schema."""
+    """The DSN of a database without the outbox schema."""
     return postgres.create_database("django")
 
 
@@ -47,7 +47,7 @@ def _configured(_shop: str, fresh: str) -> None:
 
 @pytest.fixture(scope="module")
 def page(_configured: None) -> dict[str, Any]:
-    """The names of the page. Django refuses to define its models twice."""
+    """The names defined by the documented code. The code runs once, because Django rejects redefined models."""
     found: dict[str, Any] = {"__name__": "django"}
     exec("\n".join(snippet("docs/produce/django.md", name) for name in ("model", "bulk")), found)  # noqa: S102
     return found
@@ -66,7 +66,7 @@ def database(dsn: str) -> dict[str, Any]:
 
 
 @pytest.mark.usefixtures("shop")
-def test_django(shop_owner: str, page: dict[str, Any]) -> None:
+def test_django_example_inserts_jobs_in_the_applications_transaction(shop_owner: str, page: dict[str, Any]) -> None:
     try:
         job_id = page["pay"](42, "19.99", TRACEPARENT)
         with pytest.raises(django.db.Error, match=COMMIT_ERROR):
@@ -79,7 +79,7 @@ def test_django(shop_owner: str, page: dict[str, Any]) -> None:
 
 
 @pytest.mark.usefixtures("shop")
-def test_the_model_finds_inserted_jobs(page: dict[str, Any]) -> None:
+def test_model_finds_inserted_jobs(page: dict[str, Any]) -> None:
     with contextlib.closing(connections["default"]):
         assert not page["Job"].objects.exists()
         page["pay"](42, "19.99")
@@ -87,14 +87,16 @@ def test_the_model_finds_inserted_jobs(page: dict[str, Any]) -> None:
 
 
 @pytest.mark.usefixtures("shop")
-def test_the_model_writes_the_tenant(shop_owner: str, page: dict[str, Any]) -> None:
+def test_model_writes_the_tenant(shop_owner: str, page: dict[str, Any]) -> None:
     with contextlib.closing(connections["default"]):
         page["pay"](42, "19.99", tenant="acme")
     assert tenants(shop_owner) == ["acme", "acme"]
 
 
 @pytest.mark.usefixtures("shop")
-def test_a_callback_on_commit_can_lose_the_event(shop_owner: str, page: dict[str, Any]) -> None:
+def test_failing_on_commit_callback_loses_the_event_but_commits_the_order(
+    shop_owner: str, page: dict[str, Any]
+) -> None:
     def fail(_: int) -> None:
         raise ConnectionError
 
@@ -113,7 +115,9 @@ def test_a_callback_on_commit_can_lose_the_event(shop_owner: str, page: dict[str
 
 
 @pytest.mark.usefixtures("shop")
-def test_an_inner_block_rolls_back_the_order_and_its_job(shop_owner: str, page: dict[str, Any]) -> None:
+def test_rollback_of_a_nested_atomic_block_discards_the_order_change_and_its_job(
+    shop_owner: str, page: dict[str, Any]
+) -> None:
     try:
         with page["transaction"].atomic():
             with contextlib.suppress(ConnectionError), page["transaction"].atomic():
@@ -126,11 +130,11 @@ def test_an_inner_block_rolls_back_the_order_and_its_job(shop_owner: str, page: 
     assert {job[2] for job in jobs(shop_owner)} == {f"order-{CREATED[0]}"}
 
 
-async def test_django_migrates(fresh: str, tmp_path: Path) -> None:
+async def test_django_migration_example_installs_the_schema(fresh: str, tmp_path: Path) -> None:
     (tmp_path / "outbox.sql").write_text(build_script())
     page: dict[str, Any] = {"__file__": str(tmp_path / "0001_outbox.py"), "__name__": "0001_outbox"}
     exec(snippet("schema/README.md", "django"), page)  # noqa: S102
-    # Django refuses synchronous calls in a thread with a running event loop.
+    # Django rejects synchronous calls in a thread with a running event loop.
     await asyncio.to_thread(apply, page["Migration"])
     assert (await compare_schema_version(fresh)).status == "same"
     assert await migrate(fresh) == []
@@ -158,7 +162,7 @@ async def test_django_wakes_after_the_outermost_commit(shop_owner: str, monkeypa
     assert len(jobs(shop_owner)) == 1
 
 
-def test_the_migration_that_django_generates_for_the_model_changes_nothing(page: dict[str, Any]) -> None:
+def test_migration_generated_for_the_job_model_runs_no_sql(page: dict[str, Any]) -> None:
     wanted = ProjectState()
     wanted.add_model(ModelState.from_model(page["Job"]))
     detector = MigrationAutodetector(ProjectState(), wanted, MigrationQuestioner(specified_apps={"shop"}))

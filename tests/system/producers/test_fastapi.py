@@ -1,4 +1,4 @@
-"""The producers' page for FastAPI."""
+"""The examples in docs/produce/fastapi.md."""
 
 from typing import Any
 
@@ -14,7 +14,9 @@ SCOPE = ', scope="function"'
 
 
 @pytest.mark.parametrize(("scope", "status"), [(SCOPE, 500), ("", 200)], ids=["as written", "without the scope"])
-async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int) -> None:
+async def test_failed_commit_returns_500_only_with_a_function_scoped_dependency(
+    shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int
+) -> None:
     monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
     code, _ = blocks("docs/produce/fastapi.md", "python")
     assert SCOPE in code
@@ -30,7 +32,9 @@ async def test_fastapi(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPat
     assert {job[2] for job in jobs(shop_owner)} == {"order-42"}
 
 
-async def test_the_tenant_is_the_orders_customer(shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fastapi_example_sets_the_tenant_to_the_orders_customer(
+    shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
     page = exec_page("fastapi")
     with psycopg.connect(shop, autocommit=True) as connection:

@@ -24,7 +24,8 @@ from tests.support.doc_examples.producers import CREATED, TRACEPARENT, jobs
 from tests.support.markdown import ROOT
 from tests.system.producers.drivers import driver_url, exec_page
 
-# Unsorted and repeated keys, spaces, numbers that no float can represent, escapes.
+# JSON that any re-encoding would change: unsorted and repeated keys, spaces, escapes, and numbers that no float can
+# represent.
 PAYLOAD = '{ "b":1e400, "a" : 12345678901234567890,"a":"\\u0000 \\ud83d\\ude00 ☕", "c":[ ] }'
 FULL = Job(
     "order.paid",
@@ -47,11 +48,11 @@ COLUMNS = psycopg.sql.SQL(", ").join(map(psycopg.sql.Identifier, Job.__slots__))
 
 
 TIMERS = (Schedule("a", FULL), Schedule("b", replace(BINARY, run_at=FULL.run_at)), Schedule("c", FULL))
-TAKEN_BACK = (Unschedule("order.paid", "c"), Unschedule("order.paid", "c", tenant=FULL.tenant))
+UNSCHEDULES = (Unschedule("order.paid", "c"), Unschedule("order.paid", "c", tenant=FULL.tenant))
 
 
 def stored(owner: str) -> list[dict[str, Any]]:
-    """Returns the producer's columns of every job in the order of ids, with the payload as text."""
+    """Returns the producer-set columns of every job, ordered by id, with the payload as text."""
     query = psycopg.sql.SQL("SELECT {}, payload::text AS payload FROM outbox.job ORDER BY id").format(COLUMNS)
     with psycopg.connect(owner, row_factory=dict_row) as connection:
         return connection.execute(query).fetchall()
@@ -67,7 +68,7 @@ def assert_stored(owner: str, ids: list[int]) -> None:
 
 
 def assert_timers(owner: str, scheduled: list[Any], taken_back: list[Any]) -> None:
-    """Checks the rows that TIMERS and then TAKEN_BACK have returned, and the jobs of the timers that remain."""
+    """Checks the results of the TIMERS and UNSCHEDULES statements, then fires the remaining timers and checks them."""
     assert [tuple(row) for row in (*scheduled, *taken_back)] == [*[(FULL.run_at,)] * 3, (False,), (True,)]
     with psycopg.connect(owner) as connection:
         for name in "abc":
@@ -88,7 +89,7 @@ def unlocked(shop: str, shop_owner: str) -> str:
 
 @pytest.fixture
 async def async_connection(unlocked: str) -> AsyncIterator[Any]:
-    """A connection of asyncpg."""
+    """An asyncpg connection."""
     connection = await asyncpg.connect(driver_url(unlocked, "postgresql"))
     yield connection
     await connection.close()
@@ -96,7 +97,7 @@ async def async_connection(unlocked: str) -> AsyncIterator[Any]:
 
 @pytest.fixture
 def current_span() -> Iterator[None]:
-    """Makes the span of TRACEPARENT the current one."""
+    """Makes the span in TRACEPARENT the current OpenTelemetry span."""
     _, trace_id, span_id, _ = TRACEPARENT.split("-")
     state = TraceState([("congo", "t61")])
     span = SpanContext(
@@ -141,29 +142,29 @@ async def test_sqlalchemy_over_asyncpg_stores_every_field(unlocked: str, shop_ow
     assert_stored(shop_owner, ids)
 
 
-async def test_a_tenant_is_stored_without_an_expiry(async_connection: Any, shop_owner: str) -> None:
+async def test_tenant_is_stored_without_an_expiry(async_connection: Any, shop_owner: str) -> None:
     await async_connection.fetch(*outbox.asyncpg(BINARY, Job("order.paid", "{}", destination="search", tenant="acme")))
     assert [(job["tenant"], job["expires_at"]) for job in stored(shop_owner)] == [(None, None), ("acme", None)]
 
 
-def test_a_job_without_a_tenant_needs_no_such_column() -> None:
+def test_insert_omits_the_tenant_column_if_no_job_has_a_tenant() -> None:
     statement, _ = outbox.psycopg(BINARY)
     assert "tenant" not in statement
 
 
-def test_a_tenant_that_is_a_number_is_refused() -> None:
+def test_numeric_tenant_is_rejected() -> None:
     with pytest.raises(TypeError, match=r"tenant of 'order\.paid' must be text, not int"):
         Job("order.paid", "{}", tenant=42)  # type: ignore[arg-type]
 
 
-def test_the_caller_decides_whether_to_commit(unlocked: str, shop_owner: str) -> None:
+def test_rollback_by_the_caller_discards_the_job(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
         connection.execute(*outbox.psycopg(FULL))
         connection.rollback()
     assert stored(shop_owner) == []
 
 
-def test_a_thousand_jobs_keep_their_order_and_return_their_ids(unlocked: str, shop_owner: str) -> None:
+def test_thousand_jobs_keep_their_order_and_return_their_ids(unlocked: str, shop_owner: str) -> None:
     many = [Job("order.noted", str(n), entity_key="order-42") for n in range(1000)]
     with psycopg.connect(unlocked) as connection:
         ids = [row[0] for row in connection.execute(*outbox.psycopg(*many))]
@@ -174,21 +175,21 @@ def test_a_thousand_jobs_keep_their_order_and_return_their_ids(unlocked: str, sh
 
 
 @pytest.mark.usefixtures("current_span")
-def test_the_current_span_is_stored_with_each_job(unlocked: str, shop_owner: str) -> None:
+def test_current_span_is_stored_with_each_job(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
         connection.execute(*outbox.psycopg(Job("order.paid", "1"), Job("order.paid", "2", traceparent="00-other")))
     found = [(job["payload"], job["traceparent"], job["tracestate"]) for job in stored(shop_owner)][::2]
     assert found == [("1", TRACEPARENT, "congo=t61"), ("2", "00-other", None)]
 
 
-def test_without_a_span_the_transaction_setting_applies(unlocked: str, shop_owner: str) -> None:
+def test_transactions_traceparent_setting_applies_if_no_span_is_active(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
         connection.execute("SELECT set_config('outbox.traceparent', %s, true)", [TRACEPARENT])
         connection.execute(*outbox.psycopg(Job("order.paid", "1", destination="billing")))
     assert [job["traceparent"] for job in stored(shop_owner)] == [TRACEPARENT]
 
 
-def test_the_module_imports_only_the_standard_library() -> None:
+def test_module_imports_only_the_standard_library() -> None:
     script = "import sys; before = set(sys.modules); import outbox_producer; print(*(set(sys.modules) - before))"
     done = subprocess.run(
         [sys.executable, "-c", script], cwd=ROOT / "producers/python", capture_output=True, text=True, check=True
@@ -205,19 +206,19 @@ def test_the_module_imports_only_the_standard_library() -> None:
         ({"payload": "{}", "run_at": datetime(2099, 1, 1)}, ValueError, "has no time zone: 2099-01-01"),  # noqa: DTZ001
     ],
 )
-def test_an_invalid_argument_is_refused_with_advice(
+def test_invalid_job_argument_is_rejected_with_advice(
     arguments: dict[str, Any], error: type[Exception], sentence: str
 ) -> None:
     with pytest.raises(error, match=sentence):
         Job("order.paid", **arguments)
 
 
-def test_an_insert_without_jobs_is_refused() -> None:
+def test_insert_without_jobs_is_rejected() -> None:
     with pytest.raises(ValueError, match="no job to insert"):
         outbox.psycopg()
 
 
-def test_the_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
+def test_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
     example = (outbox.__doc__ or "").partition("\n\n    ")[2]
     with psycopg.connect(shop, autocommit=True) as connection:
         exec(  # noqa: S102
@@ -227,7 +228,7 @@ def test_the_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
     assert [job[1:4] for job in jobs(shop_owner)] == [("order.paid", "order-42", '{"order_id": 42}')] * 2
 
 
-async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_connection: Any) -> None:
+async def test_documented_python_examples_insert_jobs(shop: str, shop_owner: str, async_connection: Any) -> None:
     page, orm = exec_page("python"), exec_page("sqlalchemy")
     orm["event"].remove(Session, "after_flush", orm["announce"])
     with psycopg.connect(shop, autocommit=True) as connection:
@@ -245,24 +246,24 @@ async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_co
 
 def test_psycopg_schedules_and_unschedules(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
-        results = [connection.execute(*outbox.psycopg(*each)).fetchall() for each in (TIMERS, TAKEN_BACK)]
+        results = [connection.execute(*outbox.psycopg(*each)).fetchall() for each in (TIMERS, UNSCHEDULES)]
     assert_timers(shop_owner, *results)
 
 
 async def test_asyncpg_schedules_and_unschedules(async_connection: Any, shop_owner: str) -> None:
-    assert_timers(shop_owner, *[await async_connection.fetch(*outbox.asyncpg(*each)) for each in (TIMERS, TAKEN_BACK)])
+    assert_timers(shop_owner, *[await async_connection.fetch(*outbox.asyncpg(*each)) for each in (TIMERS, UNSCHEDULES)])
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
 async def test_sqlalchemy_schedules_and_unschedules(unlocked: str, shop_owner: str, driver: str) -> None:
     engine = create_async_engine(driver_url(unlocked, f"postgresql+{driver}"))
     async with engine.begin() as connection:
-        results = [list(await connection.execute(*outbox.sqlalchemy(*each))) for each in (TIMERS, TAKEN_BACK)]
+        results = [list(await connection.execute(*outbox.sqlalchemy(*each))) for each in (TIMERS, UNSCHEDULES)]
     await engine.dispose()
     assert_timers(shop_owner, *results)
 
 
-def test_a_timer_is_moved_unless_it_keeps_its_time(shop: str) -> None:
+def test_scheduling_a_timer_again_changes_its_time_unless_keep_time_is_set(shop: str) -> None:
     first, second, third = (datetime(2099, 1, day, tzinfo=UTC) for day in (1, 2, 3))
     timers = [Schedule("a", Job("a", "{}", run_at=at), keep_time=at == third) for at in (first, second, third)]
     with psycopg.connect(shop) as connection:
@@ -270,14 +271,14 @@ def test_a_timer_is_moved_unless_it_keeps_its_time(shop: str) -> None:
 
 
 @pytest.mark.usefixtures("current_span")
-def test_a_timer_gets_the_current_span(shop: str, shop_owner: str) -> None:
+def test_timer_gets_the_current_span(shop: str, shop_owner: str) -> None:
     with psycopg.connect(shop) as connection:
         connection.execute(*outbox.psycopg(TIMERS[1]))
     with psycopg.connect(shop_owner) as connection:
         assert connection.execute("SELECT traceparent FROM outbox.timer").fetchall() == [(TRACEPARENT,)]
 
 
-def test_the_priority_of_the_transaction_applies_to_jobs_and_timers(unlocked: str, shop_owner: str) -> None:
+def test_priority_of_the_transaction_applies_to_jobs_and_timers(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
         connection.execute("SET LOCAL outbox.priority = 3")
         connection.execute(*outbox.psycopg(BINARY, replace(BINARY, priority=1)))
@@ -287,7 +288,7 @@ def test_the_priority_of_the_transaction_applies_to_jobs_and_timers(unlocked: st
         assert connection.execute("SELECT priority FROM outbox.timer").fetchall() == [(3,)]
 
 
-def test_a_wrong_timer_is_refused_with_advice() -> None:
+def test_invalid_timer_arguments_are_rejected_with_advice() -> None:
     with pytest.raises(ValueError, match=r"has no run_at; pass Job\(…, run_at=…\)"):
         Schedule("a", BINARY)
     with pytest.raises(TypeError, match=r"name of 'order\.paid' must be text, not int"):
@@ -296,7 +297,7 @@ def test_a_wrong_timer_is_refused_with_advice() -> None:
         outbox.psycopg(FULL, TIMERS[0])
 
 
-def test_the_timers_of_the_page_run(shop: str) -> None:
+def test_documented_timer_examples_schedule_and_cancel_a_timer(shop: str) -> None:
     page = exec_page("python")
     with psycopg.connect(shop) as connection:
         page["remind"](connection, 42)

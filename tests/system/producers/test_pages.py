@@ -1,4 +1,4 @@
-"""The producers' pages that need only the development packages: those for Python and psql."""
+"""The documented producer examples for Python and psql, which need only the development packages."""
 
 import subprocess
 from typing import Any
@@ -32,7 +32,7 @@ def psql(dsn: str, script: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, input=script, capture_output=True, text=True, check=False, env={"PATH": ""})
 
 
-def test_psql(shop: str, shop_owner: str) -> None:
+def test_psql_example_inserts_jobs_in_the_applications_transaction(shop: str, shop_owner: str) -> None:
     pay, *create = blocks("docs/produce/psql.md", "sql")
     done = psql(shop, pay)
     assert done.returncode == 0, done.stderr
@@ -45,7 +45,7 @@ def test_psql(shop: str, shop_owner: str) -> None:
     assert_created(shop_owner)
 
 
-def test_psycopg(shop: str, shop_owner: str) -> None:
+def test_psycopg_example_inserts_jobs_in_the_applications_transaction(shop: str, shop_owner: str) -> None:
     page = exec_page("psycopg")
     with psycopg.connect(shop, autocommit=True) as connection:
         job_id = page["pay"](connection, 42, "19.99", TRACEPARENT)
@@ -56,7 +56,7 @@ def test_psycopg(shop: str, shop_owner: str) -> None:
     assert_created(shop_owner)
 
 
-async def test_asyncpg(shop: str, shop_owner: str) -> None:
+async def test_asyncpg_example_inserts_jobs_in_the_applications_transaction(shop: str, shop_owner: str) -> None:
     page = exec_page("asyncpg")
     connection = await asyncpg.connect(driver_url(shop, "postgresql"))
     try:
@@ -70,7 +70,7 @@ async def test_asyncpg(shop: str, shop_owner: str) -> None:
     assert_created(shop_owner)
 
 
-def test_sqlalchemy_core(shop: str, shop_owner: str) -> None:
+def test_sqlalchemy_core_example_inserts_jobs_in_the_applications_transaction(shop: str, shop_owner: str) -> None:
     page = exec_page("sqlalchemy")
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with engine.begin() as connection:
@@ -86,13 +86,15 @@ def test_sqlalchemy_core(shop: str, shop_owner: str) -> None:
 
 @pytest.fixture
 def orm() -> dict[str, Any]:
-    """The names of the page for SQLAlchemy, without its event listener."""
+    """The names defined by the code in docs/produce/sqlalchemy.md, with its event listener removed."""
     page = exec_page("sqlalchemy")
     page["event"].remove(Session, "after_flush", page["announce"])
     return page
 
 
-def test_sqlalchemy_orm(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
+def test_sqlalchemy_orm_example_inserts_jobs_in_the_applications_transaction(
+    shop: str, shop_owner: str, orm: dict[str, Any]
+) -> None:
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
         job_id = orm["pay"](session, 42, "19.99", TRACEPARENT)
@@ -114,7 +116,9 @@ def test_sqlalchemy_writes_the_tenant(shop: str, shop_owner: str, orm: dict[str,
     assert tenants(shop_owner) == ["acme", "acme"]
 
 
-def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
+def test_sqlalchemy_after_flush_listener_inserts_jobs_for_new_and_changed_orders(
+    shop: str, shop_owner: str, orm: dict[str, Any]
+) -> None:
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     orm["event"].listen(Session, "after_flush", orm["announce"])
     try:
@@ -132,7 +136,7 @@ def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, An
     ]
 
 
-def test_triggers(shop: str, shop_owner: str) -> None:
+def test_trigger_example_inserts_a_job_for_each_committed_change(shop: str, shop_owner: str) -> None:
     trigger = snippet("docs/produce/own-triggers.md", "recipe")
     changes = """
         BEGIN; SET LOCAL outbox.traceparent = 'TRACEPARENT'; UPDATE orders SET status = 'paid' WHERE id = 42; COMMIT;
@@ -152,7 +156,9 @@ def test_triggers(shop: str, shop_owner: str) -> None:
 
 
 @pytest.mark.parametrize("as_owner", [False, True])
-def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: str, *, as_owner: bool) -> None:
+def test_trigger_example_does_not_change_the_applications_lastval(
+    shop: str, shop_owner: str, *, as_owner: bool
+) -> None:
     trigger = snippet("docs/produce/own-triggers.md", "recipe")
     assert psql(shop, f"{trigger} CREATE SEQUENCE order_id START 5000;").returncode == 0
     dsn = shop_owner if as_owner else shop
@@ -164,7 +170,7 @@ def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: st
     assert len(jobs(shop_owner)) == 2 * 4
 
 
-def test_an_event_is_enqueued_once_for_every_subscriber(shop: str, shop_owner: str) -> None:
+def test_enqueue_once_example_creates_one_job_per_subscriber_when_run_twice(shop: str, shop_owner: str) -> None:
     table, enqueue, forget = (each.encode() for each in blocks("docs/produce/once.md", "sql"))
     with psycopg.connect(shop) as connection:
         connection.execute(table)
@@ -178,7 +184,7 @@ def test_an_event_is_enqueued_once_for_every_subscriber(shop: str, shop_owner: s
     assert [job[0] for job in jobs(shop_owner)] == ["billing", "search"]
 
 
-def test_an_insert_without_the_entitys_lock_is_refused(shop: str) -> None:
+def test_shop_fixture_rejects_an_insert_without_the_entitys_row_lock(shop: str) -> None:
     done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')")
     assert "order-42 is not locked" in done.stderr
 

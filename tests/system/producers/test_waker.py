@@ -33,7 +33,7 @@ JOB = Job("order.deleted", "{}", destination="billing")
 
 @pytest.fixture
 async def relay(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
-    """A server that accepts wake requests, and which the page's variables name."""
+    """A fake relay that accepts wake requests. Sets OUTBOX_URL and WAKE_TOKEN, which the documented examples read."""
     async with Receiver(answer=status(202)) as server:
         monkeypatch.setenv("OUTBOX_URL", server.url(""))
         monkeypatch.setenv("WAKE_TOKEN", TOKEN)
@@ -42,19 +42,19 @@ async def relay(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
 
 @pytest.fixture
 def page(relay: Receiver) -> dict[str, Any]:
-    """The names of the page."""
-    del relay  # sets the variables that the page reads
+    """The names defined by the code in docs/produce/waking.md."""
+    del relay  # needed only for the environment variables that it sets
     return exec_page("waking")
 
 
 async def sent(waker: Waker, relay: Receiver) -> list[str]:
-    """Returns the paths of all requests, when none is outstanding."""
+    """Waits for pending wake requests, and returns the paths of all requests received so far."""
     assert await asyncio.to_thread(waker.flush, 30)
     return [each.path for each in relay.arrivals]
 
 
 def hold(relay: Receiver) -> asyncio.Event:
-    """Makes the server answer only when the returned event is set."""
+    """Makes the server delay its responses until the returned event is set."""
     release = asyncio.Event()
 
     async def answer(_arrival: Arrival) -> web.StreamResponse:
@@ -77,7 +77,7 @@ async def run(*command: str) -> None:
 @pytest.mark.parametrize(
     ("base", "name", "path"), [("", "", "/wake"), ("/", "north", "/wake/north"), ("/relay/", "7", "/relay/wake/7")]
 )
-async def test_the_request_has_the_name_and_the_token(
+async def test_wake_request_has_the_database_name_and_the_token(
     relay: Receiver, caplog: pytest.LogCaptureFixture, base: str, name: str, path: str
 ) -> None:
     waker = Waker(relay.url(base), f"{TOKEN}\n", timeout_s=30)
@@ -88,7 +88,7 @@ async def test_the_request_has_the_name_and_the_token(
     assert TOKEN not in repr(waker)
 
 
-async def test_calls_during_a_request_return_and_merge_into_one_more_for_each_database(relay: Receiver) -> None:
+async def test_wake_calls_during_a_request_do_not_block_and_are_coalesced_per_database(relay: Receiver) -> None:
     release, waker = hold(relay), Waker(relay.url(""), TOKEN, timeout_s=60)
     waker.wake("north")
     await relay.wait_arrived(1)
@@ -99,7 +99,7 @@ async def test_calls_during_a_request_return_and_merge_into_one_more_for_each_da
     assert sorted(await sent(waker, relay)) == ["/wake/north", "/wake/north", "/wake/south"]
 
 
-async def test_a_request_without_an_answer_ends_and_the_next_is_sent(
+async def test_wake_request_times_out_and_the_next_request_is_still_sent(
     relay: Receiver, caplog: pytest.LogCaptureFixture
 ) -> None:
     release, waker = hold(relay), Waker(relay.url(""), TOKEN, timeout_s=0.2)
@@ -111,7 +111,7 @@ async def test_a_request_without_an_answer_ends_and_the_next_is_sent(
     assert "timed out" in warnings(caplog)[0]
 
 
-def test_an_absent_relay_causes_one_warning_and_no_error(caplog: pytest.LogCaptureFixture) -> None:
+def test_unreachable_relay_causes_one_warning_and_no_exception(caplog: pytest.LogCaptureFixture) -> None:
     waker = Waker(f"http://127.0.0.1:{free_port()}", TOKEN)
     for _ in range(3):
         waker.wake()
@@ -121,7 +121,7 @@ def test_an_absent_relay_causes_one_warning_and_no_error(caplog: pytest.LogCaptu
 
 
 @pytest.mark.parametrize(("code", "says"), [(401, "web.wake_token"), (404, "name"), (307, "redirect"), (503, "URL")])
-async def test_a_refusal_is_logged_without_the_token_and_no_redirect_is_followed(
+async def test_error_or_redirect_response_is_logged_without_the_token_and_not_followed(
     relay: Receiver, caplog: pytest.LogCaptureFixture, code: int, says: str
 ) -> None:
     relay.answer = status(code, Location=relay.url("/elsewhere"))
@@ -135,7 +135,7 @@ async def test_a_refusal_is_logged_without_the_token_and_no_redirect_is_followed
 
 
 @pytest.mark.parametrize(("issued_for", "requests"), [("127.0.0.1", 1), ("another.invalid", 0)])
-async def test_the_token_goes_only_to_a_server_with_the_right_certificate(
+async def test_token_goes_only_to_a_server_with_the_right_certificate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, issued_for: str, requests: int
 ) -> None:
     authority, context, heads = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
@@ -155,7 +155,7 @@ async def test_the_token_goes_only_to_a_server_with_the_right_certificate(
 
 
 @pytest.mark.parametrize("name", ["..", "a/b", "North", "a\r\nb", "ä", "a" * 64])
-async def test_an_impossible_name_is_logged_and_not_sent(
+async def test_invalid_database_name_is_logged_and_no_request_is_sent(
     relay: Receiver, caplog: pytest.LogCaptureFixture, name: str
 ) -> None:
     waker = Waker(relay.url(""), TOKEN)
@@ -173,7 +173,7 @@ async def test_an_impossible_name_is_logged_and_not_sent(
         *({"timeout_s": each} for each in (0, math.inf, math.nan)),
     ],
 )
-def test_an_argument_that_cannot_work_is_refused_and_not_shown(wrong: dict[str, Any]) -> None:
+def test_invalid_waker_argument_is_rejected_without_revealing_secrets(wrong: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=f"^{next(iter(wrong))} .*; pass ") as refused:
         Waker(**{"url": "http://127.0.0.1:1", "token": TOKEN, **wrong})
     assert "secret" not in str(refused.value)
@@ -197,31 +197,35 @@ assert not waker.flush(0.1)
 """
 
 
-async def test_a_forked_process_sends_its_own_requests_with_the_standard_library_alone(relay: Receiver) -> None:
+async def test_forked_process_sends_its_own_requests_with_the_standard_library_alone(relay: Receiver) -> None:
     await run(sys.executable, "-E", "-S", "-c", FORKS)
     assert [each.path for each in relay.arrivals] == ["/wake/parent", "/wake/child"]
 
 
-async def test_an_unanswered_request_does_not_keep_the_process_alive(relay: Receiver) -> None:
+async def test_pending_wake_request_does_not_prevent_process_exit(relay: Receiver) -> None:
     release = hold(relay)
     await run(sys.executable, "-c", EXITS)
     release.set()
 
 
 @pytest.mark.needs("curl")
-async def test_the_pages_curl_sends_the_request(relay: Receiver) -> None:
+async def test_documented_curl_command_sends_a_wake_request(relay: Receiver) -> None:
     await run("sh", "-c", snippet("docs/produce/waking.md", "curl"))
     [arrival] = relay.arrivals
     assert (arrival.path, arrival.headers["authorization"]) == ("/wake/north", f"Bearer {TOKEN}")
 
 
-async def test_psycopg_wakes(page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str) -> None:
+async def test_psycopg_example_commits_the_job_and_sends_a_wake_request(
+    page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str
+) -> None:
     with psycopg.connect(shop) as connection:
         page["with_psycopg"](connection, JOB)
         assert (await sent(page["waker"], relay), len(jobs(shop_owner))) == (["/wake/north"], 1)
 
 
-async def test_asyncpg_wakes(page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str) -> None:
+async def test_asyncpg_example_commits_the_job_and_sends_a_wake_request(
+    page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str
+) -> None:
     async with contextlib.AsyncExitStack() as stack:
         connection = await asyncpg.connect(driver_url(shop, "postgresql"))
         stack.push_async_callback(connection.close)
@@ -236,7 +240,7 @@ def sessions(dsn: str) -> sessionmaker[Session]:
 
 
 @pytest.mark.parametrize("is_scoped", [False, True])
-async def test_a_session_wakes_once_and_only_after_its_outermost_commit(
+async def test_sqlalchemy_session_sends_one_wake_request_after_its_outermost_commit(
     page: dict[str, Any], relay: Receiver, shop: str, shop_owner: str, *, is_scoped: bool
 ) -> None:
     with contextlib.closing(scoped_session(sessions(shop)) if is_scoped else sessions(shop)()) as session:
@@ -253,7 +257,7 @@ async def test_a_session_wakes_once_and_only_after_its_outermost_commit(
         assert await sent(page["waker"], relay) == ["/wake/north"]
 
 
-async def test_a_session_wakes_nothing_for_a_rollback_or_a_failed_commit(
+async def test_sqlalchemy_session_sends_no_wake_request_after_a_rollback_or_failed_commit(
     page: dict[str, Any], relay: Receiver, shop: str
 ) -> None:
     with sessions(shop)() as session:
@@ -270,7 +274,9 @@ async def test_a_session_wakes_nothing_for_a_rollback_or_a_failed_commit(
 
 
 @pytest.mark.parametrize("is_scoped", [False, True])
-async def test_an_async_session_wakes_after_its_commit(relay: Receiver, shop: str, *, is_scoped: bool) -> None:
+async def test_async_session_sends_a_wake_request_after_its_commit(
+    relay: Receiver, shop: str, *, is_scoped: bool
+) -> None:
     waker = Waker(relay.url(""), TOKEN)
     engine = create_async_engine(driver_url(shop, "postgresql+asyncpg"), poolclass=NullPool)
     session = async_scoped_session(async_sessionmaker(engine), lambda: 1) if is_scoped else AsyncSession(engine)
@@ -281,6 +287,6 @@ async def test_an_async_session_wakes_after_its_commit(relay: Receiver, shop: st
     assert await sent(waker, relay) == ["/wake"]
 
 
-def test_a_connection_is_refused_as_a_session(shop: str) -> None:
+def test_after_commit_rejects_a_connection_in_place_of_a_session(shop: str) -> None:
     with sessions(shop)() as session, pytest.raises(TypeError, match=r"Connection is not a session; call wake\(\)"):
         Waker("http://127.0.0.1:1", TOKEN).after_commit(session.connection())

@@ -1,4 +1,4 @@
-"""A producer's login, a replica, and a receiver that records the raw bytes of each request."""
+"""Fixtures for a producer's database login, and a receiver that records the raw bytes of each request."""
 
 from collections.abc import AsyncIterator
 
@@ -14,7 +14,7 @@ LOGIN = "security_producer"
 
 @pytest.fixture
 async def wire() -> AsyncIterator[RawRecorder]:
-    """A receiver that answers every request with 204."""
+    """A receiver that records raw requests and returns 204."""
     found = RawRecorder()
     async with listening(found.take) as port:
         found.url = f"http://127.0.0.1:{port}/hook?of=the-operator"
@@ -30,6 +30,6 @@ def _login(migrated: str) -> None:
 
 @pytest.fixture
 async def producer(database: str, _login: None) -> AsyncIterator[Connection]:
-    """An application's connection in autocommit mode, which may create schemas, as many applications may."""
+    """A producer's connection in autocommit mode. Like many applications' logins, it is allowed to create schemas."""
     async with await psycopg.AsyncConnection.connect(database, user=LOGIN, autocommit=True) as connection:
         yield connection

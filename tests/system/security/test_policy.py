@@ -1,4 +1,4 @@
-"""The tests that threats.toml names for the protections of SECURITY.md exist."""
+"""Every test that threats.toml lists for a protection in SECURITY.md exists."""
 
 import re
 import tomllib
@@ -9,7 +9,7 @@ from tests.support.markdown import ROOT
 THREATS: dict[str, dict[str, list[str]]] = tomllib.loads(Path(__file__).with_name("threats.toml").read_text())
 
 
-def test_every_test_of_a_threat_exists() -> None:
+def test_every_test_listed_in_threats_toml_exists() -> None:
     named = [name for attempts in THREATS.values() for tests in attempts.values() for name in tests]
     defined = {
         name

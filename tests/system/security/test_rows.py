@@ -13,7 +13,7 @@ from tests.support.schema.rows import insert, subscribe
 
 SQL_TEXT = "'); DROP TABLE outbox.job; --"
 BREAKS = "a\r\nX-Injected: 1\r\n\r\nPOST /admin HTTP/1.1\r\n"
-# The keys name the attacks. PostgreSQL accepts all of these values, because they are valid.
+# Column values by attack name. All values are valid, so PostgreSQL accepts them.
 HOSTILE: dict[str, dict[str, object]] = {
     "SQL in each text": {
         "entity_key": SQL_TEXT, "payload": json.dumps(SQL_TEXT), "tracestate": SQL_TEXT, "traceparent": SQL_TEXT,
@@ -53,7 +53,7 @@ async def test_hostile_values_are_sent_unchanged_and_have_no_effect(
     assert await value(connection, "SELECT count(*) FROM outbox.job") == len(given)
 
 
-async def test_a_producer_cannot_replace_the_operators_credentials(
+async def test_producer_cannot_replace_the_operators_credentials(
     installation: Installation, producer: Connection, wire: RawRecorder
 ) -> None:
     installation.environment["TOKEN"] = "Bearer the-operators"
@@ -93,7 +93,7 @@ async def test_jobs_for_paused_retired_or_unknown_destinations_wait(
 
 
 @pytest.mark.parametrize("subscribed", [True, False])
-async def test_the_routing_never_runs_objects_of_a_producer(
+async def test_routing_never_calls_functions_or_operators_from_a_producers_search_path(
     connection: Connection, producer: Connection, *, subscribed: bool
 ) -> None:
     if subscribed:
@@ -139,7 +139,7 @@ async def test_the_routing_never_runs_objects_of_a_producer(
         ),
     ],
 )
-async def test_a_producer_cannot_change_roles_rules_or_table_locks(
+async def test_producer_cannot_change_roles_rules_or_table_locks(
     connection: Connection, producer: Connection, statement: str
 ) -> None:
     assert await value(connection, "SELECT 1") == 1  # so that another session is connected
@@ -147,10 +147,10 @@ async def test_a_producer_cannot_change_roles_rules_or_table_locks(
         await producer.execute(statement.encode())
 
 
-async def test_locks_and_notifications_of_a_producer_delay_nothing(
+async def test_advisory_locks_open_transactions_and_odd_notifications_do_not_block_delivery(
     installation: Installation, producer: Connection, connection: Connection, wire: RawRecorder
 ) -> None:
-    # Producers can know these numbers: they are the locks of migrations, of the sample and of an entity.
+    # A producer can find out these advisory lock keys, which are for migrations, the metrics sample and an entity.
     await producer.execute("SELECT pg_advisory_lock(122550254464888), pg_advisory_lock(122550254464889)")
     await producer.execute("SELECT pg_advisory_lock(hashtextextended('order-1', 7236828793))")
     await producer.execute("SET idle_in_transaction_session_timeout = 0")
@@ -166,7 +166,9 @@ async def test_locks_and_notifications_of_a_producer_delay_nothing(
     assert replica.process.poll() is None
 
 
-async def test_a_value_far_above_its_limit_is_refused_at_insert(producer: Connection, connection: Connection) -> None:
+async def test_value_far_above_its_size_limit_is_rejected_at_insert(
+    producer: Connection, connection: Connection
+) -> None:
     for columns, name in (
         ({"payload": json.dumps("x" * 20_000_000)}, "job_payload_is_at_most_1_mib"),
         ({"body": bytes(20_000_000), "content_type": "text/plain"}, "job_payload_is_at_most_1_mib"),
@@ -181,7 +183,7 @@ async def test_a_value_far_above_its_limit_is_refused_at_insert(producer: Connec
     assert await column(connection, "SELECT id FROM outbox.job") == []
 
 
-async def test_a_deeply_nested_payload_is_refused_or_sent_unchanged(
+async def test_deeply_nested_payload_is_rejected_or_sent_unchanged(
     installation: Installation, producer: Connection, wire: RawRecorder
 ) -> None:
     with pytest.raises((errors.StatementTooComplex, errors.InvalidTextRepresentation)):

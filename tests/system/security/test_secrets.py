@@ -26,7 +26,7 @@ SECRETS = {
 }
 PASSWORDS = {"dsn": "password-of-the-database", "listen_dsn": "password-of-the-listener"}
 COLLECTOR = "token-of-the-collector"
-# The secret part of each value.
+# The secret part of each value, which must never appear in any output.
 NEVER = [
     *(text.split()[-1].removeprefix("whsec_") for name, text in SECRETS.items() if name != "PROXY"),
     "password-of-the-proxy", *PASSWORDS.values(), COLLECTOR,

@@ -1,4 +1,4 @@
-"""An application's tests, which use the plugin."""
+"""Runs pytest on an example application that uses the `relay.testing` plugin."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from tests.support.markdown import ROOT
 
 
 def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
-    """Run the tests of an application; return all that pytest prints."""
+    """Runs an application's tests in `folder`, and returns pytest's complete output."""
     folders = (ROOT, ROOT / "producers/python", ROOT / "receivers/python", folder)
     argv = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
     environment = {"PATH": os.environ["PATH"], "PYTHONPATH": ":".join(map(str, folders)), **variables}

@@ -47,7 +47,7 @@ def test_delivered(outbox, outbox_dsn, forwards, attempt):
 
 
 @pytest.mark.long
-def test_a_response_that_fails_the_check_is_not_a_delivery(new_database: str, tmp_path: Path) -> None:
+def test_response_that_fails_success_when_does_not_count_as_delivered(new_database: str, tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_checked.py").write_text(TESTS)
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database)

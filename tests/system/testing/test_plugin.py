@@ -1,4 +1,4 @@
-"""The pytest plugin `relay.testing`, and its page."""
+"""The pytest plugin `relay.testing`, and the examples in docs/produce/testing.md."""
 
 import asyncio
 from collections.abc import Iterator
@@ -132,7 +132,7 @@ def clean():
 
 @pytest.fixture(scope="session")
 def outbox_dsn(postgres: Postgres) -> str:
-    """The DSN of a database without the schema."""
+    """The DSN of a database without the outbox schema."""
     return postgres.create_database("application")
 
 
@@ -151,12 +151,12 @@ def application(outbox: "Outbox", outbox_dsn: str) -> Iterator[psycopg.Connectio
 
 
 def next_test(outbox: "Outbox") -> None:
-    """Do what the fixture does between two tests."""
+    """Resets the plugin's state, as the `outbox` fixture does between two tests."""
     outbox.end()
     outbox.begin()
 
 
-def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
+def test_documented_example_tests_pass(new_database: str, tmp_path: Path) -> None:
     for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
         (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
     (tmp_path / "test_timers.py").write_text(snippet("docs/produce/testing.md", "timers"))
@@ -171,7 +171,9 @@ def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_code_for_tenants_passes_and_leaves_nothing_to_the_next_test(new_database: str, tmp_path: Path) -> None:
+def test_documented_tenant_examples_pass_and_leave_no_endpoints_for_the_next_test(
+    new_database: str, tmp_path: Path
+) -> None:
     conftest, catalogue, tests = (snippet("docs/produce/testing.md", n) for n in ("conftest", "catalogue", "tenants"))
     (tmp_path / "conftest.py").write_text(conftest + catalogue)
     (tmp_path / "test_tenants.py").write_text(tests + TENANTS)
@@ -180,7 +182,9 @@ def test_the_code_for_tenants_passes_and_leaves_nothing_to_the_next_test(new_dat
 
 
 @pytest.mark.long
-def test_the_code_for_put_and_delete_passes_and_a_receiver_gets_the_path(new_database: str, tmp_path: Path) -> None:
+def test_plugin_records_and_forwards_the_method_and_path_of_put_and_delete_requests(
+    new_database: str, tmp_path: Path
+) -> None:
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:
         connection.execute("CREATE TABLE pages (slug text PRIMARY KEY)")
@@ -192,13 +196,15 @@ def test_the_code_for_put_and_delete_passes_and_a_receiver_gets_the_path(new_dat
 
 
 @pytest.mark.long
-def test_an_endpoint_without_a_catalogue_is_explained(outbox: "Outbox") -> None:
+def test_add_endpoint_without_the_outbox_endpoints_fixture_fails_with_advice(outbox: "Outbox") -> None:
     with pytest.raises(pytest.fail.Exception, match="define a session fixture outbox_endpoints"):
         outbox.add_endpoint("acme")
 
 
 @pytest.mark.long
-def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_database: str, tmp_path: Path) -> None:
+def test_two_xdist_workers_share_a_password_protected_database(
+    postgres: Postgres, new_database: str, tmp_path: Path
+) -> None:
     rules = postgres.data_dir / "pg_hba.conf"
     rules.write_text("host all ci 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
     with psycopg.connect(new_database, autocommit=True) as connection:
@@ -212,10 +218,10 @@ def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_
 
 
 @pytest.mark.long
-def test_the_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str, tmp_path: Path) -> None:
+def test_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str, tmp_path: Path) -> None:
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:
-        # What TRUNCATE outbox.job RESTART IDENTITY leaves of an earlier run.
+        # Simulates the row that an earlier run leaves behind after TRUNCATE outbox.job RESTART IDENTITY.
         connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('ada', 'cancel', 1)")
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
@@ -223,7 +229,7 @@ def test_the_relay_starts_after_a_truncation_has_restarted_the_ids(new_database:
     assert printed.splitlines()[-1].startswith("1 passed"), printed
 
 
-def test_a_database_that_cannot_be_used_is_named_without_its_password(postgres: Postgres, tmp_path: Path) -> None:
+def test_connection_error_shows_the_database_name_but_not_the_password(postgres: Postgres, tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
     printed = run_pytest(tmp_path, TEST_DATABASE=postgres.dsn("missing").replace("@", f":{PASSWORD}@"))
@@ -244,7 +250,9 @@ def test_jobs_arrive_after_a_truncation(outbox: "Outbox", application: psycopg.C
     outbox.nothing_waits()
 
 
-def test_a_job_that_waits_after_a_truncation_is_noticed(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_nothing_waits_detects_a_pending_job_after_a_truncation(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     application.execute(INSERT)
     next_test(outbox)
     application.execute("TRUNCATE outbox.job RESTART IDENTITY")
@@ -254,9 +262,7 @@ def test_a_job_that_waits_after_a_truncation_is_noticed(outbox: "Outbox", applic
         outbox.nothing_waits()
 
 
-def test_a_schema_that_was_dropped_is_there_for_the_next_test(
-    outbox: "Outbox", application: psycopg.Connection
-) -> None:
+def test_dropped_schema_is_recreated_for_the_next_test(outbox: "Outbox", application: psycopg.Connection) -> None:
     outbox.end()
     application.execute("DROP SCHEMA outbox CASCADE")
     outbox.begin()
@@ -264,14 +270,18 @@ def test_a_schema_that_was_dropped_is_there_for_the_next_test(
     assert outbox.delivered("order.paid").sequence == 1
 
 
-def test_two_tests_can_use_the_same_key(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_idempotency_key_from_an_earlier_test_is_not_a_duplicate(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     for _ in range(2):
         application.execute(KEYED)
         assert not outbox.delivered("order.paid").duplicate
         next_test(outbox)
 
 
-def test_a_410_does_not_pause_the_next_test(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_destination_paused_by_a_410_is_resumed_for_the_next_test(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     outbox.fail_next(410)
     application.execute(INSERT)
     outbox.timeout_s = 0.1
@@ -284,7 +294,9 @@ def test_a_410_does_not_pause_the_next_test(outbox: "Outbox", application: psyco
     assert outbox.delivered("order.paid").key == "order-42"
 
 
-def test_a_job_from_before_the_test_takes_no_planned_failure(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_fail_next_does_not_apply_to_a_job_inserted_before_the_test(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     outbox.end()
     application.execute(
         "INSERT INTO outbox.job (topic, entity_key, payload, run_at) VALUES ('old', 'a', '{}', now() + '0.5 s')"
@@ -295,7 +307,7 @@ def test_a_job_from_before_the_test_takes_no_planned_failure(outbox: "Outbox", a
     assert outbox.delivered("new").attempt == 2
 
 
-def test_an_unrouted_job_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_failure_message_explains_an_unrouted_job(outbox: "Outbox", application: psycopg.Connection) -> None:
     application.execute("UPDATE outbox.destination SET topics = '{other}'")
     application.execute(INSERT)
     outbox.timeout_s = 0.1
@@ -303,7 +315,9 @@ def test_an_unrouted_job_is_explained(outbox: "Outbox", application: psycopg.Con
         outbox.nothing_waits()
 
 
-def test_a_fault_of_a_captured_table_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_failure_message_explains_a_captured_row_without_a_usable_key(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     application.execute("""
         CREATE TABLE note (id int PRIMARY KEY, account text);
         SELECT outbox.capture('note', columns => '{id}', tenant => 'account');
@@ -313,7 +327,9 @@ def test_a_fault_of_a_captured_table_is_explained(outbox: "Outbox", application:
         outbox.delivered("note.created")
 
 
-def test_a_transaction_that_locks_the_table_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_failure_message_explains_that_an_open_transaction_locks_the_outbox(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     outbox.timeout_s = 0.1
     with application.transaction(force_rollback=True):
         application.execute("TRUNCATE outbox.job")
@@ -321,7 +337,7 @@ def test_a_transaction_that_locks_the_table_is_explained(outbox: "Outbox", appli
             outbox.delivered("order.paid")
 
 
-def test_a_job_that_was_rolled_back_is_explained(outbox: "Outbox", outbox_dsn: str) -> None:
+def test_failure_message_explains_that_no_job_was_committed(outbox: "Outbox", outbox_dsn: str) -> None:
     with psycopg.connect(outbox_dsn) as connection:
         connection.execute(INSERT)
         connection.rollback()
@@ -331,7 +347,7 @@ def test_a_job_that_was_rolled_back_is_explained(outbox: "Outbox", outbox_dsn: s
     outbox.nothing_waits()
 
 
-def test_a_job_that_waits_is_named_and_leaves_nothing_behind(outbox: "Outbox", outbox_dsn: str) -> None:
+def test_dead_job_is_reported_by_nothing_waits_and_cleared_after_the_test(outbox: "Outbox", outbox_dsn: str) -> None:
     outbox.timeout_s = 10.0
     outbox.fail_next(422, times=2)
     with psycopg.connect(outbox_dsn, autocommit=True) as connection:
@@ -345,7 +361,7 @@ def test_a_job_that_waits_is_named_and_leaves_nothing_behind(outbox: "Outbox", o
         assert connection.execute("SELECT FROM outbox.job WHERE status = 'dead'").fetchall() == []
 
 
-def test_a_test_sees_the_jobs_that_a_rule_discards(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_discarded_returns_expired_and_filtered_jobs(outbox: "Outbox", application: psycopg.Connection) -> None:
     application.execute("INSERT INTO outbox.job (topic, payload, expires_at) VALUES ('code', '{}', '2020-01-01')")
     application.execute("""INSERT INTO outbox.job (topic, payload) VALUES ('code', '{"unwanted": 1}')""")
     assert {outbox.discarded("code").discard_reason for _ in range(2)} == {"expired", "filtered"}
@@ -365,7 +381,9 @@ def test_only_the_chosen_timer_fires(outbox: "Outbox", application: psycopg.Conn
     assert outbox.timers("other") == []
 
 
-def test_a_timer_that_is_missing_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_firing_an_unknown_timer_fails_and_lists_the_scheduled_timers(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     application.execute(TIMER, ("a", "3 d", None))
     with pytest.raises(
         pytest.fail.Exception, match="no timer reminder 'b' is scheduled; timer reminder 'a' is scheduled for 2"
@@ -373,7 +391,9 @@ def test_a_timer_that_is_missing_is_explained(outbox: "Outbox", application: psy
         outbox.fire("reminder", "b")
 
 
-def test_nothing_waits_only_when_a_due_timer_has_arrived(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_nothing_waits_returns_only_after_a_due_timer_is_delivered(
+    outbox: "Outbox", application: psycopg.Connection
+) -> None:
     application.cursor().executemany(TIMER, [("due", "0 s", None), ("later", "1 d", None)])
     outbox.nothing_waits()
     assert application.execute("SELECT topic, status FROM outbox.job ORDER BY id DESC").fetchone() == (
@@ -383,7 +403,7 @@ def test_nothing_waits_only_when_a_due_timer_has_arrived(outbox: "Outbox", appli
     assert [each.name for each in outbox.timers()] == ["later"]
 
 
-def test_no_timer_outlives_a_test_or_enters_one(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_timers_are_deleted_before_and_after_each_test(outbox: "Outbox", application: psycopg.Connection) -> None:
     application.execute(TIMER, ("a", "1 d", None))
     outbox.end()
     assert application.execute("SELECT FROM outbox.timer").fetchall() == []

@@ -1,4 +1,4 @@
-"""What the plugin's waits cost grows with the jobs of a test, and not with their square."""
+"""The cost of the plugin's wait methods grows linearly, not quadratically, with the number of jobs in a test."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from tests.support.markdown import snippet
 from tests.system.testing.application import run_pytest
 
-# If each request or each call read all jobs, they would be read at least JOBS / 2 times.
+# If every request or call read all jobs, each job would be read at least JOBS / 2 times on average.
 TESTS = """
 import psycopg
 import pytest
@@ -50,7 +50,7 @@ def test_each_job_is_read_a_few_times(outbox, outbox_dsn, wait):
 
 
 @pytest.mark.long
-def test_no_wait_reads_all_jobs_for_each_job(new_database: str, tmp_path: Path) -> None:
+def test_wait_methods_read_each_job_a_bounded_number_of_times(new_database: str, tmp_path: Path) -> None:
     conftest, catalogue = (snippet("docs/produce/testing.md", name) for name in ("conftest", "catalogue"))
     (tmp_path / "conftest.py").write_text(conftest + catalogue)
     (tmp_path / "test_cost.py").write_text(TESTS)

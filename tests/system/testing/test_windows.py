@@ -1,4 +1,7 @@
-"""The relay does not run on Windows, but a suite that lists the plugin does. These tests remove what Windows lacks."""
+"""The relay does not run on Windows, but a test suite that loads its plugin must still run there.
+
+These tests simulate Windows by removing the POSIX-only modules and attributes.
+"""
 
 import subprocess
 import sys
@@ -42,13 +45,13 @@ def run(code: str, folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, cwd=folder, env=environment, capture_output=True, text=True, check=False)
 
 
-def test_only_the_tests_that_use_the_outbox_fail(tmp_path: Path) -> None:
+def test_on_windows_only_tests_that_use_the_outbox_fixture_fail(tmp_path: Path) -> None:
     (tmp_path / "test_shop.py").write_text(SUITE)
     printed = run("pytest.main(['-q', 'test_shop.py'])", tmp_path).stdout
     assert "1 passed, 1 error" in printed
     assert "WSL 2" in printed
 
 
-def test_the_command_says_where_it_runs(tmp_path: Path) -> None:
+def test_on_windows_the_cli_exits_with_advice_to_use_wsl(tmp_path: Path) -> None:
     done = run("from relay.__main__ import main; main()", tmp_path)
     assert (done.returncode, "WSL 2" in done.stderr, "Traceback" in done.stderr) == (1, True, False)
