@@ -1,3 +1,3 @@
-"""Generators and other programs for contributors. They run behind the tests' network guard, which `tests` installs."""
+"""Generators and other tools for contributors. Importing `tests` installs the tests' network guard for them."""
 
 import tests  # noqa: F401

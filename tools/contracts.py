@@ -1,13 +1,13 @@
-"""A contract for import-linter, whose own patterns cannot match a part of a module's name."""
+"""A custom import-linter contract, needed because import-linter's patterns cannot match part of a module name."""
 
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, output
 
 
 class NoTestImports(Contract):
-    """Nothing imports a `test_*.py` or a `conftest.py`. pytest would run the import as a second copy of the file."""
+    """Forbids importing a `test_*.py` or `conftest.py` file, which would load a second copy of it under pytest."""
 
-    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:  # noqa: ARG002, FBT001 - its interface
+    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:  # noqa: ARG002, FBT001 - inherited API
         imports = sorted(
             f"{importer} -> {module}"
             for module in graph.modules

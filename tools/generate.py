@@ -33,12 +33,13 @@ GENERATORS: dict[Path, Callable[[], str]] = {
     helm.CHART / "README.md": table.readme,
     golden.FILE: golden.render,
 }
-#: Modules of tools/generators with a `main`. They are slow, and a picture differs from run to run.
+#: Modules in tools/generators that run only when requested by name, because they are slow or produce images that differ
+#: from run to run. Each has a `main` function.
 ON_REQUEST = ("surfaces", "screenshots", "recording")
 
 
 def run_on_request(name: str) -> None:
-    # The surfaces include those of the modules for producers and receivers, which are not installed.
+    # The public interfaces include the producer and receiver modules, which are not installed.
     sys.path += [str(ROOT / "producers/python"), str(ROOT / "receivers/python")]
     importlib.import_module(f"tools.generators.{name}").main()
 

@@ -17,7 +17,7 @@ from tests.support.pythons import install, pythons
 from tests.support.repository import ROOT
 
 MAJORS = ("14", "15", "16", "17", "18")
-#: Most servers sort by a language and ignore punctuation, unlike those of the other tests.
+#: Most real servers use a linguistic collation that ignores punctuation, unlike the servers in the other tests.
 COLLATIONS = {"18": "en-u-ka-shifted"}
 OPTIONS = ("-n", "3", "-q", "-m", "not long and not timed")
 SUITE = (
@@ -35,7 +35,7 @@ SUITE = (
 
 
 def environment(name: str, python: Path) -> Path:
-    """The interpreter of an environment with everything that the tests need."""
+    """Creates a virtual environment with all test dependencies, and returns its interpreter."""
     home = ROOT / ".cache/matrix" / re.sub(r"[^0-9a-z.]+", "-", name.lower())
     subprocess.run([python, "-m", "venv", "--without-pip", home], check=True)
     interpreter = home / "bin/python"
@@ -45,12 +45,12 @@ def environment(name: str, python: Path) -> Path:
 
 
 def pairs(names: Sequence[str], majors: Sequence[str]) -> list[tuple[str, str]]:
-    """Returns as few pairs as have each Python and each PostgreSQL."""
+    """Returns the fewest (Python, PostgreSQL) pairs that include every version of both."""
     return list(islice(zip(cycle(names), cycle(majors)), max(len(names), len(majors))))
 
 
 def main() -> int:
-    """Runs every pair, one after the other, and prints a line for each; how many failed."""
+    """Runs the tests for each pair in sequence and prints one line per pair. Returns 1 if any pair failed."""
     parser = argparse.ArgumentParser(prog="python -m tools.matrix", description=__doc__)
     parser.add_argument("--majors", nargs="+", default=MAJORS, metavar="MAJOR")
     parser.add_argument("--tests", nargs="+", default=SUITE, metavar="TESTS")
@@ -60,7 +60,7 @@ def main() -> int:
     found = pythons()
     *_, newest = found
     for name, major in [(newest, MAJORS[0])] if arguments.quick else pairs(list(found), arguments.majors):
-        binaries(major)  # installed here, so that the time is that of the tests
+        binaries(major)  # install PostgreSQL first, so that the reported time excludes its installation
         started_s = time.monotonic()
         server = {"RELAY_TEST_POSTGRES": major, "RELAY_TEST_COLLATION": COLLATIONS.get(major, "")}
         done = subprocess.run(

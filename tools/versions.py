@@ -13,9 +13,10 @@ from pathlib import Path
 from tests.support.pythons import pythons
 from tests.support.repository import ROOT
 
-# uv's names. With `lowest-direct`, what the dependencies need themselves is new, as it would be after `pip install`.
+# Maps our names to uv's resolution strategies. With `lowest-direct`, transitive dependencies get their newest versions,
+# as they would with `pip install`.
 RESOLUTIONS = {"lowest": "lowest-direct", "newest": "highest"}
-# What calls the dependencies. The other tests are mostly about SQL, pure rules, pages and packages.
+# The tests that exercise the dependencies. The other tests mostly cover SQL, pure logic, documentation and packaging.
 SUITE = (
     "unit/config",
     "unit/http",
@@ -27,7 +28,7 @@ SUITE = (
     "system/credentials",
     "system/runtime",
 )
-# For --quick: enough to call each dependency. The rest of SUITE makes the same calls for further commands and features.
+# For --quick: enough tests to exercise each dependency. The rest of SUITE makes the same calls for other features.
 QUICK = (
     "unit/config",
     "unit/http",
@@ -42,11 +43,11 @@ QUICK = (
     "system/runtime/test_outage.py",
     "system/runtime/test_stop.py",
 )
-# These are too slow for the gate, but a new version of a dependency has broken them before.
+# These tests are too slow for the regular CI run, but are sensitive to new versions of the dependencies.
 LONG = ("tests/integration/telemetry/metrics/test_otlp_series.py",)
-# These compare generated pages with the wording of the pinned versions.
+# These tests compare generated documentation with text that depends on the pinned versions.
 PINNED_ONLY = ("--ignore=tests/integration/cli/test_cli_reference.py", "--ignore=tests/unit/config/test_reference.py")
-# These count PostgreSQL's pages, which no dependency changes.
+# These tests count the pages that PostgreSQL reads, which no Python dependency affects.
 ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*/database/test_*_cost.py")
 
 
@@ -67,7 +68,7 @@ def declared() -> set[str]:
 
 
 def environment(which: str) -> Path:
-    """Returns the interpreter of a new environment with these versions, and prints them."""
+    """Creates an environment with the lowest or newest versions, prints the versions, and returns its interpreter."""
     home = ROOT / ".cache/versions" / which
     # The lowest versions have no wheels for a new Python.
     name, python = list(pythons().items())[0 if which == "lowest" else -1]
@@ -77,13 +78,14 @@ def environment(which: str) -> Path:
     uv(*resolve, "--resolution", RESOLUTIONS[which], "--refresh")
     resolved = pins(everything)
     direct = [resolved[each] for each in sorted(declared() & resolved.keys())]
-    # uv prefers the versions in its output file, so a test tool keeps its pin unless a dependency needs another.
+    # uv prefers the versions in its output file, so test tools stay pinned unless a dependency needs another version.
     everything.write_text("\n".join((pins(ROOT / "requirements-dev.txt") | resolved).values()))
     if which == "lowest":
         fixed.write_text("\n".join(direct))
         uv(*resolve, "--group", "dev", "--constraint", fixed)
     else:
-        # A test tool may not allow the newest version yet. An override drops extras, so the file is an input too.
+        # Use an override, because a test tool may not allow the newest version yet. An override drops extras, so the
+        # file is also passed as an input.
         fixed.write_text("\n".join(resolved.values()))
         uv(*resolve, fixed, "--group", "dev", "--override", fixed)
     uv("pip", "install", "--python", home, "--no-deps", "-r", everything)

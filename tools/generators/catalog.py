@@ -21,7 +21,7 @@ HISTORY = CATALOG.with_name("history.txt")
 
 
 async def snapshot(dsn: str) -> str:
-    """Returns the text of catalog.txt for a database, to which it adds the schema outbox_capture."""
+    """Returns the text of catalog.txt for a database. As a side effect, creates the schema outbox_capture."""
     async with await AsyncConnection.connect(dsn) as connection:
         await connection.execute("SELECT outbox.prepare_capture()")
     async with Database(dsn, name="snapshot") as connections:
@@ -30,7 +30,7 @@ async def snapshot(dsn: str) -> str:
 
 
 def render_catalog() -> str:
-    """Returns that text for a new database that has all migrations."""
+    """Returns the text of catalog.txt for a new, fully migrated database."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
         dsn = postgres.create_database("snapshot")
         asyncio.run(migrate(dsn))
@@ -38,7 +38,7 @@ def render_catalog() -> str:
 
 
 def render_objects() -> str:
-    """Returns the text of objects.txt: each object, the migration that creates it, and the one that drops it or 0."""
+    """Returns the text of objects.txt: each object, and the migrations that create and drop it (0 if not dropped)."""
     lives, alive = [], {}
     with (
         Sandbox() as sandbox,
@@ -62,7 +62,11 @@ def render_objects() -> str:
 
 
 def render_history() -> str:
-    """Returns the text of history.txt: each definition's hashes, its first migration, and the one that ends it or 0."""
+    """Returns the text of history.txt.
+
+    Each line has the hashes of a definition, the migration that introduces the definition, and the migration that
+    replaces or drops it (0 if it is still current).
+    """
     lives, alive = [], {}
     with (
         Sandbox() as sandbox,

@@ -1,6 +1,7 @@
-"""The table in docs/operate/dashboard.md of what can be changed from where. `make generate` writes it.
+"""Generates the table in docs/operate/dashboard.md of the operations available in the CLI, API and dashboard.
 
-A change is a command with --by, since it is recorded. Its last word ends its routes.
+A command counts as an operation if it has the --by option, which means that it is recorded in the audit log. Its routes
+are the paths that end with the command's last word. `make generate` writes the table.
 """
 
 import re
@@ -19,7 +20,7 @@ _TABLE = re.compile(r"(<!-- table: surfaces -->\n).*?\n(?=\n)", re.DOTALL)
 
 
 def changes(command: click.Command = main, name: str = "relay") -> Iterator[tuple[str, click.Command]]:
-    """Yields every command that changes the outbox. Those for endpoints have their own table, on their own page."""
+    """Yields every command that changes the outbox, except the endpoint commands, which are documented separately."""
     if name == "relay endpoint":
         return
     if any(each.name == "by" for each in command.params):
@@ -30,7 +31,7 @@ def changes(command: click.Command = main, name: str = "relay") -> Iterator[tupl
 
 
 def table_rows() -> list[tuple[str, str, str, str]]:
-    """Returns each command, its routes in the API and on the dashboard, and `yes` for a dry run; empty if missing."""
+    """Returns (command, API routes, dashboard routes, "yes" if it has a dry run) rows. Missing features are empty."""
     paths = document()["paths"]
     api = {path: item["post"] for path, item in paths.items() if "post" in item and not is_for_endpoints(path)}
     pages = [each.path for each in FORMS]

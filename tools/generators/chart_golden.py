@@ -1,4 +1,4 @@
-"""What the chart makes of one destination, kept for reviewers to see what a change of it changes."""
+"""Generates the chart's golden file for one destination, so that reviewers can see the effect of a chart change."""
 
 import yaml
 
@@ -9,5 +9,5 @@ FILE = ROOT / "tests/release/chart/golden.yaml"
 
 
 def render() -> str:
-    """Every object, by kind and name."""
+    """Returns all rendered manifests as YAML, ordered by kind and name."""
     return yaml.safe_dump_all(Helm4().render(MATRIX["one destination"]), sort_keys=False, width=120)

@@ -1,4 +1,4 @@
-"""The chart's values with their comments, as a table for its README."""
+"""Generates the table of values in the chart's README from the comments in values.yaml."""
 
 import json
 import re
@@ -13,7 +13,7 @@ _TABLE = re.compile(r"(<!-- values -->\n).*?(<!-- end of values -->)", re.DOTALL
 
 
 def documented() -> dict[str, str]:
-    """The text of every value in values.yaml that has one, by its path."""
+    """Returns the `# --` description of every documented value in values.yaml, keyed by its dotted path."""
     found: dict[str, str] = {}
     above: list[tuple[int, str]] = []
     text = None
@@ -29,11 +29,13 @@ def documented() -> dict[str, str]:
 
 
 def undocumented() -> list[str]:
-    """The paths of values that have no text, and none above or below them."""
-    return [path for path in _leaves(yaml.safe_load((CHART / "values.yaml").read_text()), "") if not _told(path)]
+    """Returns the paths of the leaf values that have no description, either directly or on a parent key."""
+    return [
+        path for path in _leaves(yaml.safe_load((CHART / "values.yaml").read_text()), "") if not _is_documented(path)
+    ]
 
 
-def _told(path: str) -> bool:
+def _is_documented(path: str) -> bool:
     parts = path.split(".")
     return any(".".join(parts[:end]) in documented() for end in range(1, len(parts) + 1))
 
@@ -47,7 +49,7 @@ def _leaves(values: object, path: str) -> Iterator[str]:
 
 
 def readme() -> str:
-    """README.md with the table as values.yaml has it now."""
+    """Returns the text of the chart's README.md with an up-to-date table of values."""
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     rows = "".join(f"| `{path}` | {_written(_at(defaults, path))} | {text} |\n" for path, text in documented().items())
     table = f"| Value | Default | Description |\n|---|---|---|\n{rows}"

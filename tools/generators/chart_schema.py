@@ -1,6 +1,7 @@
-"""The relay's own settings as JSON Schema, for the chart's `config`, `databases` and `destinations`.
+"""Converts the relay's settings to JSON Schema for the chart's `config`, `databases` and `destinations` values.
 
-The chart sets what is left out: the addresses of the web servers, the grace period, and the place of the other two.
+The `config` schema omits what the chart sets itself: the web servers' hosts and ports, the grace period, and the
+`databases` and `destinations` sections.
 """
 
 import json
@@ -28,7 +29,7 @@ _KEY_OF = {
 _TEXT: Schema = {"type": "string", "minLength": 1}
 _FILE: Schema = {"anyOf": [_TEXT, {"$ref": "#/definitions/mounted"}]}
 _TEXT_OR_REFERENCE: Schema = {"anyOf": [_TEXT, {"$ref": "#/definitions/reference"}]}
-# What the tree calls by words of its own.
+# Maps the descriptive type names in the settings' schema to standard JSON Schema.
 _KINDS: Mapping[str, Schema] = {
     "{env: NAME} or {file: PATH}": {"$ref": "#/definitions/reference"},
     "text, {env: NAME} or {file: PATH}": _TEXT_OR_REFERENCE,
@@ -60,7 +61,7 @@ _KEPT = {
     "description",
     "uniqueItems",
 }
-_ELSEWHERE = {
+_SET_BY_CHART = {
     *((section, key) for section in ("web", "portal") for key in ("host", "port")),
     ("replica", "termination_grace_s"),
     ("databases",),
@@ -69,7 +70,7 @@ _ELSEWHERE = {
 
 
 def definitions() -> Schema:
-    """The chart's definitions of a reference, a destination, the databases and everything else in relay.yaml."""
+    """Returns the schema definitions for secret references, destinations, databases and the rest of relay.yaml."""
     tree = schema_with_descriptions()
     levels = tree["$defs"]
     mounted = _one_of(secretKeyRef=_KEY_OF, configMapKeyRef=_KEY_OF)
@@ -90,13 +91,13 @@ def definitions() -> Schema:
 
 
 def _owner(database: Schema) -> Schema:
-    """The form of `migrate.database`."""
+    """Returns the schema of `migrate.database`."""
     keys = ("dsn", "password", "identity", "aws_role_arn", "azure_client_id")
     return database | {"properties": {key: database["properties"][key] for key in keys}}
 
 
 def _owners() -> Schema:
-    """The form of `migrate.databases`."""
+    """Returns the schema of `migrate.databases`."""
     closed = {"type": "object", "additionalProperties": False}
 
     def login(dsn: str, password: str) -> Schema:
@@ -108,7 +109,7 @@ def _owners() -> Schema:
 
 
 def _filter() -> Schema:
-    """The form of a filter. Its limits and the syntax of its paths are left to `relay check`."""
+    """Returns the schema of a filter. Only `relay check` validates a filter's limits and path syntax."""
     part = {"$ref": "#/definitions/filter"}
     parts = {"type": "array", "minItems": 1, "items": part}
     value = {"type": ["string", "number", "boolean", "null"]}
@@ -144,7 +145,7 @@ def _level(level: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
     properties = {
         key: _converted(each, levels, (*path, key))
         for key, each in level["properties"].items()
-        if (*path, key) not in _ELSEWHERE
+        if (*path, key) not in _SET_BY_CHART
     }
     return {"type": "object", "additionalProperties": False, "properties": properties} | (
         {"required": ["url"]} if path[:1] == ("destinations",) and len(path) == 2 else {}
@@ -162,7 +163,7 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
     if kind := _KINDS.get(schema["type"]):
         return kind | described
     kept = {key: each for key, each in schema.items() if key in _KEPT} | described
-    if schema.get("format") == "seconds":  # the bounds apply to a number, the pattern to a text
+    if schema.get("format") == "seconds":  # the bounds apply to numbers, and the pattern to strings
         kept |= {"type": ["number", "string"], "pattern": f"^{DURATION_PATTERN}$"}
     if "items" in schema:
         kept["items"] = _converted(schema["items"], levels, path)
@@ -172,6 +173,6 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
 
 
 def schema() -> str:
-    """values.schema.json with the definitions as the relay has them now."""
+    """Returns the text of values.schema.json with definitions generated from the current settings."""
     written = json.loads(SCHEMA.read_text()) | {"definitions": definitions()}
     return json.dumps(written, indent=2, ensure_ascii=False) + "\n"

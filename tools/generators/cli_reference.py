@@ -1,4 +1,4 @@
-"""The page docs/reference/cli.md, which `make generate` writes from the parser."""
+"""Generates docs/reference/cli.md from the CLI's help text, as part of `make generate`."""
 
 from collections.abc import Iterator
 

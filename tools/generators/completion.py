@@ -1,4 +1,4 @@
-"""relay/cli/completion_stubs.jsonl, which `make generate` writes from the commands."""
+"""Generates relay/cli/completion_stubs.jsonl from the CLI's commands, as part of `make generate`."""
 
 import json
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from relay.cli.main import main
 
 
 def render_stubs() -> str:
-    """Returns the content of the file."""
+    """Returns the text of completion_stubs.jsonl."""
     lines = (line for name, command in main.commands.items() for line in _lines(name, command))
     return "".join(json.dumps({key: value for key, value in line.items() if value}) + "\n" for line in lines)
 

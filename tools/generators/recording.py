@@ -1,4 +1,4 @@
-"""Runs the demo in a terminal of its own, and writes docs/images/demo.svg, which plays it."""
+"""Runs the demo in a pseudo-terminal, and writes the recording as the animated image docs/images/demo.svg."""
 
 import io
 import os
@@ -18,9 +18,9 @@ FILE = ROOT / "docs/images/demo.svg"
 COLUMNS = 118
 SECONDS = 20
 MARGIN = 20
-# How long a picture is shown.
+# How long each frame is shown, and how long the last frame is shown.
 STEP_S, LAST_S = 1.0, 6.0
-# What the live table prints to return to its first line.
+# The escape sequences that the live table prints to return to its first line before redrawing.
 REDRAW = re.compile(rb"(?:\r\x1b\[2K|\x1b\[1A\x1b\[2K)+")
 CONTROL = re.compile(r"\x1b\[\?25[lh]|\r")
 PICTURE = """<style>{styles}</style><defs>{lines}</defs>{backgrounds}<g class="{unique_id}-matrix">{matrix}</g>
@@ -28,7 +28,7 @@ PICTURE = """<style>{styles}</style><defs>{lines}</defs>{backgrounds}<g class="{
 
 
 def record() -> list[str]:
-    """Runs the demo, and returns what its terminal showed every three seconds and at the end."""
+    """Runs the demo, and returns the terminal's contents every three seconds and at the end."""
     ours, its = pty.openpty()
     command = [sys.executable, "-m", "relay", "demo", "--seconds", str(SECONDS)]
     environment = os.environ | {"COLUMNS": str(COLUMNS), "LINES": "40", "TERM": "xterm-256color"}
@@ -39,7 +39,7 @@ def record() -> list[str]:
         while True:
             try:
                 shown += os.read(ours, 1 << 16)
-            except OSError:  # the demo has closed its end
+            except OSError:  # the demo has closed the terminal
                 break
             *earlier, now = REDRAW.split(shown)
             if earlier and time.monotonic() - began > 3 * len(taken):
@@ -51,7 +51,7 @@ def record() -> list[str]:
 
 
 def draw(number: int, picture: str) -> tuple[str, float, float]:
-    """Returns a picture as SVG, and its width and height."""
+    """Returns one frame as SVG, with its width and height."""
     console = Console(record=True, width=COLUMNS, file=io.StringIO(), force_terminal=True)
     console.print(Text.from_ansi("$ relay demo\n" + picture.strip("\n")))
     svg = console.export_svg(code_format=PICTURE, theme=MONOKAI, unique_id=f"p{number}")
@@ -61,7 +61,7 @@ def draw(number: int, picture: str) -> tuple[str, float, float]:
 
 
 def play(pictures: list[str]) -> str:
-    """Returns one SVG that shows the pictures one after the other, again and again."""
+    """Returns an animated SVG that shows the frames in a loop."""
     drawn = [draw(number, picture) for number, picture in enumerate(pictures)]
     width, height = max(each[1] for each in drawn), max(each[2] for each in drawn)
     whole_s = STEP_S * (len(drawn) - 1) + LAST_S

@@ -1,4 +1,4 @@
-"""The page docs/reference/configuration.md, which `make generate` writes from the settings."""
+"""Generates docs/reference/configuration.md from the settings, as part of `make generate`."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -174,7 +174,7 @@ _OF_ALL_SECONDS = [("exclusiveMinimum", 0), ("maximum", YEAR_S)]
 _TYPES = {"boolean": "`true`, `false`"}
 
 Schema = Mapping[str, Any]
-#: The key, its type, its default and its meaning.
+#: A table row: a setting's key, type, default and description.
 Row = tuple[str, str, str, str]
 
 
@@ -205,13 +205,13 @@ def _linked(text: str) -> str:
 
 
 def common_settings() -> set[str]:
-    """Return the settings that the page of a small deployment lists; those of a destination have no section."""
+    """Return the settings listed in docs/deploy/small.md. Destination settings have no section prefix."""
     return {key for row in table("docs/deploy/small.md", "setting") for key in inline_code(row[0])}
 
 
 def _table(rows: Iterator[Row], section: str) -> str:
     marked, above = common_settings(), "" if section in {"", "defaults"} else f"{section}."
-    if not above:  # a destination has a `retention` of its own
+    if not above:  # destinations have their own `retention` key, unlike the top-level section
         marked = {key for key in marked if key.partition(".")[0] not in Settings.model_fields}
     lines = [
         f"| `{key}` | {kind} | {default} | {'**Common.** ' if above + key in marked else ''}{meaning} |"
@@ -223,10 +223,10 @@ def _table(rows: Iterator[Row], section: str) -> str:
 
 
 def _rows(section: Schema, sections: Mapping[str, Schema], prefix: str, above: str) -> Iterator[Row]:
-    """Yield the rows of a section's keys; `prefix` is that of their variables, `above` the path of the section."""
+    """Yield the table rows for a section. `prefix` starts its variable names, and `above` is its dotted path."""
     required = section.get("required", [])
     for key, schema in section["properties"].items():
-        # The schema of a mapping, of one that may be left out, or of a list or a mapping of mappings.
+        # Find a nested section, which may be required, optional, or the item type of a list or mapping.
         named = schema.get("additionalProperties") or {}
         options = (schema, *schema.get("anyOf", ()), schema.get("items", {}), named)
         if name := "".join(option.get("$ref", "") for option in options).rpartition("/")[2]:

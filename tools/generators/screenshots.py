@@ -1,4 +1,4 @@
-"""Writes docs/images/*.png: the dashboard and the portal in the machine's Chromium."""
+"""Writes docs/images/*.png: screenshots of the dashboard and the portal, taken with this machine's Chromium."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ from tests.support.web.portal_history import portal_with_history
 from tests.support.web.seed import Seeded, record_traffic, seed
 
 IMAGES = ROOT / "docs" / "images"
-# The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.
+# Traffic history that matches the seeded outbox: billing has been failing for nine minutes, and shipping is paused.
 _OUTAGE = """
 UPDATE outbox.traffic SET delivered = 60 + delivered % 30, failed = 0, backlog = 0;
 UPDATE outbox.traffic
@@ -39,7 +39,7 @@ _SAMPLE = "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES
 
 @contextlib.asynccontextmanager
 async def _dashboard(dsn: str, *statements: str) -> AsyncIterator[tuple[str, Seeded]]:
-    """Seeds an empty database, changes it with the statements, and yields the origin of its dashboard."""
+    """Seeds an empty database, runs `statements` on it, and yields the dashboard's origin and the seeded jobs."""
     await migrate(dsn)
     async with connected(dsn) as connection, keep_replicas_alive(dsn):
         seeded = await seed(connection)

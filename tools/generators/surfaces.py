@@ -1,4 +1,4 @@
-"""Adds the surfaces of the working tree to the recorded list."""
+"""Adds the working tree's public interfaces to the baseline in tests/release/upgrade/surfaces.txt."""
 
 import asyncio
 import sys
@@ -17,20 +17,20 @@ from tools.public_api.sleep import collect_sleep
 
 
 def find() -> set[str]:
-    """Returns the surfaces of the working tree."""
+    """Returns the baseline entries for all public interfaces of the working tree."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, tempfile.TemporaryDirectory() as folder:
         return collect_declared() | asyncio.run(scenarios(sandbox, postgres, Path(folder)))
 
 
 async def scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Returns the surfaces that only a running installation shows."""
+    """Returns the public interfaces that can be observed only in a running installation."""
     found = await collect_observed(sandbox, postgres, folder) | await collect_endpoints(sandbox, postgres, folder)
     found |= await collect_sleep(sandbox, postgres, folder)
     return found | await collect_multidb(sandbox, postgres, folder) | await collect_multidb_api(postgres)
 
 
 def main() -> None:
-    """Adds to the list, unless a recorded surface is gone, or the keys of a command or route would be missing."""
+    """Updates the baseline. Fails if a recorded entry is gone, or if no scenario calls a JSON command or route."""
     found = find()
     faults = [f"a recorded surface is missing: {lost}" for lost in baseline.read().missing(found)]
     faults += [

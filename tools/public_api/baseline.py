@@ -1,6 +1,7 @@
-"""The recorded list, tests/release/upgrade/surfaces.txt: reads it, adds to it, and compares it with today's surfaces.
+"""Reads, extends and checks the baseline of public interfaces in tests/release/upgrade/surfaces.txt.
 
-An entry is one line. It names a thing, and may add facts about it, each after `: `. So `a: b: c` implies `a: b`.
+Each entry is one line: the name of an interface, optionally followed by facts about it, each after `: `. An entry
+implies its prefixes, so `a: b: c` implies `a: b`.
 """
 
 import re
@@ -18,19 +19,19 @@ _NOW, _WHY = "    now: ", "    why: "
 
 @dataclass(frozen=True)
 class Recorded:
-    """The surfaces of all releases. `replaced` has, for some entries, the entry that a later release has instead."""
+    """The public interfaces of all releases. `replaced` maps an entry to its replacement in a later release."""
 
     entries: list[str]
     replaced: dict[str, str]
 
     def missing(self, today: Iterable[str]) -> list[str]:
-        """Returns the entries that `today` lacks."""
+        """Returns the recorded entries that are missing from `today`, the entries of the current code."""
         kept = implied(today)
         return [wanted for entry in self.entries if (wanted := self.replaced.get(entry, entry)) not in kept]
 
 
 def read(file: Path = FILE) -> Recorded:
-    """Reads the list. Raises ValueError for a `now:` without a `why:`."""
+    """Reads the baseline. Raises ValueError for a `now:` line without a `why:` line."""
     entries, replaced = [], {}
     lines = (line for line in file.read_text("utf-8").splitlines() if line and not line.startswith("#"))
     for line in lines:
@@ -44,27 +45,27 @@ def read(file: Path = FILE) -> Recorded:
 
 
 def add(found: set[str], file: Path = FILE) -> int:
-    """Adds the entries that neither the list nor another one implies, in sorted order. Returns how many."""
+    """Adds the entries that no recorded or new entry implies, keeping the file sorted. Returns the number added."""
     new = found - implied(read(file).entries) - {beginning for entry in found for beginning in _beginnings(entry)}
     text = file.read_text("utf-8")
     header = re.findall(r"^#.*\n", text, re.MULTILINE)
-    # An entry keeps the indented lines below it.
+    # Keep each entry together with its indented `now:` and `why:` lines while sorting.
     entries = [*re.findall(r"^[^#\s].*(?:\n .*)*", text, re.MULTILINE), *new]
     file.write_text("".join(header) + "".join(f"{each}\n" for each in sorted(entries)), "utf-8")
     return len(new)
 
 
 def find_removed(file: Path, since: str) -> list[str]:
-    """Returns the lines that the list had in any commit after `since`, and lacks now. Comments may change."""
+    """Returns the lines that a commit after `since` added to `file` and that are now gone, ignoring comments."""
     options = ("--full-history", "--diff-merges=separate", "--patch", "--no-renames", "--no-color", "--format=")
-    # A shallow checkout lacks `since`, so git fails there instead of showing a part of the history.
+    # A shallow checkout lacks `since`, so git fails there instead of returning an incomplete history.
     patches = git(file.parent, "log", *options, f"{since}..HEAD", "--", file.name).decode()
     ever = re.findall(r"^\+([^+#\n].*)", patches, re.MULTILINE)
     return sorted(set(ever) - set(file.read_text("utf-8").splitlines()))
 
 
 def find_uncovered(found: set[str]) -> list[str]:
-    """Returns the commands with `--json` and the routes of which `found` has no key: nothing has called them."""
+    """Returns the `--json` commands and API routes with no JSON keys in `found`, which means no scenario calls them."""
     visited = {entry.split(": ")[0].removeprefix("json ") for entry in found if entry.startswith("json ")}
     text = "\n".join(found)
     names = {
@@ -76,7 +77,7 @@ def find_uncovered(found: set[str]) -> list[str]:
 
 
 def implied(entries: Iterable[str]) -> set[str]:
-    """Returns the entries, and all that they contain."""
+    """Returns the entries and all their prefixes."""
     return {each for entry in entries for each in (entry, *_beginnings(entry))}
 
 

@@ -1,4 +1,4 @@
-"""The surfaces of commands that run: their exit codes, the keys of their JSON, and the configurations they accept."""
+"""Runs CLI commands to record their public interface: exit codes, JSON keys and accepted configuration formats."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 from tools.public_api import shapes
 from tools.public_api.outbox import DETAIL_JOBS, Outbox
 
-# `{name}` is the id of that job of the destination billing.
+# In these command lines, `{name}` is replaced by the id of the destination billing's job with that name.
 BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --json", "sync --json")
 READS = (
     "check --schema --json",
@@ -53,7 +53,7 @@ CHANGES = (
     "replay stop 1 --json",
     "resume billing",
 )
-# These run when the replays have ended, and `archive` has replaced `search` in the configuration.
+# These commands run after the replays have finished and `archive` has replaced `search` in the configuration.
 LAST = (
     "replay list --json",
     "replay show 1 --json",
@@ -72,7 +72,7 @@ LAST = (
     "operations --json",
 )
 
-# Configurations that a stricter parser could refuse. One that a release refuses makes no entry.
+# Configuration files that a stricter parser might reject. Only the accepted files are recorded in the baseline.
 _FILES = {
     "%YAML 1.1": "%YAML 1.1\n---\nlog: {level: info}\n",
     "%YAML 1.2": "%YAML 1.2\n---\nlog: {level: info}\n",
@@ -85,7 +85,7 @@ _FILES = {
 
 
 async def run(outbox: Outbox, lines: Iterable[str]) -> set[str]:
-    """Runs commands one after the other; returns their exit codes and the keys of their JSON."""
+    """Runs commands in sequence, and returns baseline entries for their exit codes and JSON keys."""
     found = set()
     for line in lines:
         code, output, _ = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
@@ -96,7 +96,7 @@ async def run(outbox: Outbox, lines: Iterable[str]) -> set[str]:
 
 
 def keys(line: str, output: str) -> set[str]:
-    """Returns the keys of the JSON that a command has printed."""
+    """Returns baseline entries for the keys in a command's JSON output."""
     name = re.sub(r" --(json|yes|why test)", "", line)
     return {
         f"json relay {name}: {entry}"
@@ -106,7 +106,7 @@ def keys(line: str, output: str) -> set[str]:
 
 
 async def configurations(outbox: Outbox) -> set[str]:
-    """Returns the forms of files and of connection strings that are accepted."""
+    """Returns baseline entries for the configuration file formats and connection strings that the relay accepts."""
     dsn, file = outbox.installation.dsn, outbox.folder / "form.yaml"
     forms = {name: (text, dsn) for name, text in _FILES.items()}
     forms["a DSN with ?application_name=a@b"] = ("", f"{dsn}{'&' if '?' in dsn else '?'}application_name=a@b")
@@ -120,7 +120,7 @@ async def configurations(outbox: Outbox) -> set[str]:
 
 
 async def failures(outbox: Outbox, unmigrated: str) -> set[str]:
-    """Returns the exit codes of commands that cannot do their work. `unmigrated` is the DSN of an empty database."""
+    """Returns baseline entries for the exit codes of failing commands. `unmigrated` is an empty database's DSN."""
     unreachable = f"host={outbox.folder}"
     cases = {
         "an invalid setting": ("status", {"RELAY_LOG_LEVEL": "loud"}),
@@ -141,7 +141,7 @@ async def failures(outbox: Outbox, unmigrated: str) -> set[str]:
 
 
 async def disarm(outbox: Outbox, copy: str) -> set[str]:
-    """Returns the surfaces of `relay disarm-copy`. `copy` is the DSN of the empty database surfaces_copy."""
+    """Returns baseline entries for `relay disarm-copy`. `copy` is the DSN of the empty database surfaces_copy."""
     await outbox.relay("migrate", RELAY_DATABASE_DSN=copy)
     found = set()
     for line in ("disarm-copy other", "disarm-copy surfaces_copy --dry-run --json", "disarm-copy surfaces_copy --json"):
@@ -151,7 +151,7 @@ async def disarm(outbox: Outbox, copy: str) -> set[str]:
 
 
 async def until_idle(outbox: Outbox, empty: str) -> set[str]:
-    """Returns the surfaces of `relay run --until-idle`. `empty` is the DSN of an empty database."""
+    """Returns baseline entries for `relay run --until-idle`. `empty` is the DSN of an empty database."""
     await outbox.relay("migrate", RELAY_DATABASE_DSN=empty)
     line = "run --until-idle --time-limit 1m --json"
     code, output, _ = await outbox.relay(*line.split(), RELAY_DATABASE_DSN=empty)
@@ -169,7 +169,7 @@ async def _unwritable(outbox: Outbox) -> set[str]:
 
 
 async def _interrupted(outbox: Outbox) -> set[str]:
-    """Sends SIGINT to a command that waits for a database."""
+    """Sends SIGINT to a command that is waiting for its database, and returns a baseline entry for the exit code."""
     connections = asyncio.Queue()
     async with await asyncio.start_server(lambda _, writer: connections.put_nowait(writer), "127.0.0.1") as silent:
         dsn = f"host=127.0.0.1 port={silent.sockets[0].getsockname()[1]}"
@@ -182,11 +182,12 @@ async def _interrupted(outbox: Outbox) -> set[str]:
 
 
 async def tail(outbox: Outbox) -> set[str]:
-    """Returns the keys of `relay tail`, which needs a running replica."""
+    """Returns baseline entries for the JSON keys of `relay tail`. Requires a running replica."""
     reader, writer = os.pipe()
     with os.fdopen(reader) as output, _started(outbox, "tail --entity tailed --json", writer):
         line = asyncio.create_task(_next_json(output))
-        # It prints only attempts that end after its start, and does not say when it has started.
+        # `relay tail` prints only attempts that finish after it starts, and does not signal that it has started. Keep
+        # inserting jobs until it prints a line.
         while not line.done():
             await outbox.insert("billing", {"entity_key": "tailed"})
             await asyncio.wait([line], timeout=0.5)
@@ -194,7 +195,7 @@ async def tail(outbox: Outbox) -> set[str]:
 
 
 async def listen(outbox: Outbox) -> set[str]:
-    """Returns the keys of `relay listen`."""
+    """Returns baseline entries for the JSON keys of `relay listen`."""
     headers = {"Idempotency-Key": "key-1", "Relay-Topic": "order.paid", "Relay-Entity-Key": "1"}
     reader, writer = os.pipe()
     with os.fdopen(reader) as output, _started(outbox, "listen --port 0 --json", writer):
@@ -202,13 +203,13 @@ async def listen(outbox: Outbox) -> set[str]:
         async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
             await client.post(url, json={}, headers=headers | {"Relay-Sequence": "1", "Relay-Attempt": "1"})
         line = await _next_json(output)
-    # The keys of `headers` are those of the request above.
+    # Skip the keys under `headers`, which only echo the request above.
     return {entry for entry in keys("listen", line) if "headers." not in entry}
 
 
 @contextlib.contextmanager
 def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[ForkedProcess]:
-    """Starts a command that takes over the descriptor `output` for both streams; kills it at the end if it runs."""
+    """Starts a command that writes stdout and stderr to the descriptor `output`. Kills the command on exit."""
     environment = outbox.installation.environment | variables
     process = ForkedProcess(line.split(), environment, outbox.folder, stdout=output, stderr=output)
     os.close(output)
@@ -220,7 +221,7 @@ def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterat
 
 
 async def _next_json(output: Iterable[str]) -> str:
-    """Skips the lines of standard error; returns an empty text if the command ends without JSON."""
+    """Returns the next JSON line, skipping stderr lines, or an empty string if the command exits without JSON."""
     return await asyncio.to_thread(next, (line for line in output if line.startswith("{")), "")
 
 

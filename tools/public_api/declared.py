@@ -1,4 +1,4 @@
-"""The surfaces that the product declares in the objects and files from which it runs."""
+"""Collects the public interfaces that can be read from the source code and data files, without running the relay."""
 
 import ast
 import dataclasses
@@ -23,7 +23,7 @@ from relay.web.admin.openapi import document
 from tests.support.repository import ROOT
 from tools.public_api import shapes
 
-#: The Python names that the documentation gives to applications. All others are internal.
+#: The Python names that are documented for use by applications. All other names are internal.
 DOCUMENTED = {
     "outbox_producer": ("Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
     "outbox_producer.Waker": ("__init__", "after_commit", "flush", "wake"),
@@ -45,7 +45,7 @@ DOCUMENTED = {
         "timers",
     ),
 }
-#: The internal names that the scripts of released charts use, since a chart also runs with a later image.
+#: Internal names that the scripts of released charts import. They must stay, because a chart can run a later image.
 USED_BY_CHARTS = {
     "relay.config": ("load",),
     "relay.database.connection.identity": ("connect_blocking",),
@@ -56,7 +56,7 @@ USED_BY_CHARTS = {
 
 
 def collect_declared() -> set[str]:
-    """Returns all surfaces that can be found without a database or a process."""
+    """Returns baseline entries for all public interfaces that can be found without a database or a process."""
     finders = (_settings, _options, _demo, _log_events, _error_classes, _metrics, _api, _chart, _package, _python)
     return {entry for find in finders for entry in find()}
 
@@ -102,7 +102,7 @@ def _demo() -> Iterator[str]:
 
 
 def _log_events() -> Iterator[str]:
-    """Most events need a fault, so they are read from the calls of `event`, whose names are always literals."""
+    """Yields log events by parsing the `event` calls, whose names are literals. Most events occur only on failures."""
     for file in (ROOT / "relay").rglob("*.py"):
         for node in ast.walk(ast.parse(file.read_text("utf-8"))):
             match node:
@@ -124,7 +124,10 @@ def _metrics() -> Iterator[str]:
 
 
 def _api() -> Iterator[str]:
-    """Clients are generated from the names in the document. An enumeration is one entry, since they refuse more."""
+    """Yields the OpenAPI schema names and enums, on which generated clients depend.
+
+    An enum's values form a single entry, because generated clients reject additional values.
+    """
     for name, schema in document(multidb=True)["components"]["schemas"].items():
         yield f"openapi {name}"
         for key, each in schema.get("properties", {}).items():
@@ -135,7 +138,7 @@ def _api() -> Iterator[str]:
 def _chart() -> Iterator[str]:
     chart = ROOT / "charts/relay"
     schema = json.loads((chart / "values.schema.json").read_text("utf-8"))
-    # The keys below these are generated from the settings, which are listed already.
+    # These definitions are generated from the settings, which have their own baseline entries.
     for name in ("config", "destination", "filter"):
         schema["definitions"][name] = {}
     yield from (f"chart value {entry}" for entry in shapes.describe_schema(schema, schema))

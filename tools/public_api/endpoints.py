@@ -1,4 +1,4 @@
-"""The surfaces of the commands and routes for endpoints. No replica runs, so the jobs stay as they are inserted."""
+"""Records the public interface of the endpoint commands and routes. No replica runs, so no job is delivered."""
 
 import json
 import re
@@ -18,8 +18,8 @@ from tests.support.web.dashboard import TOKENS, site
 from tools.public_api import commands, shapes
 from tools.public_api.server import API
 
-# `<name>` is the endpoint that the first line adds, and `<dead>` a new dead job of it that blocks its entity.
-# `<waiting>` is a new job that waits for a retry.
+# Placeholders: `<name>` is the endpoint that the first command adds, `<dead>` is a new dead job of that endpoint that
+# blocks its entity, and `<waiting>` is a new job that waits for a retry.
 COMMANDS = (
     "add acme <url> --description test --topic order.* --header X-A=b --key k",
     "list",
@@ -60,7 +60,7 @@ _PLACE = re.compile(r"<\w+>")
 
 
 async def collect_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Runs each command and sends each request in a new database. Returns their codes and the keys of their JSON."""
+    """Runs COMMANDS and REQUESTS in a new database. Returns entries for their exit codes, statuses and JSON keys."""
     installation, found = Installation(sandbox, folder, postgres.create_database("surfaces_endpoints")), set[str]()
     await enable(installation)
     async with (
@@ -82,7 +82,7 @@ async def collect_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) 
 
 
 async def fill_placeholders(line: str, connection: Connection, receiver: Receiver) -> str:
-    """Returns the line with a value for each `<place>`, and inserts the jobs that it names."""
+    """Replaces the `<placeholder>`s in a line, inserting new jobs for `<dead>` and `<waiting>`."""
     for (name,) in await rows(connection, "SELECT name FROM outbox.endpoint"):
         line = line.replace("<name>", name)
     if "<dead>" in line:

@@ -1,4 +1,4 @@
-"""What commands, a receiver and the log show with several databases."""
+"""Records the public interface with multiple databases: command output, request headers and log fields."""
 
 import contextlib
 from pathlib import Path
@@ -24,7 +24,7 @@ _VISIT = "INSERT INTO outbox.visit VALUES (true, now(), 'r1', '0', 300, '{shop}'
 
 
 async def collect_multidb(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Runs the scenario with one database that works and one that does not exist."""
+    """Returns baseline entries from a scenario with one working database and one database that does not exist."""
     dsns = {"north": postgres.create_database("surfaces_several"), "south": postgres.dsn("gone")}
     (folder / "databases").mkdir()
     installation = Installation(sandbox, folder / "databases", dsns["north"])

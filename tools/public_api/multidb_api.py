@@ -1,4 +1,4 @@
-"""The surfaces of the API with several databases. Within a database, the routes are those of a single one."""
+"""Records the API's public interface with multiple databases. Per-database routes match the single-database API."""
 
 from relay.database.schema.migrate import migrate
 from relay.model.multidb import SleepState
@@ -10,12 +10,12 @@ from tests.support.web.seed import seed
 from tools.public_api import shapes
 from tools.public_api.server import API
 
-# The keys of the first are recorded.
+# JSON keys are recorded only for the first path.
 _PATHS = ("/v1/databases", "/v1/databases/north/status", "/v1/databases/unknown/status", "/v1/status")
 
 
 async def collect_multidb_api(postgres: Postgres) -> set[str]:
-    """Returns the statuses of the requests, and the keys of the list of databases."""
+    """Returns baseline entries for the response statuses, and for the JSON keys of the database list."""
     dsn = postgres.create_database("surfaces_north")
     await migrate(dsn)
     async with connected(dsn) as connection:

@@ -1,4 +1,4 @@
-"""The surfaces that a running installation shows: one replica, one receiver, one collector, and every command."""
+"""Records the public interfaces of a running installation: a replica, a receiver, a trace collector and the CLI."""
 
 import json
 from collections.abc import Iterator
@@ -16,11 +16,11 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 from tools.public_api import commands, server, shapes, sql
 from tools.public_api.outbox import Outbox
 
-# The scenario causes each of these on purpose. Other events of the log come and go with the timing.
+# The scenario always causes these log events. Other events depend on timing, so their fields are not recorded here.
 _LOGGED = ("replica_started", "job_dead", "replica_stopped")
 RUNNING_REPLAYS = "SELECT id FROM outbox.replay WHERE ended_at IS NULL"
 _SET_FAILING = "UPDATE outbox.destination SET failing = %s, failing_since = now(), failing_why = '' WHERE name = 'mail'"
-# Nobody subscribes to the events of `unwanted`, so its capture has a problem.
+# No destination subscribes to the events of the table `unwanted`, so its capture reports a problem.
 TABLES = """
     CREATE TABLE public.sale (id int PRIMARY KEY, account text);
     CREATE TABLE public.spare (id int PRIMARY KEY);
@@ -35,7 +35,7 @@ _UNDELIVERED = """
 
 
 async def collect_observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Runs the scenario in new databases, and returns the surfaces that it has met."""
+    """Runs the scenario in new databases, and returns baseline entries for everything that it observed."""
     installation = Installation(sandbox, folder, postgres.create_database("surfaces"))
     async with (
         await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
@@ -52,7 +52,8 @@ async def collect_observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -
             await outbox.fill()
             replica = await installation.start()
             await outbox.settled()
-            # The replica publishes its state every 5 s. These steps do not need it, and so fill the wait.
+            # The replica publishes its state every 5 s. These steps do not need that state, so they run during the
+            # wait.
             found |= await sql.collect_schema(connection)
             found |= await commands.configurations(outbox)
             found |= await commands.failures(outbox, postgres.create_database("surfaces_unmigrated"))
@@ -68,7 +69,7 @@ async def collect_observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -
 
 
 async def _operate(outbox: Outbox) -> set[str]:
-    """Reads everything while the jobs are at rest, then changes them."""
+    """Runs the read-only commands and requests while the jobs are stable, then those that change the jobs."""
     address = f"http://127.0.0.1:{outbox.port}"
     async with httpx.AsyncClient(base_url=address, timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
         web = server.Server(outbox, client)
@@ -86,8 +87,8 @@ async def _operate(outbox: Outbox) -> set[str]:
 
 
 async def _deliver_events(outbox: Outbox) -> None:
-    """Causes the events about the relay that are still missing, and waits until the receiver has got everything."""
-    # A replica would need several beats for these two changes.
+    """Triggers the remaining `relay.*` events, and waits until the receiver has received all of them."""
+    # Set the failing state directly, because a replica would need several heartbeats for these two changes.
     for failing in (True, False):
         await outbox.connection.execute(_SET_FAILING, (failing,))
     await outbox.wait_for(_UNDELIVERED)

@@ -1,4 +1,4 @@
-"""An installation with jobs in every state, on which commands and requests have something to show in every key."""
+"""An installation with jobs in every state, so that every JSON key of the commands and API has a value."""
 
 import asyncio
 from collections.abc import Mapping
@@ -19,8 +19,8 @@ TOKENS = {"admin": "the-token-of-an-administrator", "viewer": "the-token-of-a-me
 WAKE_TOKEN = "the-token-that-only-wakes"
 
 _LATER = {"run_at": "2999-01-01"}
-# The jobs of one destination by name: the status that each reaches, and its columns. A payload that is a
-# number is the status of the response.
+# The jobs of one destination, as name: (expected status, column values). If the payload is a number, the receiver
+# returns that number as its HTTP status.
 _JOBS: dict[str, tuple[str, dict[str, object]]] = {
     "done": ("done", {"entity_key": "1", "idempotency_key": "key-1", "headers": '{"X-Tenant": "7"}', **TRACE}),
     "binary": ("done", {"payload": None, "body": b"\xff", "content_type": "application/octet-stream"}),
@@ -49,10 +49,10 @@ DETAIL_JOBS = ("done", "binary", "dead", "blocked", "retrying", "running", "sche
 
 @dataclass
 class Outbox:
-    """A database, its configuration and its receiver.
+    """The scenario's database, configuration and receiver.
 
-    Commands change the jobs of the destination `billing`, and the API those of `mail`. `search` asks for a long wait,
-    and `ops` gets the relay's events.
+    CLI commands change the jobs of the destination `billing`, and API requests change the jobs of `mail`. The
+    destination `search` returns a long Retry-After, and `ops` receives the relay's own events.
     """
 
     installation: Installation
@@ -62,7 +62,7 @@ class Outbox:
     port: int = field(default_factory=free_port)
     #: The ids of the jobs, by destination and name.
     jobs: dict[str, dict[str, int]] = field(default_factory=dict)
-    #: Ends the requests of the running jobs.
+    #: Setting this event lets the receiver respond to the requests of the running jobs.
     release: asyncio.Event = field(default_factory=asyncio.Event)
 
     def configure(self, last: str = "search") -> None:
@@ -73,7 +73,7 @@ class Outbox:
         destinations[last]["requests"]["*"] |= {"body": {"topic": "{topic}"}, "content_type": "application/json"}
         self.installation.configure(
             destinations,
-            # The running jobs keep running, however slow the machine is.
+            # The long deadline keeps the running jobs from timing out, even on a slow machine.
             defaults={
                 "deadline_s": 600,
                 "permanent_statuses": [422],
@@ -81,7 +81,7 @@ class Outbox:
                 "blocked_after_s": 0.1,
             },
             replica={"lease_s": 1000, "drain_s": 700, "termination_grace_s": 800},
-            # Only a child of the producer's span passes on its tracestate.
+            # An attempt forwards the producer's tracestate only if its span is a child of the producer's span.
             tracing={"attempts": "child"},
             retention={"sweep_s": 0.2},
             web={"port": self.port, "admin_token": {"env": "ADMIN"}, "viewer_token": {"env": "VIEWER"}},
@@ -106,13 +106,13 @@ class Outbox:
         return await insert(self.connection, row)
 
     async def settled(self) -> None:
-        """Waits until a replica has brought every job into its state, and has made every attempt that it can."""
+        """Waits until every job has its expected status, and the retrying and held jobs have been attempted."""
         for jobs in self.jobs.values():
             for name, (status, _) in _JOBS.items():
                 await self.wait_for(_UNSETTLED, jobs[name], status, int(name in {"retrying", "held"}))
 
     async def wait_for(self, query: str, *parameters: object) -> None:
-        """Waits until a query for what is outstanding returns no row; raises AssertionError with the rows if not."""
+        """Waits until `query` returns no rows. On timeout, raises AssertionError with the remaining rows."""
 
         async def nothing_left() -> bool:
             return not await rows(self.connection, query, *parameters)

@@ -1,4 +1,4 @@
-"""The surfaces of a replica's HTTP server: probes, metrics, and the API with its routes, parameters and keys."""
+"""Records the public interface of a replica's HTTP server: probes, metrics, and API routes, parameters and keys."""
 
 import json
 import re
@@ -13,7 +13,8 @@ from tools.public_api import shapes
 from tools.public_api.outbox import DETAIL_JOBS, TOKENS, WAKE_TOKEN, Outbox
 
 API = "/admin/api"
-# Method, path and body. `<name>` is the id of that job of the destination mail.
+# Each line is a method, a path and an optional body. `<name>` is replaced by the id of the destination mail's job with
+# that name.
 READS = (
     "GET /v1/status",
     "GET /v1/traffic",
@@ -43,21 +44,21 @@ CHANGES = (
     "POST /v1/replays/2/stop",
     "POST /v1/destinations/mail/resume",
 )
-# These are sent when the replays have ended.
+# These requests are sent after the replays have finished.
 LAST = ("GET /v1/replays", "GET /v1/replays/2", "GET /v1/operations", "GET /v1/captures")
-# The values of these labels are the scenario's own, or change with each release.
+# The values of these labels are not recorded, because they are specific to the scenario or change with each release.
 _FREE_LABELS = frozenset({"destination", "version"})
 
 
 class Server:
-    """Sends requests to the replica of an outbox."""
+    """Sends requests to the scenario's replica, and turns the responses into baseline entries."""
 
     def __init__(self, outbox: Outbox, client: httpx.AsyncClient) -> None:
         self._jobs = outbox.jobs["mail"]
         self._client = client
 
     async def published(self) -> None:
-        """Waits until the replica has written its counts, its sample and the state of its destinations."""
+        """Waits until the replica has published its job counts, its metrics sample and its destination states."""
 
         async def complete() -> bool:
             status = (await self._send("GET /v1/status")).json()
@@ -68,7 +69,7 @@ class Server:
         await eventually(complete)
 
     async def request(self, lines: Iterable[str]) -> set[str]:
-        """Sends requests one after the other; returns their statuses and the keys of their responses."""
+        """Sends requests in sequence, and returns baseline entries for their statuses and JSON keys."""
         found = set()
         for line in lines:
             response = await self._send(line)
@@ -78,7 +79,7 @@ class Server:
         return found
 
     async def access(self) -> set[str]:
-        """Returns the statuses of the pages that need no token, and of requests with too weak a token."""
+        """Returns baseline entries for the statuses of requests without a token or with only the viewer token."""
         paths = ("/startupz", "/readyz", "/livez", "/metrics", "/admin/login", f"{API}/v1/status")
         found = {f"http GET {path} without a token: {(await self._client.get(path)).status_code}" for path in paths}
         for line in ("GET /v1/status", "POST /v1/dead/discard"):
@@ -95,7 +96,7 @@ class Server:
         return found
 
     async def tolerated(self) -> set[str]:
-        """Returns the unusual requests that work. One that a release refuses makes no entry."""
+        """Returns baseline entries for unusual requests that the API accepts. Rejected requests are not recorded."""
         found = set()
         if (await self._send("GET /v1/status?_=1")).is_success:
             found.add("http GET /v1/status?_=1: 200")
@@ -115,7 +116,7 @@ class Server:
         }
 
     async def metrics(self) -> set[str]:
-        """Returns the series that Prometheus gets, with their types and labels."""
+        """Returns baseline entries for the Prometheus series, with their types and labels."""
         found = set()
         for family in text_string_to_metric_families(await self._page()):
             for sample in family.samples:
@@ -141,7 +142,7 @@ def _inputs(operation: dict[str, Any], document: dict[str, Any]) -> Iterator[str
         yield from (
             f": {each['in']} {entry}" for entry in shapes.describe_schema(each["schema"], document, each["name"])
         )
-    # They also name a method after its operation.
+    # Generated clients also name their methods after the operationId.
     yield f": operation {operation['operationId']}"
     for content in shapes.resolve_ref(operation.get("requestBody", {}), document).get("content", {}).values():
         yield from (f": body {entry}" for entry in shapes.describe_schema(content["schema"], document))

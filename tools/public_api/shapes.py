@@ -1,17 +1,17 @@
-"""Turns a JSON value, or a JSON schema, into one entry for each of its keys."""
+"""Converts a JSON value or a JSON schema into baseline entries, one per key."""
 
 import functools
 import operator
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-# Programs compare the values of these keys with fixed words.
-_WORDS = frozenset({"breaker", "error_class", "level", "status", "subject", "type", "verb", "was"})
+# Clients compare the values of these keys with fixed strings, so the values are part of the public interface.
+_ENUM_KEYS = frozenset({"breaker", "error_class", "level", "status", "subject", "type", "verb", "was"})
 _TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "array", dict: "object"}
 
 
 def describe_value(value: object, path: str = "") -> Iterator[str]:
-    """Yields `a.b[].c: number` for each key of a value; only the path for null."""
+    """Yields an entry such as `a.b[].c: number` for each key in a value. For null, the entry is only the path."""
     if path:
         yield path if value is None else f"{path}: {_TYPES[type(value)]}"
     match value:
@@ -21,7 +21,7 @@ def describe_value(value: object, path: str = "") -> Iterator[str]:
         case list():
             for item in value:
                 yield from describe_value(item, f"{path}[]")
-        case str() if path.rpartition(".")[2] in _WORDS:
+        case str() if path.rpartition(".")[2] in _ENUM_KEYS:
             yield f"{path}: string: {value}"
 
 
@@ -43,7 +43,7 @@ def describe_schema(schema: Mapping[str, Any], root: Mapping[str, Any], path: st
 
 
 def resolve_ref(node: Mapping[str, Any], root: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Returns the part of `root` that `node` refers to, or `node` if it is no reference."""
+    """Returns the part of `root` that `node` refers to, or `node` itself if it has no `$ref`."""
     return functools.reduce(operator.getitem, node["$ref"].split("/")[1:], root) if "$ref" in node else node
 
 
@@ -51,7 +51,7 @@ def _facts(schema: Mapping[str, Any], path: str) -> Iterator[str]:
     yield path
     kinds = schema.get("type", [])
     for kind in [kinds] if isinstance(kinds, str) else kinds:
-        # The settings describe some of their types in words, which may change.
+        # Skip the descriptive type names of some settings, because their wording may change.
         if kind in {*_TYPES.values(), "integer", "null"}:
             yield f"{path}: {'number' if kind == 'integer' else kind}"
     for choice in schema.get("enum", ()):

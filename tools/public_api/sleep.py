@@ -1,4 +1,4 @@
-"""The metrics that exist only if databases sleep."""
+"""Records the metrics that exist only if `sleep_after_s` is set."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ _ASLEEP = ("relay_databases", frozenset({("state", "asleep")}))
 
 
 async def collect_sleep(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
-    """Runs the scenario with one named database, until that sleeps."""
+    """Runs a replica with one named database until the database is asleep, and returns entries for its metrics."""
     dsn, web = postgres.create_database("surfaces_sleep"), ReplicaClient(free_port())
     (folder / "sleep").mkdir()
     installation = Installation(sandbox, folder / "sleep", dsn)

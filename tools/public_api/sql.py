@@ -1,4 +1,4 @@
-"""The surfaces of the schema: what the roles of applications may use, and how INSERTs are answered."""
+"""Records the schema's public interface: the privileges of application roles, and which INSERTs are accepted."""
 
 import json
 
@@ -18,8 +18,9 @@ _GRANTED = """
     SELECT format('role %s', rolname) FROM pg_roles
      WHERE rolname IN ('outbox_producer', 'outbox_reader', 'outbox_relay')
 """
-# A function that everyone may execute belongs to a constraint. A table's owner needs those that are named here only
-# because the documented functions of capture, and `relay capture`, run as that role.
+# Excludes internal functions. A function that PUBLIC may execute exists for a constraint. The functions excluded by
+# name are granted to a table's owner only because the documented capture functions and `relay capture` run as that
+# role.
 _FUNCTIONS = """
     SELECT role, proname, pg_get_function_result(oid), pg_get_function_arguments(oid)
       FROM pg_proc, unnest(ARRAY['outbox_producer', 'outbox_reader']) AS role
@@ -31,7 +32,7 @@ _FUNCTIONS = """
 TRACE = {"traceparent": "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01", "tracestate": "shop=1"}
 _VALID = {"topic": "order.paid", "payload": "{}"}
 
-# Rows at the limits. One that a release refuses makes no entry: to accept more later breaks no program.
+# Rows with values at the limits. Only accepted rows are recorded, because accepting more later breaks no producer.
 _ACCEPTED = {
     "a body": {"payload": None, "body": b"\0", "content_type": "text/plain; charset=utf-8"},
     "a destination of 63 characters": {"destination": "a" * 63},
@@ -74,7 +75,7 @@ _REFUSED = {
 
 
 async def collect_schema(connection: Connection) -> set[str]:
-    """Returns the surfaces of a migrated database, which stays unchanged."""
+    """Returns baseline entries for a migrated database, without changing the database."""
     found = {entry for (entry,) in await (await connection.execute(_GRANTED)).fetchall()}
     for role, name, result, arguments in await (await connection.execute(_FUNCTIONS)).fetchall():
         found |= {f"role {role}: EXECUTE {name}", f"function {name}: returns {result}"}
