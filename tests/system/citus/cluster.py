@@ -1,4 +1,4 @@
-"""A coordinator and two workers of Citus, set up with the configuration and the SQL of the page."""
+"""A Citus cluster of one coordinator and two workers, set up with the YAML and SQL in docs/deploy/citus.md."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ OPTIONS = {
     "wal_level": "logical",
     "citus.enable_statistics_collection": "off",
     "citus.shard_count": "4",
-    # A transaction that a crashed worker had prepared keeps its locks until then.
+    # A prepared transaction on a crashed worker keeps its locks until two-phase commit recovery runs.
     "citus.recover_2pc_interval": "500ms",
 }
 _ORDERS = """
@@ -41,7 +41,7 @@ SELECT groupid FROM pg_dist_placement WHERE shardid = get_shard_id_for_distribut
 
 @dataclass
 class Cluster:
-    """The index of a server is its group: 0 is the coordinator."""
+    """The nodes of a Citus cluster. A server's index in `servers` is its Citus group id, and 0 is the coordinator."""
 
     servers: Sequence[Postgres]
     installation: Installation
@@ -51,19 +51,19 @@ class Cluster:
         return make_conninfo(self.servers[group].dsn(), user=user)
 
     async def connect(self, group: int = 0, user: str = "postgres") -> psycopg.AsyncConnection:
-        """A connection in autocommit."""
+        """Opens an autocommit connection to a node."""
         return await psycopg.AsyncConnection.connect(self.dsn(group, user), autocommit=True)
 
     async def run(
         self, text: str, values: Sequence[object] | None = None, *, group: int = 0, user: str = "postgres"
     ) -> list[tuple[Any, ...]]:
-        """Runs statements on a node. Returns the rows of the first."""
+        """Runs SQL statements on a node, and returns the rows of the first statement."""
         async with await self.connect(group, user) as connection:
             cursor = await connection.execute(text.encode(), values)
             return await cursor.fetchall() if cursor.description is not None else []
 
     async def form(self, workers: int = 2) -> None:
-        """Makes a cluster of the servers. Its user `owner` is no superuser, and migrates."""
+        """Joins the servers into a cluster, and creates the non-superuser role `owner`, which runs migrations."""
         await self.run("SELECT citus_set_coordinator_host('127.0.0.1', %s)", [self.servers[0].port])
         for group in range(1, workers + 1):
             await self.add(group)
@@ -71,11 +71,14 @@ class Cluster:
         await self.run("GRANT CREATE ON DATABASE postgres TO owner")
 
     async def add(self, group: int) -> None:
-        """Adds a worker."""
+        """Adds a server to the cluster as a worker."""
         await self.run("SELECT citus_add_node('127.0.0.1', %s)", [self.servers[group].port])
 
     def configure(self, url: str = "https://billing.example/", *, where: str = "", **groups: Mapping[str, Any]) -> None:
-        """Writes the page's configuration for an outbox on every node. `where` narrows its query."""
+        """Writes the documented configuration for an outbox on every node.
+
+        `where` is appended to the query that lists the nodes.
+        """
         page = yaml.safe_load(snippet(PAGE, "yaml nodes"))
         listed = page["databases"]["listed"]
         listed |= {"hosts": ["127.0.0.1"], "query": listed["query"] + where, "every_s": 0.5}
@@ -87,7 +90,10 @@ class Cluster:
         self.installation.configure(destinations, database={"dsn": {"env": "COORDINATOR_DSN"}})
 
     async def relay(self, *arguments: str, code: int | None = 0) -> CommandResult:
-        """Runs a command with its usual user, and expects this exit code. None stands for any but 0."""
+        """Runs a `relay` command and asserts its exit code. `code=None` accepts any nonzero code.
+
+        `migrate` connects to the coordinator as `owner`, and all other commands connect as `relay`.
+        """
         environment = self.installation.environment
         environment["COORDINATOR_DSN"] = self.dsn(user="owner" if arguments[0] == "migrate" else "relay")
         done = await self.installation.command(*arguments)
@@ -96,7 +102,7 @@ class Cluster:
         return done
 
     async def shell(self, script: str, **variables: str) -> None:
-        """Runs a script that must succeed, with `relay` and the servers' programs."""
+        """Runs a shell script with `relay` and the PostgreSQL binaries on the PATH, and asserts that it succeeds."""
         environment = self.installation.environment
         path = os.pathsep.join([str(self.servers[0].binaries), str(Path(sys.executable).parent), environment["PATH"]])
         process = await asyncio.create_subprocess_exec(
@@ -110,7 +116,10 @@ class Cluster:
         assert process.returncode == 0, output.decode()
 
     async def psql(self, text: str, dsn: str | None = None) -> None:
-        """Runs statements one by one, by default on the coordinator. Citus would pass a whole string to the workers."""
+        """Runs statements one at a time with psql, by default on the coordinator.
+
+        If the statements were sent as one string, Citus would forward the whole string to the workers.
+        """
         await self.shell('printf %s "$TEXT" | psql -v ON_ERROR_STOP=1 "$DSN"', TEXT=text, DSN=dsn or self.dsn())
 
     async def install(self) -> None:
@@ -121,18 +130,18 @@ class Cluster:
         await self.psql(_ORDERS)
 
     async def install_on_every_node(self, url: str = "https://billing.example/") -> None:
-        """Takes the page's steps."""
+        """Follows the documented steps to install an outbox on every node."""
         self.configure(url)
         await self.install()
         await self.psql(snippet(PAGE, "sql table"))
 
     async def findings(self, *, code: int | None = 0) -> list[tuple[str, str]]:
-        """The level and sentence of all that `relay check` says about Citus."""
+        """Returns the level and message of each `relay check` result about Citus."""
         lines = [json.loads(line) for line in (await self.relay("check", "--json", code=code)).output.splitlines()]
         return [(each["level"], each["sentence"]) for each in lines if each.get("subject") == "citus"]
 
     async def group_of(self, customer: int) -> int:
-        """The worker that has a customer's shard."""
+        """Returns the group id of the worker that stores a customer's shard."""
         [(group,)] = await self.run(_GROUP, [customer])
         return int(group)
 
@@ -142,7 +151,7 @@ class Cluster:
 
 
 async def update_orders(connection: psycopg.AsyncConnection, *customers: int) -> None:
-    """Gives each customer's order its next version, with a job that has this version, in one transaction."""
+    """Increments the version of each customer's order and inserts a job with that version, in one transaction."""
     async with connection.transaction():
         for customer in sorted(customers):
             update = "UPDATE orders SET version = version + 1 WHERE customer_id = %s AND id = 42 RETURNING version"

@@ -1,4 +1,4 @@
-"""Each test has servers of its own, since roles belong to a server."""
+"""Fixtures for the Citus tests. Each test gets its own servers, because roles are server-wide."""
 
 import asyncio
 import os
@@ -16,13 +16,16 @@ from tests.system.citus.cluster import OPTIONS, Cluster
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Gives each test of this folder time for three servers."""
+    """Raises the timeout of each test in this directory, because each test starts three servers."""
     item.add_marker(pytest.mark.timeout(600))
 
 
 @pytest.fixture(scope="session")
 def _originals() -> Iterator[list[Postgres]]:
-    """Three stopped servers with the extension. Citus would take copies of one server for the same node."""
+    """Three stopped servers with the Citus extension.
+
+    Each is initialized separately, because Citus would treat copies of one server as the same node.
+    """
     if not (folder := os.environ.get("RELAY_TEST_CITUS")):
         pytest.skip("needs a PostgreSQL with the extension citus: set RELAY_TEST_CITUS to the folder of its programs")
     with Sandbox() as one, Sandbox() as two, Sandbox() as three:
@@ -35,7 +38,7 @@ def _originals() -> Iterator[list[Postgres]]:
 
 @pytest.fixture
 async def servers(_originals: list[Postgres], sandbox: Sandbox, tmp_path: Path) -> AsyncIterator[Cluster]:
-    """Three servers that do not know each other yet."""
+    """Three running servers that have not been joined into a cluster yet."""
     with Sandbox() as one, Sandbox() as two, Sandbox() as three:
         servers = []
         for own, original in zip((one, two, three), _originals, strict=True):

@@ -9,7 +9,7 @@ from tests.system.citus.cluster import PAGE, Cluster
 HAS_SCHEMA = "SELECT to_regnamespace('outbox') IS NOT NULL"
 
 
-async def test_a_job_commits_with_rows_on_the_workers_while_a_replica_listens(
+async def test_coordinator_job_commits_with_worker_rows_while_a_replica_listens(
     cluster: Cluster, receiver: Receiver
 ) -> None:
     cluster.configure_coordinator(receiver.url())
@@ -17,7 +17,7 @@ async def test_a_job_commits_with_rows_on_the_workers_while_a_replica_listens(
     await cluster.installation.start()
     statements = snippet(PAGE, "sql coordinator")
     await cluster.run(statements.replace("COMMIT", "ROLLBACK"), user="shop")
-    # A replica is idle, so the INSERT notifies, and both workers prepare their part.
+    # The replica is idle, so the INSERT sends a NOTIFY. The UPDATE makes both workers join a two-phase commit.
     idle = "BEGIN; UPDATE orders SET version = 1; SELECT pg_notify('any', '');"
     await cluster.run(statements.replace("BEGIN;", idle), user="shop")
     [arrival] = await receiver.wait_for(1)
@@ -28,7 +28,7 @@ async def test_a_job_commits_with_rows_on_the_workers_while_a_replica_listens(
     assert (level, sentence.partition(", with Citus ")[0]) == ("ok", "the outbox is on the coordinator")
 
 
-async def test_a_timer_is_set_and_taken_back_together_with_rows_on_the_workers(
+async def test_schedule_and_unschedule_work_in_transactions_that_update_worker_rows(
     cluster: Cluster, receiver: Receiver
 ) -> None:
     cluster.configure_coordinator(receiver.url())
@@ -43,7 +43,7 @@ async def test_a_timer_is_set_and_taken_back_together_with_rows_on_the_workers(
     assert await cluster.run("SELECT (SELECT count(*) FROM outbox.timer), count(*) FROM outbox.job") == [(0, 1)]
 
 
-async def test_settings_that_hand_new_tables_to_citus_leave_the_outbox_alone(cluster: Cluster) -> None:
+async def test_migrate_keeps_outbox_tables_local_despite_automatic_sharding_settings(cluster: Cluster) -> None:
     for name in ("use_citus_managed_tables", "enable_schema_based_sharding"):
         await cluster.run(f"ALTER ROLE owner SET citus.{name} = on")
     cluster.configure_coordinator()
@@ -58,7 +58,7 @@ async def test_settings_that_hand_new_tables_to_citus_leave_the_outbox_alone(clu
         "SELECT create_reference_table('outbox.job')",
     ],
 )
-async def test_a_table_that_citus_manages_is_refused(cluster: Cluster, statement: str) -> None:
+async def test_check_migrate_and_run_reject_a_job_table_managed_by_citus(cluster: Cluster, statement: str) -> None:
     cluster.configure_coordinator()
     await cluster.install()
     await cluster.psql(f"SET citus.enable_unsafe_triggers = on; {statement}")
@@ -67,7 +67,7 @@ async def test_a_table_that_citus_manages_is_refused(cluster: Cluster, statement
         assert "Citus manages outbox.job" in done.output + done.error
 
 
-async def test_the_page_takes_a_table_back_from_citus(cluster: Cluster) -> None:
+async def test_documented_script_makes_a_citus_managed_job_table_local_again(cluster: Cluster) -> None:
     cluster.configure_coordinator()
     await cluster.install()
     await cluster.run(snippet(PAGE, "sql coordinator"), user="shop")

@@ -1,4 +1,4 @@
-"""An outbox on every node of Citus: its migration, the table for new jobs, and `relay check`."""
+"""An outbox on every Citus node: migration, the distributed `new_job` table, and `relay check`."""
 
 import psycopg
 import pytest
@@ -13,12 +13,12 @@ ROLES = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'outbox%'"
 
 
 def only(findings: list[tuple[str, str]], level: str) -> str:
-    """The sentence of the single finding, which has this level."""
+    """Asserts that there is exactly one finding and that it has this level, and returns its message."""
     assert [each for each, _ in findings] == [level], findings
     return findings[0][1]
 
 
-async def test_one_command_gives_every_node_the_whole_schema(cluster: Cluster) -> None:
+async def test_one_migrate_command_installs_the_full_schema_on_every_node(cluster: Cluster) -> None:
     cluster.installation.environment["ENDPOINT_KEY"] = KEY
     cluster.configure(endpoints=SECTION)
     await cluster.install()
@@ -28,7 +28,7 @@ async def test_one_command_gives_every_node_the_whole_schema(cluster: Cluster) -
     assert only(await cluster.findings(), "ok").startswith("every node has an outbox, with Citus ")
 
 
-async def test_a_job_lands_beside_its_row_and_only_with_the_commit(cluster: Cluster) -> None:
+async def test_committed_job_is_stored_on_the_worker_with_the_customers_shard(cluster: Cluster) -> None:
     await cluster.install_on_every_node()
     statements = snippet(PAGE, "sql insert")
     for group in range(3):
@@ -39,7 +39,7 @@ async def test_a_job_lands_beside_its_row_and_only_with_the_commit(cluster: Clus
     assert await cluster.run("SELECT count(*) FROM new_job") == [(0,)]
 
 
-async def test_without_its_trigger_the_table_refuses_a_job(cluster: Cluster) -> None:
+async def test_new_job_table_rejects_inserts_while_its_trigger_is_disabled(cluster: Cluster) -> None:
     await cluster.install_on_every_node()
     await cluster.psql(f"{UNSAFE} ALTER TABLE new_job DISABLE TRIGGER insert_job")
     with pytest.raises(psycopg.errors.CheckViolation, match="new_job_needs_its_trigger"):
@@ -49,7 +49,7 @@ async def test_without_its_trigger_the_table_refuses_a_job(cluster: Cluster) -> 
     assert sum(await cluster.jobs()) == 1
 
 
-async def test_check_names_each_wrong_setting(cluster: Cluster) -> None:
+async def test_check_reports_each_citus_misconfiguration(cluster: Cluster) -> None:
     cluster.configure()
     await cluster.install()
     assert "citus.enable_unsafe_triggers" in only(await cluster.findings(), "warning")
@@ -80,7 +80,7 @@ async def test_check_names_each_wrong_setting(cluster: Cluster) -> None:
     assert "unreachable from the other nodes" in only(await cluster.findings(code=None), "warning")
 
 
-async def test_check_names_endpoints_on_a_worker(cluster: Cluster) -> None:
+async def test_check_warns_about_endpoints_on_a_worker(cluster: Cluster) -> None:
     cluster.installation.environment["ENDPOINT_KEY"] = KEY
     cluster.configure(endpoints=SECTION)
     await cluster.install()
@@ -90,7 +90,7 @@ async def test_check_names_endpoints_on_a_worker(cluster: Cluster) -> None:
     assert f"{cluster.servers[1].port} has endpoints" in only(await cluster.findings(), "warning")
 
 
-async def test_an_added_worker_is_named_until_it_is_migrated(servers: Cluster) -> None:
+async def test_check_reports_an_added_worker_until_it_is_migrated(servers: Cluster) -> None:
     await servers.form(workers=1)
     await servers.install_on_every_node()
     await servers.add(2)
@@ -109,8 +109,8 @@ async def test_an_added_worker_is_named_until_it_is_migrated(servers: Cluster) -
     assert (coordinator, sum(workers), min(workers) > 0) == (0, 40, True)
 
 
-async def test_functions_that_citus_copied_to_a_worker_are_moved_out_of_the_way(cluster: Cluster) -> None:
-    # The script leaves propagation on.
+async def test_sql_suggested_by_migrate_fixes_functions_that_citus_copied_to_workers(cluster: Cluster) -> None:
+    # The migration script does not disable DDL propagation, so Citus copies its functions to the workers.
     await cluster.run(build_script(), user="owner")
     cluster.configure()
     done = await cluster.relay("migrate", code=None)

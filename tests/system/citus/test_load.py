@@ -17,7 +17,10 @@ PHASE = 300
 
 
 class Producers:
-    """Change orders over any node, every third time two in one transaction, which may then span both workers."""
+    """Producers that update orders through any node.
+
+    One in three transactions updates two orders, and can therefore span both workers.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self.commits = 0
@@ -27,7 +30,7 @@ class Producers:
         self._changed = asyncio.Condition()
 
     async def produce(self, group: int, seed: int) -> None:
-        """Runs until `stopping`."""
+        """Updates orders through one node until `stopping` is set, and reconnects after errors."""
         chance = random.Random(seed)
         while not self.stopping:
             try:
@@ -48,7 +51,7 @@ class Producers:
 
 
 def versions(arrivals: Sequence[Arrival]) -> dict[int, list[int]]:
-    """The versions of each customer's order as they arrived, without the immediate repeats that a crash may cause."""
+    """Returns each customer's order versions in arrival order, without consecutive duplicates caused by a crash."""
     found: dict[int, list[int]] = defaultdict(list)
     for arrival in arrivals:
         event = json.loads(arrival.body)
@@ -57,7 +60,7 @@ def versions(arrivals: Sequence[Arrival]) -> dict[int, list[int]]:
     return found
 
 
-async def test_nothing_is_lost_or_out_of_order_when_a_worker_crashes(cluster: Cluster, receiver: Receiver) -> None:
+async def test_no_job_is_lost_or_reordered_when_a_citus_worker_crashes(cluster: Cluster, receiver: Receiver) -> None:
     await cluster.install_on_every_node(receiver.url())
     await cluster.installation.start_two()
     producers, crashing = Producers(cluster), cluster.servers[2]
@@ -76,7 +79,7 @@ async def test_nothing_is_lost_or_out_of_order_when_a_worker_crashes(cluster: Cl
         producers.stopping = True
     assert producers.failures > 0
 
-    # The locks wait for the transactions that Citus has yet to recover.
+    # Locking every row waits for the prepared transactions that Citus has not recovered yet.
     await cluster.run("UPDATE orders SET status = 'counted'")
     rows = await cluster.run("SELECT customer_id, version FROM orders WHERE version > 0")
     wanted = {customer: list(range(1, version + 1)) for customer, version in rows}

@@ -1,4 +1,4 @@
-"""A shard moves between two workers while its jobs wait, to a receiver with `drop_older`."""
+"""Moving a shard between two Citus workers while its jobs are pending. The receiver uses `drop_older`."""
 
 import asyncio
 import json
@@ -20,7 +20,7 @@ CUSTOMER = 7
 
 
 class Inbox:
-    """Applies events with `drop_older`. It fails those of the databases in `refused`."""
+    """A receiver that applies events with `drop_older`, and returns 500 for events from the databases in `refused`."""
 
     def __init__(self, connection: psycopg.AsyncConnection) -> None:
         self.applied: list[int] = []
@@ -28,7 +28,7 @@ class Inbox:
         self._connection = connection
 
     async def answer(self, arrival: Arrival) -> web.StreamResponse:
-        """The receiver's answer."""
+        """Handles one webhook request."""
         event = outbox_receiver.verify(arrival.headers, arrival.body, [SECRET])
         if event.database in self.refused:
             return web.Response(status=500)
@@ -39,7 +39,7 @@ class Inbox:
 
 @pytest.fixture
 async def inbox(cluster: Cluster, receiver: Receiver, new_database: str) -> AsyncIterator[Inbox]:
-    """What a running replica delivers to."""
+    """The receiver's inbox, with a running replica that delivers to it."""
     await cluster.install_on_every_node(receiver.url())
     cluster.configure(receiver.url(), defaults={"retry": {"base_s": 0.2, "cap_s": 0.5, "max_attempts": 1000}})
     await cluster.installation.start()
@@ -51,7 +51,7 @@ async def inbox(cluster: Cluster, receiver: Receiver, new_database: str) -> Asyn
 
 
 async def on_shard(cluster: Cluster, name: str, old: int) -> str:
-    """The page's SQL for the customer's shard, which leaves the worker `old`."""
+    """Returns a documented SQL snippet, adapted to move the customer's shard off the worker `old`."""
     [(shard,)] = await cluster.run("SELECT get_shard_id_for_distribution_column('orders', %s::bigint)", [CUSTOMER])
     return snippet(PAGE, name).replace("102008, 2, 3", f"102008, {old + 1}, {4 - old}").replace("102008", str(shard))
 
@@ -62,7 +62,7 @@ async def write(cluster: Cluster, *, group: int = 0, times: int = 1) -> None:
             await update_orders(connection, CUSTOMER)
 
 
-async def test_a_move_of_the_shard_alone_lets_the_next_job_overtake(
+async def test_moving_a_shard_without_its_pending_jobs_breaks_ordering(
     cluster: Cluster, receiver: Receiver, inbox: Inbox
 ) -> None:
     old = await cluster.group_of(CUSTOMER)
@@ -76,7 +76,7 @@ async def test_a_move_of_the_shard_alone_lets_the_next_job_overtake(
     assert inbox.applied == [2, 1]
 
 
-async def test_the_rebalancer_refuses_unless_it_is_given_a_mode(servers: Cluster) -> None:
+async def test_citus_rebalancer_fails_without_an_explicit_transfer_mode(servers: Cluster) -> None:
     await servers.form(workers=1)
     await servers.install_on_every_node()
     await servers.add(2)
@@ -85,7 +85,9 @@ async def test_the_rebalancer_refuses_unless_it_is_given_a_mode(servers: Cluster
         await servers.run("SELECT citus_rebalance_start()")
 
 
-async def test_the_steps_keep_the_order_there_and_back(cluster: Cluster, receiver: Receiver, inbox: Inbox) -> None:
+async def test_documented_shard_move_preserves_ordering_in_both_directions(
+    cluster: Cluster, receiver: Receiver, inbox: Inbox
+) -> None:
     await cluster.run("GRANT SELECT ON orders TO owner")
     await cluster.run("GRANT CREATE ON SCHEMA public TO owner")
     for total in (10, 20):
@@ -102,7 +104,10 @@ async def test_the_steps_keep_the_order_there_and_back(cluster: Cluster, receive
 
 
 async def move(cluster: Cluster, old: int, new: int) -> None:
-    """Takes the steps, while applications try to write four more jobs over the coordinator and the old worker."""
+    """Follows the documented steps to move the customer's shard and jobs.
+
+    Meanwhile, producers try to insert four more jobs through the coordinator and the old worker.
+    """
     local = "-c citus.enable_ddl_propagation=off"
     source, target = (make_conninfo(cluster.dsn(group, "owner"), options=local) for group in (old, new))
     copy = snippet(STEPS, "copy").replace("--database south", f"--database node-{new}")

@@ -1,4 +1,4 @@
-"""A sender, an identity provider and a receiver that accepts only its tokens."""
+"""Fixtures: a sender, an identity provider, and a receiver that accepts only that provider's tokens."""
 
 from collections.abc import AsyncIterator
 
@@ -15,7 +15,7 @@ __all__ = ["loaded", "refused"]  # fixtures
 
 @pytest.fixture
 async def sender() -> AsyncIterator[Sender]:
-    """A sender with connections of its own."""
+    """A sender with its own connection pool."""
     async with Sender() as sender:
         yield sender
 

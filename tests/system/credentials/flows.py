@@ -4,7 +4,7 @@ import sys
 
 import httpx
 
-#: The flow that `Scripted` or `Plain` runs. A test sets it.
+#: The auth flow that `Scripted` or `Plain` runs. Each test sets its own.
 script = None
 
 

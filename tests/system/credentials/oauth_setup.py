@@ -13,7 +13,7 @@ HEADERS = [("Relay-Attempt", "1"), ("Authorization", "")]
 
 @dataclass
 class OAuthSetup:
-    """`send` delivers once to the receiver, with the settings of the destination that the test gives."""
+    """An OAuth 2.0 provider, a receiver that requires the provider's tokens, and a sender to deliver with."""
 
     sender: Sender
     identity: Receiver
@@ -30,7 +30,7 @@ class OAuthSetup:
         return Destination("shop", url, headers=headers, auth=client, **settings)  # type: ignore[arg-type]
 
     async def send(self, **settings: object) -> RequestResult:
-        """Deliver once."""
+        """Send one delivery with these destination settings."""
         return await self.sender.send(self.destination(**settings), HEADERS, b"{}")
 
 
@@ -38,7 +38,7 @@ DELIVERED = 204
 
 
 def outcome(result: RequestResult) -> int | str:
-    """The status, or why there is no response, without the provider's address."""
+    """Return the HTTP status, or the token error's message without the provider's address."""
     if isinstance(result, Response):
         return result.status
     assert result.error_class is ErrorClass.TOKEN

@@ -1,4 +1,4 @@
-"""httpx over the relay's connections."""
+"""The httpx transport that sends requests through the relay's connection pool."""
 
 import asyncio
 import gzip
@@ -18,11 +18,13 @@ SHOP = Destination("shop", "https://shop.invalid/secret-path", deadline_s=60, co
 
 
 def client(sender: Sender, destination: Destination = SHOP) -> httpx.AsyncClient:
-    """An ordinary client."""
+    """Returns a standard httpx client that uses the relay's transport."""
     return httpx.AsyncClient(transport=sender.client_transport(destination))
 
 
-async def test_any_request_of_httpx_arrives_and_is_answered(sender: Sender, receiver: Receiver) -> None:
+async def test_httpx_transport_handles_get_put_post_streamed_bodies_and_gzip(
+    sender: Sender, receiver: Receiver
+) -> None:
     async def answer(arrival: Arrival) -> web.StreamResponse:
         headers = {"Content-Encoding": "gzip", "X-Seen": arrival.headers["X-Own"]}
         return web.Response(status=201, body=gzip.compress(arrival.body * 5_000), headers=headers)
@@ -49,7 +51,7 @@ async def test_any_request_of_httpx_arrives_and_is_answered(sender: Sender, rece
         ({"deadline_s": 0.05}, httpx.TimeoutException, "timed out after 0.05 s while "),
     ],
 )
-async def test_the_rules_for_deliveries_apply(
+async def test_httpx_transport_enforces_the_egress_policy_and_deadline(
     sender: Sender, receiver: Receiver, settings: dict[str, object], error: type[Exception], text: str
 ) -> None:
     async def never(_: Arrival) -> web.StreamResponse:
@@ -65,7 +67,7 @@ async def test_the_rules_for_deliveries_apply(
     assert "secret-path" not in str(caught.value)
 
 
-async def test_a_header_with_a_line_break_and_head_are_refused(sender: Sender, receiver: Receiver) -> None:
+async def test_httpx_transport_rejects_header_injection_and_head_requests(sender: Sender, receiver: Receiver) -> None:
     async with client(sender) as ours:
         with pytest.raises(httpx.LocalProtocolError):
             await ours.get(receiver.url(), headers={"X-Own": "a\r\nX-Injected: 1"})
@@ -74,7 +76,7 @@ async def test_a_header_with_a_line_break_and_head_are_refused(sender: Sender, r
     assert receiver.arrivals == []
 
 
-async def test_a_certificate_is_verified(sender: Sender) -> None:
+async def test_httpx_transport_rejects_an_untrusted_certificate(sender: Sender) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     trustme.CA().issue_cert("localhost").configure_cert(context)
     async with raw_receiver(keep_responding, tls=context) as server, client(sender) as ours:
@@ -83,7 +85,7 @@ async def test_a_certificate_is_verified(sender: Sender) -> None:
 
 
 @pytest.mark.parametrize(("method", "value"), [("HEAD", "a"), ("GET", "a\r\nX-Added: b")])
-async def test_head_and_a_header_with_a_line_break_are_not_sent(
+async def test_head_request_or_header_with_a_line_break_is_not_sent(
     sender: Sender, receiver: Receiver, method: str, value: str
 ) -> None:
     async with client(sender) as ours:

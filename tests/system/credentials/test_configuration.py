@@ -1,4 +1,4 @@
-"""Every form of credential is accepted as documented, and refused by name, without its value, if it is wrong."""
+"""Credential settings: documented forms are accepted, and errors name the setting without showing its value."""
 
 import json
 import pprint
@@ -78,7 +78,7 @@ OAUTH2 = "client_id: relay, client_secret: {env: K}"
          "auth.oauth2.auth_style: must be 'header', 'header_unencoded' or 'body'"),
     ],
 )  # fmt: skip
-def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: LoadErrors, keys: str, why: str) -> None:
+def test_invalid_credential_error_names_the_setting_but_not_the_value(refused: LoadErrors, keys: str, why: str) -> None:
     [line] = refused(SHOP % keys, K=HIDDEN, BROKEN=f"{HIDDEN}\nX-Injected: 1")
     assert line == f"relay.yaml:1: {SHOP_KEY}.{why}"
 
@@ -86,20 +86,20 @@ def test_a_wrong_credential_is_refused_by_name_without_its_value(refused: LoadEr
 @pytest.mark.parametrize(
     "url", [HIDDEN, f"ftp://{HIDDEN}", f"https://{HIDDEN}@a.example", f"https://a.example/#{HIDDEN}"]
 )
-def test_a_secret_that_is_no_url_is_refused_without_its_value(refused: LoadErrors, url: str) -> None:
+def test_invalid_secret_url_is_rejected_without_showing_its_value(refused: LoadErrors, url: str) -> None:
     [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=url)
     advice = "not a valid webhook URL; expected https://HOST/PATH, without user, password or fragment"
     assert line == f"relay.yaml:1: destinations.shop.url: env K: {advice}"
 
 
-def test_a_secret_url_is_checked_like_any_other(refused: LoadErrors) -> None:
+def test_secret_url_is_rejected_if_plain_http_or_unset(refused: LoadErrors) -> None:
     [line] = refused("destinations: {shop: {url: {env: K}, signed: false}}", K=f"http://a.example/{HIDDEN}")
     assert line.startswith("relay.yaml:1: destinations.shop.url: plain http to a.example: use https")
     [line] = refused("destinations: {shop: {url: {env: NOPE}, signed: false}}")
     assert line == "relay.yaml:1: destinations.shop.url: environment variable NOPE is not set or empty"
 
 
-def test_destinations_with_secret_urls_are_compared_too(loaded: Load) -> None:
+def test_overlapping_topics_warning_covers_secret_urls_without_showing_them(loaded: Load) -> None:
     each = (f"{name}: {{url: {{env: {name.upper()}}}, signed: false, topics: [a]}}" for name in "abc")
     text = f"destinations: {{{', '.join(each)}}}"
     [warning] = warnings(loaded(text, A=f"https://a.example/{HIDDEN}", B="https://a.example/"))
@@ -115,14 +115,16 @@ def test_destinations_with_secret_urls_are_compared_too(loaded: Load) -> None:
         ("{basic: {username: {env: USERNAME}, password: {env: PASSWORD}}}", "Basic TcO8bGxlcjpvcGVuIHNlc2FtZQ=="),
     ],
 )
-def test_tokens_and_passwords_become_a_header(loaded: Load, tmp_path: Path, auth: str, header: str) -> None:
+def test_bearer_and_basic_settings_resolve_to_an_authorization_header(
+    loaded: Load, tmp_path: Path, auth: str, header: str
+) -> None:
     (tmp_path / "token").write_text("abc.def\n")
     text = SHOP % f"signed: false, auth: {auth.replace('TOKEN', str(tmp_path / 'token'))}"
     [shop] = loaded(text, PASSWORD="open sesame", USERNAME="Müller").resolved_destinations()
     assert shop.auth == StaticAuth(*header.split())
 
 
-def test_oauth2_takes_every_key(loaded: Load) -> None:
+def test_oauth2_accepts_scope_audience_auth_style_and_a_secret_token_url(loaded: Load) -> None:
     more = "token_url: {env: URL}, scope: a b, audience: c, auth_style: body"
     [shop] = loaded(
         SHOP % f"signed: false, auth: {{oauth2: {{{OAUTH2}, {more}}}}}", K="s", URL="https://a.example/t"
@@ -131,7 +133,7 @@ def test_oauth2_takes_every_key(loaded: Load) -> None:
     assert shop.headers == (("Authorization", ""),)
 
 
-def test_a_changed_credential_is_reported_by_its_key(loaded: Load) -> None:
+def test_changed_credential_is_reported_by_its_setting_name(loaded: Load) -> None:
     def configuration(secret: str) -> Configuration:
         settings = loaded(
             f"""
@@ -154,7 +156,7 @@ def test_a_changed_credential_is_reported_by_its_key(loaded: Load) -> None:
     ]  # fmt: skip
 
 
-def test_secrets_can_be_renewed_whatever_the_file_now_contains(loaded: Load, tmp_path: Path) -> None:
+def test_secret_files_are_reread_even_if_the_config_file_is_invalid(loaded: Load, tmp_path: Path) -> None:
     files = {name: tmp_path / name for name in ("a", "b", "c")}
     each = (
         f"{name}: {{url: 'https://{name}.example', signed: false, auth: {{bearer: {{file: {file}}}}}}}"
@@ -170,11 +172,11 @@ def test_secrets_can_be_renewed_whatever_the_file_now_contains(loaded: Load, tmp
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("RELAY_CONFIG", raising=False)
         found = refresh_secrets(before, destinations)
-    # The missing file of one destination does not keep the others from theirs.
+    # One destination's missing secret file does not prevent the other destinations' secrets from being refreshed.
     assert [each.auth.credential for each in found] == ["two", "one", "one"]
 
 
-def test_no_repr_and_no_crash_report_has_a_credential(loaded: Load) -> None:
+def test_credentials_do_not_appear_in_reprs_dumps_or_tracebacks(loaded: Load) -> None:
     settings = loaded(
         f"""
         destinations:
@@ -209,7 +211,7 @@ def test_no_repr_and_no_crash_report_has_a_credential(loaded: Load) -> None:
         assert form not in shown
 
 
-def test_the_page_shows_each_form(loaded: Load, tmp_path: Path) -> None:
+def test_documented_credentials_example_loads_and_shows_auth_methods_and_presets(loaded: Load, tmp_path: Path) -> None:
     text = snippet("docs/reference/configuration.md", "credentials")
     secrets = dict.fromkeys(re.findall(r"env: (\w+)", text), "https://hooks.example/secret")
     secrets |= {name: "whsec_" + "QUJD" * 8 for name in secrets if name.endswith("_SIGNING")}

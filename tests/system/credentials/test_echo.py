@@ -1,4 +1,4 @@
-"""Each kind of credential that a receiver or a proxy repeats is missing in what the relay stores and shows."""
+"""Credentials that a receiver or proxy echoes back are redacted before the relay stores or shows the response."""
 
 import base64
 import json
@@ -23,20 +23,20 @@ CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, 
 
 
 def configured(loaded: Load, keys: str, secret: str) -> Destination:
-    """A destination with these keys; `{env: K}` is `secret`."""
+    """Returns a destination with the settings `keys`, in which `{env: K}` resolves to `secret`."""
     text = f"destinations: {{shop: {{url: 'http://127.0.0.1:1/hooks', secrets: [{{env: S}}], {keys}}}}}"
     [destination] = loaded(text, K=secret).resolved_destinations()
     return destination
 
 
 def stored(result: RequestResult, destination: Destination) -> AttemptError:
-    """What `outbox.attempt` gets."""
+    """Returns the error that would be stored in `outbox.attempt`."""
     failure = decide_outcome(JOB, result, destination, duration_s=0, jitter=0, now_epoch_s=0).settlement.failure
     assert failure is not None
     return failure
 
 
-async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, sender: Sender) -> None:
+async def test_proxy_credentials_echoed_by_the_proxy_are_redacted(loaded: Load, sender: Sender) -> None:
     async def proxy(connection: Connection) -> None:
         head, _ = await connection.request()
         [line] = [each for each in head.splitlines() if each.startswith(b"Proxy-Authorization")]
@@ -68,17 +68,17 @@ async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, s
         (CLIENT, "secret-of-a-client", "secret-of-a-client"),
     ],
 )
-def test_each_kind_of_credential_is_withheld(loaded: Load, keys: str, secret: str, repeated: str) -> None:
+def test_each_kind_of_echoed_credential_is_redacted(loaded: Load, keys: str, secret: str, repeated: str) -> None:
     answer = Response(401, {}, f"no: {repeated}!".encode())
     assert stored(answer, configured(loaded, keys, secret)).response == b"no: [withheld]!"
 
 
-def test_a_short_header_value_is_no_credential(loaded: Load) -> None:
+def test_short_header_value_is_not_redacted(loaded: Load) -> None:
     shop = configured(loaded, "headers: {X-Mode: {env: K}}", "live")
     assert stored(Response(400, {}, b"not delivered"), shop).response == b"not delivered"
 
 
-def test_a_redacted_response_fits_into_its_column(loaded: Load) -> None:
+def test_redacted_response_is_truncated_to_4096_bytes(loaded: Load) -> None:
     response = stored(Response(401, {}, b"s3cr3t, " * 512), configured(loaded, BEARER, "s3cr3t")).response
     assert response == (b"[withheld], " * 512)[:4096]
 
@@ -91,18 +91,18 @@ def test_a_redacted_response_fits_into_its_column(loaded: Load) -> None:
         (302, "location", "https://S3cr3t.login.example/", "redirect to host [withheld].login.example not followed"),
     ],
 )
-def test_a_credential_in_a_quoted_header_is_withheld(
+def test_credential_echoed_in_a_response_header_is_redacted_from_the_error_detail(
     loaded: Load, status: int, name: str, value: str, end: str
 ) -> None:
     assert stored(Response(status, {name: value}, b""), configured(loaded, BEARER, "S3cr3t")).detail.endswith(end)
 
 
-def test_a_response_in_another_charset_is_stored_in_utf_8(loaded: Load) -> None:
+def test_latin_1_response_is_redacted_and_stored_as_utf_8(loaded: Load) -> None:
     answer = Response(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
     assert stored(answer, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
 
 
-async def test_an_access_token_is_withheld_from_body_and_detail(oauth: OAuthSetup) -> None:
+async def test_access_token_is_redacted_from_the_response_body_and_error_detail(oauth: OAuthSetup) -> None:
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         value = arrival.headers["Authorization"]
         return web.Response(status=302, text=value, headers={"Location": f"https://{value.split()[1]}.example"})
@@ -113,7 +113,7 @@ async def test_an_access_token_is_withheld_from_body_and_detail(oauth: OAuthSetu
     assert failure.detail == "302 Found, redirect to host [withheld].example not followed"
 
 
-async def test_a_ping_that_succeeds_shows_no_access_token(oauth: OAuthSetup) -> None:
+async def test_successful_ping_redacts_an_echoed_access_token(oauth: OAuthSetup) -> None:
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         return web.json_response({"Authorization": arrival.headers["Authorization"]})
 

@@ -1,4 +1,4 @@
-"""The setting `httpx` in the configuration, in commands and in replicas."""
+"""The `httpx` destination setting: validation, and its use by commands and replicas."""
 
 import asyncio
 import hmac
@@ -52,7 +52,7 @@ def example(name):
 
 @pytest.fixture
 def _partner_auth(monkeypatch):
-    """The manual's module can be imported."""
+    """Makes the example module `partner_auth` from the documentation importable."""
     module = types.ModuleType("partner_auth")
     exec(snippet(PAGE, "partner_auth"), vars(module))  # noqa: S102 - the manual's own code
     monkeypatch.setitem(sys.modules, "partner_auth", module)
@@ -72,17 +72,17 @@ def _partner_auth(monkeypatch):
          "httpx.arguments.keys[0]: environment variable NOPE is not set or empty"),
     ],
 )  # fmt: skip
-def test_a_wrong_setting_is_refused(refused, keys, why):
+def test_invalid_httpx_setting_is_rejected(refused, keys, why):
     assert refused(SHOP % keys, K=HIDDEN) == [f"relay.yaml:1: destinations.shop.{why}"]
 
 
 @pytest.mark.parametrize("section", ["defaults", "endpoints"])
-def test_only_a_configured_destination_can_name_code(refused, section):
+def test_httpx_setting_is_rejected_under_defaults_and_endpoints(refused, section):
     [line] = refused(f"{section}: {{httpx: {{auth: 'httpx:Auth'}}}}")
     assert f"{section}.httpx: unknown key" in line
 
 
-def test_arguments_keep_their_types_and_a_reference_is_a_secret_at_any_depth(loaded):
+def test_httpx_arguments_keep_their_types_and_resolve_nested_secrets(loaded):
     settings = loaded(SHOP % "httpx: {auth: 'a:b', arguments: {n: 1, of: {headers: {env: K}}}}", K=HIDDEN)
     [shop] = settings.resolved_destinations()
     assert json.loads(shop.auth.arguments) == {"n": 1, "of": {"headers": HIDDEN}}
@@ -90,23 +90,23 @@ def test_arguments_keep_their_types_and_a_reference_is_a_secret_at_any_depth(loa
     assert HIDDEN not in f"{settings!r} {shop!r} {settings.model_dump()}"
 
 
-def test_an_only_argument_may_be_named_file(loaded):
+def test_sole_httpx_argument_named_file_is_not_a_secret_reference(loaded):
     [shop] = loaded(SHOP % "httpx: {auth: 'httpx:NetRCAuth', arguments: {file: netrc}}").resolved_destinations()
     assert json.loads(shop.auth.arguments) == {"file": "netrc"}
 
 
 @pytest.mark.parametrize("keys", ["httpx: {}", "httpx: {auth: 'httpx:Auth'}"])
-def test_a_reload_notices_the_setting(loaded, keys):
+def test_reload_detects_an_added_httpx_setting(loaded, keys):
     old, new = (Configuration(each, each.resolved_destinations()) for each in (loaded(SHOP % ""), loaded(SHOP % keys)))
     assert changed_keys(old, new) == ["destinations.shop.httpx"]
 
 
 @pytest.mark.parametrize("before", ["", "the receiver answered 200; then "])
-def test_the_remedy_for_a_failed_flow_names_the_code_and_not_the_receiver(before):
+def test_ping_advice_for_a_failed_auth_flow_mentions_httpx_auth(before):
     assert "`httpx.auth`" in suggest_remedy(f"{before}httpx.auth raised LookupError")
 
 
-def test_replicas_disagree_if_only_one_has_the_code():
+def test_httpx_auth_changes_the_config_fingerprint():
     assert fingerprint_input(Receiver().destination()) != fingerprint_input(
         Receiver().destination(auth=HttpxAuth("a:b"))
     )
@@ -125,13 +125,13 @@ def test_replicas_disagree_if_only_one_has_the_code():
         (f"{FLOWS}:OnlySync", "has only sync_auth_flow, which is never called;"),
     ],
 )
-async def test_code_that_cannot_be_used_is_named_with_the_cause(sender, name, why):
+async def test_unusable_auth_callable_is_reported_with_its_name_and_the_cause(sender, name, why):
     said = sender.authenticators.load(Receiver().destination(auth=HttpxAuth(name, json.dumps({"key": HIDDEN}))))
     assert said.startswith(f"{name} {why}")
     assert HIDDEN not in said
 
 
-async def test_only_commands_that_send_or_check_import_the_code(installation, receiver):
+async def test_only_commands_that_send_or_check_import_the_auth_module(installation, receiver):
     installation.configure({"shop": {"url": receiver.url(), "httpx": {"auth": "absent_module:Auth"}}})
     for command in (["sync"], ["status"], ["ping", "shop", "--dry-run"]):
         done = await installation.command(*command)
@@ -143,13 +143,15 @@ async def test_only_commands_that_send_or_check_import_the_code(installation, re
     assert receiver.arrivals == []
 
 
-async def test_a_replica_may_skip_a_destination_whose_code_is_broken(installation, receiver):
+async def test_skip_broken_destinations_skips_a_destination_with_a_missing_auth_module(installation, receiver):
     destinations = {"shop": {"url": receiver.url(), "httpx": {"auth": "a:b"}}, "other": {"url": receiver.url()}}
     installation.configure(destinations, replica={"skip_broken_destinations": True})
     await (await installation.start()).event("destination_skipped", destination="shop")
 
 
-async def test_a_reload_takes_a_changed_secret_and_refuses_broken_code(installation, receiver, connection, tmp_path):
+async def test_reload_applies_a_changed_auth_secret_and_rejects_a_failing_callable(
+    installation, receiver, connection, tmp_path
+):
     def configure(name):
         httpx = {"auth": f"{FLOWS}:{name}", "arguments": {"key": {"file": str(key)}}}
         installation.configure({"shop": {"url": receiver.url(), "httpx": httpx}})
@@ -173,7 +175,7 @@ async def test_a_reload_takes_a_changed_secret_and_refuses_broken_code(installat
     assert "-key" not in str(replica.events).replace(str(tmp_path), "")
 
 
-async def test_a_flow_that_raises_is_recorded_by_its_type_and_disturbs_no_other_destination(
+async def test_auth_flow_exception_is_recorded_by_type_and_affects_no_other_destination(
     installation, receiver, connection
 ):
     installation.environment["KEY"] = HIDDEN
@@ -194,7 +196,7 @@ async def test_a_flow_that_raises_is_recorded_by_its_type_and_disturbs_no_other_
 
 
 @pytest.mark.usefixtures("_partner_auth")
-async def test_the_manuals_signature_verifies(loaded, sender, receiver):
+async def test_documented_signing_flow_produces_a_valid_signature(loaded, sender, receiver):
     settings = {"url": receiver.url("/hook?a=b"), "signed": False, "deadline_s": 50, "httpx": example("partner")}
     text = json.dumps({"defaults": {"connect_timeout_s": 50}, "destinations": {"partner": settings}})
     [partner] = loaded(text, PARTNER_KEY=HIDDEN).resolved_destinations()
@@ -205,7 +207,7 @@ async def test_the_manuals_signature_verifies(loaded, sender, receiver):
 
 
 @pytest.mark.usefixtures("_partner_auth")
-async def test_the_manuals_login_is_shared_by_all_attempts_and_renewed_once(sender, receiver):
+async def test_documented_login_flow_shares_its_token_and_renews_it_once_when_revoked(sender, receiver):
     tokens = []
 
     async def answer(arrival):
@@ -234,13 +236,15 @@ async def test_the_manuals_login_is_shared_by_all_attempts_and_renewed_once(send
         ("", None),
     ],
 )
-def test_ping_shows_only_the_schemes_of_a_challenge(header, schemes):
+def test_ping_shows_only_the_scheme_names_from_www_authenticate(header, schemes):
     said = describe_auth_challenge(Response(401, {"www-authenticate": header}, b""), [HIDDEN])
     assert said == (f"The receiver asks for the authentication scheme {schemes}." if schemes else "")
 
 
 @pytest.mark.needs("lighttpd")
-async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbox, receiver, connection, tmp_path):
+async def test_documented_digest_auth_example_delivers_through_lighttpd(
+    installation, sandbox, receiver, connection, tmp_path
+):
     port = free_port()
     (tmp_path / "users").write_text(f"shop:{HIDDEN}\n")
     (tmp_path / "lighttpd.conf").write_text(LIGHTTPD.format(port=port, folder=tmp_path, behind=receiver.port))

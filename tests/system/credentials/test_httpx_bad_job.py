@@ -1,4 +1,4 @@
-"""An `httpx.Auth` that fails only one job. tests/unit/engine/test_uncounted_attempts.py has the rule."""
+"""An `httpx.Auth` that fails for only one job. See tests/unit/engine/test_uncounted_attempts.py for the rule."""
 
 from tests.support.modes import modes
 from tests.support.queries import rows
@@ -9,7 +9,7 @@ DEAD = "SELECT id, attempts FROM outbox.job WHERE status = 'dead'"
 
 
 @modes("single", without=["endpoint", "run"])
-async def test_a_job_for_which_the_flow_raises_beside_deliveries_uses_up_its_attempts(mode, connection):
+async def test_job_whose_auth_flow_raises_exhausts_its_attempts_while_other_jobs_succeed(mode, connection):
     async def dead_beside_traffic():
         await mode.insert("shop")
         return await rows(connection, DEAD)

@@ -1,4 +1,4 @@
-"""A plain `auth_flow` may block, and then holds up only its own destination."""
+"""A synchronous `auth_flow` may block, and then delays only its own destination."""
 
 import asyncio
 import contextvars
@@ -27,7 +27,7 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '
 
 @pytest.fixture
 def start(sender, receiver, monkeypatch):
-    """Starts an attempt with the flow that it is given."""
+    """Returns a function that starts a delivery attempt with the given auth flow, as a task."""
 
     def run(flow, body=b"{}", to=receiver):
         monkeypatch.setattr(flows, "script", flow)
@@ -41,7 +41,7 @@ def client_credentials(provider):
     return {"auth": "httpx_auth:OAuth2ClientCredentials", "arguments": arguments}
 
 
-async def test_a_provider_that_hangs_holds_up_neither_others_nor_a_deadline_nor_a_stop(
+async def test_hung_token_provider_does_not_block_other_destinations_deadlines_or_shutdown(
     installation, receiver, connection
 ):
     async with Receiver(never_respond, cancels=True) as provider:
@@ -60,7 +60,7 @@ async def test_a_provider_that_hangs_holds_up_neither_others_nor_a_deadline_nor_
     assert left == [("pending", 0)] * 3
 
 
-async def test_the_attempts_of_a_run_share_one_token_of_a_blocking_package(installation, receiver, connection):
+async def test_jobs_share_one_token_fetched_by_the_blocking_httpx_auth_package(installation, receiver, connection):
     async def grant(_arrival):
         return web.json_response({"access_token": "granted", "expires_in": 3_600})
 
@@ -72,7 +72,7 @@ async def test_the_attempts_of_a_run_share_one_token_of_a_blocking_package(insta
     assert len(provider.arrivals) == 1
 
 
-async def test_attempts_that_end_during_a_hang_send_nothing_and_do_not_pile_up(start, receiver, skip_time):
+async def test_attempts_that_time_out_in_a_blocked_auth_flow_send_nothing_and_are_freed(start, receiver, skip_time):
     def flow(request):
         begun.append(len(request.content))
         may_go_on.wait(WAIT_TIMEOUT_S)
@@ -95,7 +95,7 @@ async def test_attempts_that_end_during_a_hang_send_nothing_and_do_not_pile_up(s
     assert (begun, [each.body for each in receiver.arrivals]) == ([1, 2], [b"22"])
 
 
-async def test_a_job_that_was_sent_ends_before_further_flows_begin(start, receiver, sender):
+async def test_sent_attempt_finishes_before_queued_auth_flows_start(start, receiver, sender):
     def flow(request):
         turns.acquire(timeout=WAIT_TIMEOUT_S)
         yield request
@@ -110,7 +110,7 @@ async def test_a_job_that_was_sent_ends_before_further_flows_begin(start, receiv
     await asyncio.gather(*others)
 
 
-async def test_a_response_whose_body_is_incomplete_at_the_deadline_still_counts(start, skip_time):
+async def test_response_status_is_used_even_if_the_body_is_incomplete_at_the_deadline(start, skip_time):
     async def unfinished(connection):
         await connection.request()
         await connection.write(OK[:-1])
@@ -124,7 +124,7 @@ async def test_a_response_whose_body_is_incomplete_at_the_deadline_still_counts(
         assert (await start(flow, to=receiver)).status == 200
 
 
-async def test_a_cancelled_flow_is_cleaned_up_in_its_thread_and_its_context(start, receiver):
+async def test_canceled_auth_flow_is_cleaned_up_in_its_own_thread_and_context(start, receiver):
     def flow(request):
         began_in.set(threading.current_thread())
         try:
@@ -142,7 +142,7 @@ async def test_a_cancelled_flow_is_cleaned_up_in_its_thread_and_its_context(star
 
 
 @pytest.mark.parametrize("error", [LookupError, SystemExit, asyncio.CancelledError])
-async def test_an_exception_ends_its_attempt_and_not_the_thread(start, error):
+async def test_auth_flow_exception_fails_the_attempt_but_not_the_worker_thread(start, error):
     def flow(request):
         if not request.content:
             raise error
@@ -152,7 +152,7 @@ async def test_an_exception_ends_its_attempt_and_not_the_thread(start, error):
     assert (await start(flow)).status == 204
 
 
-async def test_the_thread_of_a_removed_destination_ends_after_its_last_attempt(start, sender):
+async def test_auth_thread_of_a_removed_destination_exits_after_its_last_attempt(start, sender):
     def flow(request):
         threads.append(threading.current_thread())
         may_go_on.wait(WAIT_TIMEOUT_S)
@@ -167,7 +167,7 @@ async def test_the_thread_of_a_removed_destination_ends_after_its_last_attempt(s
     await eventually(lambda: not threads[0].is_alive())
 
 
-async def test_a_class_of_httpx_gets_no_thread(sender, receiver):
+async def test_built_in_httpx_auth_class_starts_no_thread(sender, receiver):
     before = set(threading.enumerate())
     basic = HttpxAuth("httpx:BasicAuth", '{"username": "shop", "password": "hidden"}')
     assert (await sender.send(receiver.destination(auth=basic), [], b"{}")).status == 204

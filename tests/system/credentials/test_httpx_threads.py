@@ -1,4 +1,4 @@
-"""An `httpx.Auth` is made in the thread that runs its flow."""
+"""An `httpx.Auth` object is created in the thread that runs its flow."""
 
 import json
 import signal
@@ -30,7 +30,7 @@ def setting(name):
 
 
 def configure(installation, receiver, key, names=NAMES):
-    """Gives each callable a destination at the path /NAME, and returns the names of these."""
+    """Configures one destination per auth callable, at the URL path /NAME, and returns the destination names."""
     destinations = {
         f"shop{number}": {
             "url": receiver.url(f"/{name}"),
@@ -47,7 +47,7 @@ def keys(arrivals):
 
 
 @modes("several", without=["endpoint"])
-async def test_each_kind_delivers_from_the_start(mode, receiver):
+async def test_every_kind_of_auth_callable_delivers_after_startup(mode, receiver):
     destinations = configure(mode.installation, receiver, "k")
     for connection in mode.connections:
         await connection.execute(INSERT, [destinations])
@@ -56,7 +56,7 @@ async def test_each_kind_delivers_from_the_start(mode, receiver):
     assert keys(receiver.arrivals) == dict.fromkeys(NAMES, "k")
 
 
-async def test_each_kind_delivers_after_a_reload(installation, receiver, connection):
+async def test_every_kind_of_auth_callable_delivers_after_a_reload(installation, receiver, connection):
     configure(installation, receiver, "first")
     replica = await installation.start()
     destinations = configure(installation, receiver, "second")
@@ -67,7 +67,7 @@ async def test_each_kind_delivers_after_a_reload(installation, receiver, connect
     assert await replica.stop() == 0
 
 
-async def test_check_accepts_each_kind_and_ping_runs_it(installation, receiver):
+async def test_check_and_ping_work_with_sync_and_async_auth_factories(installation, receiver):
     names = ("plain", "asynchronous", "asynchronous_with_loop")
     destinations = configure(installation, receiver, "k", names)
     await installation.succeed("sync")
@@ -78,13 +78,13 @@ async def test_check_accepts_each_kind_and_ping_runs_it(installation, receiver):
 
 
 @pytest.mark.parametrize("name", NAMES)
-async def test_each_kind_can_be_made_by_its_first_attempt(sender, receiver, name):
+async def test_every_kind_of_auth_callable_can_be_loaded_lazily_by_the_first_attempt(sender, receiver, name):
     await sender.send(receiver.destination(auth=setting(name)), [], b"{}")
     assert [each.headers["X-Key"] for each in receiver.arrivals] == ["k"]
 
 
 @pytest.mark.parametrize("name", ["Plain", "plain", "Async"])
-async def test_an_object_is_made_once_and_freed_in_its_thread(sender, receiver, history, name):
+async def test_auth_object_is_created_once_and_freed_in_the_same_thread(sender, receiver, history, name):
     assert sender.authenticators.load(receiver.destination(auth=setting(name))) is None
     sender.configure([])
     await eventually(lambda: len(history) > 1)
@@ -92,7 +92,7 @@ async def test_an_object_is_made_once_and_freed_in_its_thread(sender, receiver, 
     assert history == [("made", thread), ("freed", thread)]
 
 
-async def test_the_first_async_object_of_a_function_is_freed_before_the_second_is_made(sender, receiver, history):
+async def test_async_auth_object_is_freed_in_the_worker_thread_and_recreated_on_the_loop(sender, receiver, history):
     sender.authenticators.load(receiver.destination(auth=setting("asynchronous")))
     thread = history[0][1]
     assert history == [("made", thread), ("freed", thread), ("made", threading.current_thread())]
@@ -100,7 +100,9 @@ async def test_the_first_async_object_of_a_function_is_freed_before_the_second_i
 
 
 @pytest.mark.parametrize("name", ["basic", "failing"])
-async def test_a_function_that_gives_no_flow_to_a_thread_is_called_once_and_keeps_none(sender, receiver, history, name):
+async def test_factory_that_fails_or_returns_built_in_auth_runs_once_and_keeps_no_thread(
+    sender, receiver, history, name
+):
     sender.authenticators.load(receiver.destination(auth=setting(name)))
     [(_, thread)] = history
     await eventually(lambda: not thread.is_alive())

@@ -1,4 +1,4 @@
-"""The settings of cloud identities, and the rules about them that need no vendor's library."""
+"""Cloud identity settings (AWS, Google, Azure), and the related behavior that needs no vendor SDK."""
 
 from dataclasses import replace
 
@@ -35,17 +35,17 @@ PLAIN = Destination("shop", "https://shop.example/")
          "auth: has aws and google; set exactly one of bearer, basic, oauth2, aws, google or azure"),
     ],
 )  # fmt: skip
-def test_a_wrong_identity_is_refused(refused, keys, why):
+def test_invalid_cloud_identity_setting_is_rejected(refused, keys, why):
     assert refused(SHOP % keys) == [f"relay.yaml:1: destinations.shop.{why}"]
 
 
 @pytest.mark.parametrize("section", ["defaults", "endpoints"])
-def test_only_a_destination_can_have_an_identity(refused, section):
+def test_cloud_identity_is_rejected_under_defaults_and_endpoints(refused, section):
     [line] = refused(f"{section}: {{auth: {{google: {{}}}}}}")
     assert line.startswith(f"relay.yaml:1: {section}.auth: unknown key")
 
 
-def test_a_producer_cannot_set_the_headers_that_aws_obeys():
+def test_producer_cannot_set_x_amz_or_authorization_headers_with_aws_auth():
     own = {"X-Amz-Target": "AmazonSQS.PurgeQueue", "x-amz-copy-source": "/a/b", "authorization": "a", "X-Shop": "1"}
     job = replace(synthetic_job("shop", "t", "{}"), headers=own)
     operators = (("X-Amz-Storage-Class", "GLACIER"), ("Authorization", ""))
@@ -55,7 +55,7 @@ def test_a_producer_cannot_set_the_headers_that_aws_obeys():
     assert own.items() <= set(build_headers(job, PLAIN, 0))
 
 
-def test_replicas_disagree_if_only_some_have_an_identity():
+def test_config_fingerprint_depends_on_the_cloud_provider_but_not_the_region():
     one, other = (replace(PLAIN, auth=AwsIdentity("lambda", region)) for region in ("eu-west-1", None))
     assert fingerprint_input(one) == fingerprint_input(other)
     assert len({fingerprint_input(each) for each in (PLAIN, one, replace(PLAIN, auth=GoogleIdentity("a")))}) == 3

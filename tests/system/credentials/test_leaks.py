@@ -1,4 +1,4 @@
-"""A relay with every kind of credential, and receivers that repeat all they get: no credential goes astray."""
+"""No credential leaks from a relay that uses every kind of credential, even if receivers echo whole requests."""
 
 import asyncio
 import base64
@@ -19,7 +19,7 @@ from tests.support.queries import Connection, column, until
 from tests.support.receiver import Arrival, Receiver
 from tests.support.telemetry.collector import Collector
 
-# Characters that have other forms in JSON, URLs and HTML.
+# Characters that JSON, URLs and HTML escape.
 ODD = 'a"b/c+d&e'
 SECRETS = {
     "URL": f"path-of-a-secret-url-{quote(ODD, safe='')}",
@@ -36,11 +36,11 @@ COMMANDS = (("check",), ("dead", "list", "--json"), ("ping", "url"))
 
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
-    """Say everything back in each form."""
+    """Echo the request's target and header values in every encoding, with status 500."""
     said = [arrival.target, *arrival.target.split("/"), *(word for v in arrival.headers.values() for word in v.split())]
     if arrival.headers.get("Authorization", "").startswith("Basic "):
         said.append(base64.b64decode(arrival.headers["Authorization"][6:]).decode().partition(":")[2])
-    # Credentials first, since only 4 KiB are kept.
+    # Put credentials first, because the relay stores only the first 4 KiB.
     said.sort(key=lambda each: "secret" not in each and "token" not in each and "password" not in each)
     return web.Response(status=500, text="\n".join(form for each in said for form in secret_encodings(each)))
 
@@ -68,12 +68,12 @@ def destinations(installation: Installation, receiver: Receiver, identity: Recei
 
 
 def headers_of(arrivals: list[Arrival]) -> str:
-    """All headers but those that carry a credential by design."""
+    """Return the values of all request headers, except the headers that are meant to carry a credential."""
     own = {"authorization", "x-own"}
     return "\n".join(text for each in arrivals for name, text in each.headers.items() if name.lower() not in own)
 
 
-async def test_no_credential_is_anywhere_but_in_its_own_header(
+async def test_no_credential_leaks_into_logs_traces_pages_commands_or_the_database(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     port, provider = free_port(), OAuthProvider(clients={"relay": SECRETS["CLIENT"]})
@@ -93,7 +93,7 @@ async def test_no_credential_is_anywhere_but_in_its_own_header(
         )
         await connection.execute(INSERT, [list(configured)])
         replica = await installation.start()
-        unfinished = "SELECT count(*) = 1 FROM outbox.job WHERE status <> 'dead'"  # `wrong` waits for its provider
+        unfinished = "SELECT count(*) = 1 FROM outbox.job WHERE status <> 'dead'"  # `wrong` never gets a token
         await until(connection, unfinished)
         await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'token'")
         jobs = await column(connection, "SELECT id FROM outbox.job ORDER BY id")
@@ -114,7 +114,7 @@ async def test_no_credential_is_anywhere_but_in_its_own_header(
     assert all(found.values())
     assert "[withheld]" in found["responses"]
     assert "401 invalid_client" in found["log"]
-    # What a receiver needs to verify is no secret.
+    # The public key that a receiver needs to verify signatures is not redacted.
     [key] = [each for each in [signing_key(SECRETS["ED25519"], "echo")] if isinstance(each, PrivateKey)]
     assert f"{public_key(key)} and endpoint id echo" in found["commands"]
     secrets = {**SECRETS, "TOKEN": token, "STANDARD": SECRETS["STANDARD"][6:], "ED25519": SECRETS["ED25519"][5:]}

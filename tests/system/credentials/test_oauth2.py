@@ -1,4 +1,4 @@
-"""Access tokens by OAuth 2.0 client credentials, from oauthlib's server."""
+"""The OAuth 2.0 client credentials flow, tested against an oauthlib server."""
 
 import asyncio
 import re
@@ -21,18 +21,18 @@ from tests.support.receiver import Arrival, Connection, raw_receiver, status
 from tests.support.waiting import eventually
 from tests.system.credentials.oauth_setup import DELIVERED, HEADERS, OAuthSetup, outcome
 
-# The deadline of the request that waits, or that of the fetch, which may have begun earlier.
-# A busy machine may reach it in any phase.
+# Matches a timeout of either the waiting delivery or the token request, which may have started earlier. On a busy
+# machine, the timeout can occur in any phase of the request.
 HUNG = re.compile(r"no response before the deadline|timed out after [\d.]+ s while ")
 
 
 def refused(arrivals: list[Arrival]) -> int:
-    """How many requests the receiver answered with 401."""
+    """Count the requests for which the receiver returned 401."""
     return sum(arrival.status == 401 for arrival in arrivals)
 
 
 @pytest.mark.parametrize("auth_style", ["header", "body"])
-async def test_a_request_has_a_token_of_the_provider(oauth: OAuthSetup, auth_style: str) -> None:
+async def test_delivery_carries_a_bearer_token_fetched_from_the_provider(oauth: OAuthSetup, auth_style: str) -> None:
     oauth.oauth2 = {"auth_style": auth_style, "scope": "read write", "audience": "https://shop.example"}
     assert outcome(await oauth.send()) == DELIVERED
     [fetch], [delivery] = oauth.identity.arrivals, oauth.receiver.arrivals
@@ -42,10 +42,10 @@ async def test_a_request_has_a_token_of_the_provider(oauth: OAuthSetup, auth_sty
     assert [delivery.headers["Authorization"]] == [f"Bearer {token}" for token in oauth.provider.tokens]
 
 
-async def test_200_requests_without_a_token_fetch_one(oauth: OAuthSetup) -> None:
+async def test_concurrent_deliveries_share_one_token_request(oauth: OAuthSetup) -> None:
     assert {outcome(each) for each in await asyncio.gather(*(oauth.send() for _ in range(200)))} == {DELIVERED}
     assert len(oauth.identity.arrivals) == 1
-    # All of them find at the same time that it is no longer valid.
+    # After the revocation, all 200 deliveries get a 401 concurrently.
     oauth.provider.revoke()
     assert {outcome(each) for each in await asyncio.gather(*(oauth.send() for _ in range(200)))} == {DELIVERED}
     assert len(oauth.identity.arrivals) == 2
@@ -61,14 +61,14 @@ async def test_no_request_begins_with_an_expired_token(oauth: OAuthSetup) -> Non
 
 
 @pytest.mark.timed
-async def test_a_token_is_renewed_before_it_expires(oauth: OAuthSetup) -> None:
+async def test_token_is_renewed_before_it_expires(oauth: OAuthSetup) -> None:
     oauth.provider.expires_in = 1
     while len(oauth.identity.arrivals) < 3:
         assert outcome(await oauth.send()) == DELIVERED
     assert refused(oauth.receiver.arrivals) == 0
 
 
-async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
+async def test_slow_renewal_of_a_valid_token_does_not_block_deliveries(
     oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
@@ -87,7 +87,9 @@ async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_failed_renewal_is_not_repeated_at_once(oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_token_renewal_is_not_retried_immediately(
+    oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", token_renewal.MAX_BACKOFF_S)
     assert outcome(await oauth.send()) == DELIVERED
@@ -99,7 +101,7 @@ async def test_a_failed_renewal_is_not_repeated_at_once(oauth: OAuthSetup, monke
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_401_renews_the_token_and_repeats_the_request(oauth: OAuthSetup) -> None:
+async def test_401_renews_the_token_and_resends_the_request_in_the_same_attempt(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.provider.revoke()
     assert outcome(await oauth.send()) == DELIVERED
@@ -107,31 +109,33 @@ async def test_a_401_renews_the_token_and_repeats_the_request(oauth: OAuthSetup)
     assert [(each.status, each.headers["Relay-Attempt"]) for each in arrivals] == [(204, "1"), (401, "1"), (204, "1")]
 
 
-async def test_a_refused_token_leads_to_one_more_request(oauth: OAuthSetup) -> None:
+async def test_persistent_401_causes_only_one_token_renewal_and_one_resend(oauth: OAuthSetup) -> None:
     oauth.receiver.answer = status(401)
     assert outcome(await oauth.send()) == 401
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (2, 2)
-    # A new token for each of the next ones would be no use either.
+    # Later deliveries do not fetch new tokens, which would be rejected too.
     assert [outcome(await oauth.send()) for _ in range(3)] == [401] * 3
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (5, 2)
 
 
-async def test_new_tokens_that_are_refused_too_become_rarer(oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_token_renewals_back_off_while_the_receiver_keeps_returning_401(
+    oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(token_renewal, "REJECTION_COOLDOWN_S", 1e-6)
     oauth.receiver.answer = status(401)
     assert {outcome(await oauth.send()) for _ in range(50)} == {401}
-    # After 32 doublings, the pause is an hour.
+    # After 32 doublings, the cooldown is 1 hour.
     assert len(oauth.identity.arrivals) <= 33
 
 
 @pytest.mark.parametrize("number", [429, 503])
-async def test_a_provider_gets_no_request_during_its_retry_after(oauth: OAuthSetup, number: int) -> None:
+async def test_token_provider_gets_no_request_during_its_retry_after(oauth: OAuthSetup, number: int) -> None:
     oauth.identity.answer = status(number, Retry_After="600")
     found = {outcome(await oauth.send()) for _ in range(3)}
     assert (found, len(oauth.identity.arrivals)) == ({f"status {number}; it is asked again after 600 s"}, 1)
 
 
-async def test_a_provider_is_asked_again_after_its_retry_after(oauth: OAuthSetup) -> None:
+async def test_token_is_requested_again_after_the_providers_retry_after(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="0.01")
     await oauth.send()
     oauth.identity.answer = oauth.provider.answer
@@ -143,30 +147,30 @@ async def test_a_provider_is_asked_again_after_its_retry_after(oauth: OAuthSetup
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_a_providers_retry_after_counts_for_at_most_an_hour(oauth: OAuthSetup) -> None:
+async def test_token_providers_retry_after_is_capped_at_one_hour(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="Fri, 01 Jan 2100 00:00:00 GMT")
     assert outcome(await oauth.send()) == "status 429; it is asked again after 3600 s"
 
 
-async def test_a_provider_that_is_down_after_a_401_is_named(oauth: OAuthSetup) -> None:
+async def test_provider_error_is_reported_if_token_renewal_after_a_401_fails(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.provider.revoke()
     oauth.identity.answer = status(503)
     assert outcome(await oauth.send()) == "status 503"
 
 
-async def test_a_wrong_client_secret_is_named_and_not_shown(oauth: OAuthSetup) -> None:
+async def test_wrong_client_secret_is_reported_as_invalid_client(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"client_secret": "wrong-secret-of-a-client"}
     assert outcome(await oauth.send()) == "401 invalid_client"
     assert oauth.receiver.arrivals == []
 
 
-async def test_an_unreachable_provider_is_named(oauth: OAuthSetup) -> None:
+async def test_unreachable_token_provider_is_reported_without_the_url_path(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"token_url": "http://127.0.0.1:1/secret-path"}
     assert outcome(await oauth.send()) == "cannot connect to 127.0.0.1:1: Connection refused"
 
 
-async def test_the_next_request_asks_a_failed_provider_again(oauth: OAuthSetup) -> None:
+async def test_next_delivery_retries_a_failed_token_request(oauth: OAuthSetup) -> None:
     async def flap(arrival: Arrival) -> web.StreamResponse:
         if len(oauth.identity.arrivals) % 2:
             return web.Response(status=502, text=SECRET)
@@ -180,7 +184,7 @@ async def test_the_next_request_asks_a_failed_provider_again(oauth: OAuthSetup) 
     assert found == ["status 502", DELIVERED, "status 502", DELIVERED]
 
 
-async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_together(oauth: OAuthSetup) -> None:
+async def test_delivery_times_out_if_token_fetch_plus_request_exceed_the_deadline(oauth: OAuthSetup) -> None:
     async def late_token(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.3)
         return await oauth.provider.answer(arrival)
@@ -197,7 +201,7 @@ async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_togeth
 
 
 @pytest.mark.timed
-async def test_fetching_and_sending_share_one_deadline(oauth: OAuthSetup) -> None:
+async def test_token_fetch_and_delivery_share_one_deadline(oauth: OAuthSetup) -> None:
     never = asyncio.Event()
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -213,11 +217,11 @@ async def test_fetching_and_sending_share_one_deadline(oauth: OAuthSetup) -> Non
     ended_s = time.monotonic()
     never.set()
     assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.8 s while waiting for the response")
-    # The receiver gets what the provider left.
+    # The receiver gets only the part of the deadline that remains after the token fetch.
     assert ended_s - oauth.receiver.arrivals[0].started < 0.75
 
 
-async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: OAuthSetup) -> None:
+async def test_token_renewal_after_a_401_respects_the_deadline(oauth: OAuthSetup) -> None:
     await oauth.send()
     never = asyncio.Event()
 
@@ -235,7 +239,7 @@ async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: OAuthSetup) -> 
     assert result.error_class is ErrorClass.TOKEN or len(oauth.identity.arrivals) == 1
 
 
-async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: OAuthSetup) -> None:
+async def test_hung_token_provider_fails_deliveries_with_a_timeout(oauth: OAuthSetup) -> None:
     never = asyncio.Event()
 
     async def hang(_: Arrival) -> web.StreamResponse:
@@ -248,7 +252,7 @@ async def test_a_hanging_provider_costs_no_more_than_the_deadline(oauth: OAuthSe
     assert all(HUNG.match(str(each)) for each in found), found
 
 
-async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: OAuthSetup) -> None:
+async def test_job_that_expires_during_the_token_fetch_is_not_sent(oauth: OAuthSetup) -> None:
     expires_s = time.monotonic() + 0.05
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -261,7 +265,7 @@ async def test_a_job_that_expires_during_the_fetch_is_not_sent(oauth: OAuthSetup
     assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
 
 
-async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: OAuthSetup) -> None:
+async def test_shutdown_aborts_a_delivery_that_is_waiting_for_a_token(oauth: OAuthSetup) -> None:
     stopped = asyncio.Event()
 
     async def late(arrival: Arrival) -> web.StreamResponse:
@@ -278,7 +282,7 @@ async def test_a_stop_ends_a_request_that_waits_for_its_token(oauth: OAuthSetup)
     assert oauth.receiver.arrivals == []
 
 
-async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: OAuthSetup) -> None:
+async def test_receiver_disconnect_does_not_trigger_a_token_renewal(oauth: OAuthSetup) -> None:
     async def hang_up(connection: Connection) -> None:
         await connection.request()
 
@@ -290,7 +294,7 @@ async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: OAuthSetup) ->
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: OAuthSetup) -> None:
+async def test_canceling_one_delivery_does_not_cancel_the_shared_token_fetch(oauth: OAuthSetup) -> None:
     first, second = (asyncio.create_task(oauth.send()) for _ in range(2))
     await oauth.identity.wait_arrived(1)
     first.cancel()
@@ -314,7 +318,7 @@ async def test_a_cancelled_request_leaves_the_fetch_to_the_others(oauth: OAuthSe
         (302, "", "status 302"),
     ],
 )
-async def test_any_other_response_of_the_provider_is_a_fault(
+async def test_invalid_or_error_token_response_fails_the_delivery_with_a_reason(
     oauth: OAuthSetup, number: int, body: str, why: str
 ) -> None:
     async def answer(_: Arrival) -> web.StreamResponse:
@@ -326,7 +330,9 @@ async def test_any_other_response_of_the_provider_is_a_fault(
 
 
 @pytest.mark.parametrize("lifetime", ["", ', "expires_in": "3600"', ', "expires_in": null', ', "expires_in": -1'])
-async def test_a_long_token_is_used_whatever_its_lifetime(oauth: OAuthSetup, lifetime: str) -> None:
+async def test_6000_character_token_is_used_with_a_missing_or_unusual_expires_in(
+    oauth: OAuthSetup, lifetime: str
+) -> None:
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.Response(text=f'{{"access_token": "{"x" * 6_000}"{lifetime}}}')
 
@@ -336,13 +342,13 @@ async def test_a_long_token_is_used_whatever_its_lifetime(oauth: OAuthSetup, lif
     assert oauth.receiver.arrivals[0].headers["Authorization"] == f"Bearer {'x' * 6_000}"
 
 
-async def test_the_egress_policy_applies_to_the_provider(oauth: OAuthSetup) -> None:
+async def test_egress_policy_applies_to_the_token_provider(oauth: OAuthSetup) -> None:
     found = outcome(await oauth.send(egress=("192.0.2.0/24",)))
     assert str(found).endswith("is outside the destination's egress policy (192.0.2.0/24)")
     assert oauth.identity.arrivals == []
 
 
-async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: OAuthSetup, tmp_path: Path) -> None:
+async def test_token_request_uses_the_destinations_proxy_and_ca_file(oauth: OAuthSetup, tmp_path: Path) -> None:
     ca, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     ca.issue_cert("login.invalid").configure_cert(context)
@@ -368,7 +374,7 @@ async def test_the_proxy_and_the_authorities_of_the_destination_apply(oauth: OAu
     assert b"\r\nAuthorization: Bearer abc\r\n" in heads[2]
 
 
-async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: OAuthSetup) -> None:
+async def test_reload_keeps_the_token_if_the_oauth2_settings_are_unchanged(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.sender.configure([oauth.destination(max_in_flight=3)])
     await oauth.send(max_in_flight=3)
@@ -378,6 +384,6 @@ async def test_a_reload_keeps_the_token_of_an_unchanged_client(oauth: OAuthSetup
     assert len(oauth.identity.arrivals) == 2
 
 
-def test_the_client_secret_is_in_no_repr(oauth: OAuthSetup) -> None:
+def test_destination_repr_omits_the_client_secret(oauth: OAuthSetup) -> None:
     assert SECRET not in repr(oauth.destination())
     assert ID in repr(oauth.destination())

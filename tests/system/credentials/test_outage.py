@@ -1,4 +1,4 @@
-"""A replica whose identity provider fails."""
+"""A replica's behavior during an outage of the OAuth 2.0 identity provider."""
 
 import re
 
@@ -15,7 +15,7 @@ SELECT 't', 'shop', 'entity-' || n %% 20, '{}' FROM generate_series(1, %s) n
 """
 
 
-async def test_an_outage_of_the_provider_charges_no_attempt(
+async def test_identity_provider_outage_does_not_use_up_attempts(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     installation.heartbeat_s = 0.5
@@ -29,7 +29,7 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
         replica = await installation.start()
         why = f"no access token from 127.0.0.1:{identity.port}: status 503"
         await replica.event("breaker_opened", destination="shop", why=why)
-        # The destination is held at once, and not after ten failures.
+        # The circuit breaker opens immediately, instead of after 10 failures.
         assert len(identity.arrivals) <= 3
         await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
         # A probe may be running by now.

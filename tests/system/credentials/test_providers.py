@@ -1,4 +1,4 @@
-"""Identity providers that read RFC 6749 in their own way."""
+"""Compatibility with identity providers that deviate from RFC 6749."""
 
 import base64
 import json
@@ -25,7 +25,7 @@ destinations:
 
 
 def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
-    """Let the provider give this response, and the receiver accept any token."""
+    """Make the provider return this response, and make the receiver accept any token."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.Response(status=number, text=body, headers=headers)
@@ -34,7 +34,7 @@ def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[s
 
 
 def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
-    """Let the provider number its tokens, and the receiver refuse the first one with this status."""
+    """Make the provider issue numbered tokens, and make the receiver reject token 1 with the status `number`."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.json_response({"access_token": str(len(oauth.identity.arrivals)), **fields})
@@ -58,14 +58,14 @@ def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
     ],
     ids=lambda value: str(value)[:70],
 )
-async def test_one_token_of_the_provider_serves_all_requests(oauth: OAuthSetup, number: int, body: str) -> None:
+async def test_nonstandard_token_response_is_accepted_and_cached(oauth: OAuthSetup, number: int, body: str) -> None:
     answer_with(oauth, body, number)
     assert [outcome(await oauth.send()) for _ in range(2)] == [DELIVERED] * 2
     assert [each.headers["Authorization"] for each in oauth.receiver.arrivals] == ["Bearer abc"] * 2
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_header_of_the_provider_need_not_be_ascii(oauth: OAuthSetup) -> None:
+async def test_token_response_with_a_non_ascii_header_is_accepted(oauth: OAuthSetup) -> None:
     answer_with(oauth, '{"access_token": "abc"}', headers={"X-Region": "Zürich"})
     assert outcome(await oauth.send()) == DELIVERED
 
@@ -80,32 +80,36 @@ async def test_a_header_of_the_provider_need_not_be_ascii(oauth: OAuthSetup) -> 
     ],
     ids=lambda value: str(value)[:70],
 )
-async def test_a_response_without_a_usable_token_is_named(oauth: OAuthSetup, number: int, body: str, why: str) -> None:
+async def test_response_without_a_usable_token_fails_the_delivery_with_a_reason(
+    oauth: OAuthSetup, number: int, body: str, why: str
+) -> None:
     answer_with(oauth, body, number)
     assert outcome(await oauth.send()) == why
 
 
 @pytest.mark.parametrize("fields", [{}, {"expires_in": 0}, {"expires_in": 3_600_000}], ids=json.dumps)
-async def test_a_403_renews_a_token_whose_lifetime_is_in_doubt(oauth: OAuthSetup, fields: dict[str, int]) -> None:
+async def test_403_renews_a_token_with_a_missing_or_implausible_lifetime(
+    oauth: OAuthSetup, fields: dict[str, int]
+) -> None:
     expire_with(oauth, 403, **fields)
     assert outcome(await oauth.send()) == DELIVERED
     assert [each.status for each in oauth.receiver.arrivals] == [403, DELIVERED]
 
 
-async def test_a_403_does_not_renew_a_token_within_its_lifetime(oauth: OAuthSetup) -> None:
+async def test_403_does_not_renew_a_token_within_its_lifetime(oauth: OAuthSetup) -> None:
     expire_with(oauth, 403, expires_in=3600)
     assert outcome(await oauth.send()) == 403
     assert len(oauth.identity.arrivals) == 1
 
 
-async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: OAuthSetup) -> None:
+async def test_persistent_403_causes_only_one_token_renewal(oauth: OAuthSetup) -> None:
     expire_with(oauth, 403)
     oauth.receiver.answer = status(403)
     assert [outcome(await oauth.send()) for _ in range(4)] == [403] * 4
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (5, 2)
 
 
-async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answers(
+async def test_token_without_a_lifetime_is_renewed_after_the_default_interval(
     oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(token_renewal, "DEFAULT_RENEWAL_S", 0.0)
@@ -114,14 +118,14 @@ async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answe
     assert DELIVERED in [outcome(await oauth.send()) for _ in range(20)]
 
 
-async def test_the_header_can_have_the_secret_unencoded(oauth: OAuthSetup) -> None:
+async def test_header_unencoded_auth_style_does_not_url_encode_the_client_secret(oauth: OAuthSetup) -> None:
     oauth.oauth2 = {"auth_style": "header_unencoded"}
     await oauth.send()
     [fetch] = oauth.identity.arrivals
     assert base64.b64decode(fetch.headers["Authorization"].removeprefix("Basic ")).decode() == f"{ID}:{SECRET}"
 
 
-async def test_the_provider_gets_the_resource_and_further_parameters(
+async def test_token_request_includes_the_resource_and_custom_parameters(
     loaded: Load, sender: Sender, receiver: Receiver
 ) -> None:
     keys = "resource: 'https://shop.example/a?b=c', parameters: {grant_type: account_credentials, account: {env: A}}"
@@ -135,7 +139,7 @@ async def test_the_provider_gets_the_resource_and_further_parameters(
     assert "a&b" not in repr(shop)
 
 
-def test_the_client_secret_is_no_parameter(refused: LoadErrors) -> None:
+def test_client_secret_is_rejected_in_oauth2_parameters(refused: LoadErrors) -> None:
     [line] = refused(CONFIGURATION.format(url="https://shop.example", keys="parameters: {client_secret: hunter2}"))
     assert "set auth_style to body" in line
     assert "hunter2" not in line

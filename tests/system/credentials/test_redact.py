@@ -1,4 +1,4 @@
-"""A credential that a receiver repeats is removed in every form in which receivers write it."""
+"""Redaction of credentials that a receiver echoes back, in each encoding that receivers use."""
 
 import base64
 import html
@@ -39,7 +39,7 @@ FORMS = {
     "base64, URL-encoded": quote(base64.b64encode(SECRET.encode()).rstrip(b"="), safe=""),
     "base64 of JSON": base64.b64encode(json.dumps(SECRET)[1:-1].encode()).decode().rstrip("="),
 }
-# Its base64 has "+" and "/" at each alignment, and is longer than a line.
+# The base64 encoding of this token contains "+" and "/" at every alignment, and spans more than one line.
 TOKEN = "t0ken" + "".join(f"{number}~~~???>>>" for number in range(8))
 BASE64 = {
     "plain": base64.b64encode,
@@ -51,57 +51,57 @@ BASE64 = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_each_form_is_withheld(form: str) -> None:
+def test_credential_is_redacted_in_every_encoding(form: str) -> None:
     assert redact(f"no {FORMS[form]}, no".encode(), [SECRET]) == b"no [withheld], no"
 
 
 @pytest.mark.parametrize("form", BASE64)
 @pytest.mark.parametrize("before", ["Bearer ", "Token ", "API key "])
 @pytest.mark.parametrize("after", ["", "!", "!!", "!!!"])
-def test_base64_is_withheld_at_any_alignment(form: str, before: str, after: str) -> None:
+def test_base64_credential_is_redacted_at_any_alignment(form: str, before: str, after: str) -> None:
     def shown(token: str) -> bytes:
         return redact(BASE64[form](f"{before}{token}{after}".encode()), [token])
 
-    # What is left says nothing about the token, not even about its first or last character.
+    # The remaining text reveals nothing about the token, not even its first or last character.
     assert shown(TOKEN) == shown(f"A{TOKEN[1:-1]}a")
     assert shown(TOKEN).count(b"[withheld]") == 1
     assert len(shown(TOKEN)) < 32
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_a_credential_in_utf_16_is_withheld(encoding: str) -> None:
+def test_utf_16_credential_is_redacted(encoding: str) -> None:
     assert redact(f"no {TOKEN}!".encode(encoding), [TOKEN]).replace(b"\0", b"") == b"no [withheld]!"
 
 
-def test_a_credential_that_looks_escaped_is_withheld() -> None:
+def test_credential_containing_escape_sequences_is_redacted() -> None:
     secret = '100%41&amp;\\n"'
     for form in (secret, html.escape(secret), quote(secret), json.dumps(secret)[1:-1]):
         assert redact(f"no {form}, no".encode(), [secret]) == b"no [withheld], no"
 
 
-def test_a_credential_that_the_receiver_shortens_is_withheld() -> None:
+def test_credential_truncated_by_the_receiver_is_redacted() -> None:
     assert redact(f"no {TOKEN[:20]}...".encode(), [TOKEN]) == b"no [withheld]..."
 
 
-def test_credentials_that_overlap_are_withheld_together() -> None:
+def test_overlapping_credentials_are_redacted_as_one() -> None:
     assert redact(b"no one-two-three, no", ["one-two", "two-three", "held"]) == b"no [withheld], no"
 
 
-def test_escapes_beside_a_credential_stay_as_they_are() -> None:
+def test_escape_sequences_around_a_redacted_credential_are_unchanged() -> None:
     around = b"%41 &amp; &no; &#1114112; \\ud800 \\q\r\n"
     assert redact(around + quote(SECRET).encode() + b"\n" + around, [SECRET]) == around + b"[withheld]\n" + around
 
 
-def test_a_credential_that_the_end_cuts_off_is_withheld() -> None:
+def test_credential_cut_off_by_the_end_of_the_response_is_redacted() -> None:
     assert redact(f"no {SECRET[:-2]}".encode(), [SECRET]) == b"no [withheld]"
     assert redact(b"no hunter2", ["hunter2, and more"]) == b"no hunter2"
 
 
-def test_a_response_without_credentials_stays_as_it_is() -> None:
+def test_response_without_credentials_is_unchanged() -> None:
     assert redact(bytes(range(256)), ["", SECRET]) == bytes(range(256))
 
 
-def test_a_response_that_quotes_a_secret_url_is_redacted() -> None:
+def test_path_and_query_of_a_secret_url_are_redacted_from_the_response() -> None:
     url = "https://hooks.example/services/T00000000/XXXXXXXXXXXXXXXXXXXXXXXX?sig=YYYYYYYYYYYYYYYY&v=1"
     shop = Destination("shop", url, redactions=tuple(url_redactions(url)))
     body = b"<pre>Cannot POST /services/T00000000/XXXXXXXXXXXXXXXXXXXXXXXX</pre>, sig YYYYYYYYYYYYYYYY"
@@ -112,25 +112,25 @@ def test_a_response_that_quotes_a_secret_url_is_redacted() -> None:
     assert failure.response == b"<pre>Cannot POST [withheld]</pre>, sig [withheld]"
 
 
-def test_a_receiver_that_decodes_a_secret_url_does_not_reveal_it() -> None:
+def test_percent_decoded_parts_of_a_secret_url_are_redacted() -> None:
     parts = url_redactions("https://hooks.example/a%20long%20secret?sig=another%2Flong%2Fsecret")
     assert redact(b"no route for a long secret, another/long/secret", parts) == b"no route for [withheld], [withheld]"
 
 
-def test_the_query_of_a_secret_url_without_a_path_is_withheld() -> None:
+def test_query_of_a_secret_url_without_a_path_is_redacted() -> None:
     assert (
         redact(b"no a-long-secret-word", url_redactions("https://hooks.example?sig=a-long-secret-word"))
         == b"no [withheld]"
     )
 
 
-def test_a_url_without_a_path_has_nothing_to_withhold() -> None:
+def test_url_without_a_path_or_query_has_nothing_to_redact() -> None:
     assert (
         url_redactions("https://hooks.example") == url_redactions("https://hooks.example/") == url_redactions("") == []
     )
 
 
-def test_no_text_around_a_credential_hides_it() -> None:
+def test_credential_is_redacted_when_surrounded_by_random_escape_characters() -> None:
     pieces = [*"%&#;\\ux4dD8\"'\r\n\0 ä", "\\ud83d", "\\ude00", "&amp;", "&#x", "%25", "\\\\"]
     rng = random.Random(1)
     for _ in range(300):

@@ -12,7 +12,7 @@ ONE = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop',
 
 
 @pytest.mark.long
-async def test_an_invalid_configuration_stops_no_renewal(
+async def test_secret_files_are_refreshed_even_if_the_config_file_is_invalid(
     installation: Installation, receiver: Receiver, connection: Connection, tmp_path: Path
 ) -> None:
     token, url = tmp_path / "token", tmp_path / "url"
@@ -25,7 +25,7 @@ async def test_an_invalid_configuration_stops_no_renewal(
     (tmp_path / "relay.yaml").write_text("nonsense: 1")
     token.write_text("second-token\n")
     url.write_text(receiver.url("/second-secret"))
-    # Without a signal.
+    # The replica notices the changed files without a SIGHUP.
     await replica.event("secrets_renewed", destinations=["shop"])
     await connection.execute(ONE)
     assert [(each.path, each.headers["Authorization"]) for each in await receiver.wait_for(2)] == [

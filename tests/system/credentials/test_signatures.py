@@ -33,7 +33,7 @@ V2A = "v2a,kG9XaxZjAEpKB8KeQQb5G1Xp73YH5Rf5gxoWe7cg1kYMiyspdtZXe9w+dAwKeOurAwxfq
 
 
 def sent(destination: Destination, job: Job = JOB, timestamp_s: int | None = None) -> dict[str, str]:
-    """The headers of a request."""
+    """Returns the headers that the relay would send for this job."""
     return dict(build_headers(job, destination, int(time.time()) if timestamp_s is None else timestamp_s))
 
 
@@ -53,7 +53,7 @@ def slack(body: bytes, headers: dict[str, str]) -> bool:
 
 
 @pytest.mark.parametrize(("preset", "verified"), [("stripe", stripe), ("slack", slack)])
-def test_the_services_own_library_verifies_a_preset(
+def test_stripe_and_slack_libraries_verify_their_signature_presets(
     loaded: Load, preset: str, verified: Callable[[bytes, dict[str, str]], bool]
 ) -> None:
     destination = signing_destination(loaded, f"{{preset: {preset}, secret: {{env: K}}}}")
@@ -70,7 +70,9 @@ def test_the_services_own_library_verifies_a_preset(
         ("shopify", "X-Shopify-Hmac-Sha256", "dXEH6g6yUJ/CESIczphLijdXC211hsIsRvQ3nIsEPhc="),
     ],
 )
-def test_a_preset_reproduces_the_published_example(loaded: Load, preset: str, header: str, value: str) -> None:
+def test_github_and_shopify_presets_match_the_published_test_vector(
+    loaded: Load, preset: str, header: str, value: str
+) -> None:
     [signature] = signing_destination(loaded, f"{{preset: {preset}, secret: {{env: K}}}}").signatures
     published = Destination("shop", "", signatures=(replace(signature, secret=b"It's a Secret to Everybody"),))
     assert sent(published, replace(JOB, body=b"Hello, World!"))[header] == value
@@ -78,7 +80,9 @@ def test_a_preset_reproduces_the_published_example(loaded: Load, preset: str, he
 
 @pytest.mark.parametrize("algorithm", ["sha1", "sha256", "sha512"])
 @pytest.mark.parametrize("encoding", ["hex", "base64"])
-def test_a_signature_has_the_configured_form(loaded: Load, algorithm: str, encoding: str) -> None:
+def test_custom_signature_uses_the_configured_algorithm_encoding_and_templates(
+    loaded: Load, algorithm: str, encoding: str
+) -> None:
     form = f"header: X-Own, algorithm: {algorithm}, encoding: {encoding}, prefix: '{{timestamp}} {{id}}='"
     destination = signing_destination(
         loaded, f"{{secret: {{env: K}}, {form}, content: '{{id}}|{{timestamp}}|{{body}}|{{id}}'}}"
@@ -90,19 +94,19 @@ def test_a_signature_has_the_configured_form(loaded: Load, algorithm: str, encod
     assert sent(destination, timestamp_s=9)["X-Own"] == f"9 k{{timestamp}}{{body}}={expected}"
 
 
-def test_a_request_can_have_several_signatures(loaded: Load) -> None:
+def test_request_can_have_several_signatures(loaded: Load) -> None:
     presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify", "slack", "stripe")]
     found = sent(signing_destination(loaded, *presets, more=", secrets: [{env: S}]"))
     assert {"X-Hub-Signature-256", "X-Shopify-Hmac-Sha256", "X-Slack-Signature", "Stripe-Signature"} <= found.keys()
     assert found["webhook-signature"].startswith("v1,")
 
 
-def test_a_written_key_overrides_the_preset(loaded: Load) -> None:
+def test_explicit_header_setting_overrides_the_signature_preset(loaded: Load) -> None:
     [signature] = signing_destination(loaded, "{preset: github, secret: {env: K}, header: X-Signature}").signatures
     assert (signature.header, signature.prefix) == ("X-Signature", "sha256=")
 
 
-def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded: Load) -> None:
+def test_github_and_shopify_presets_add_the_headers_their_middleware_requires(loaded: Load) -> None:
     presets = [f"{{preset: {name}, secret: {{env: K}}}}" for name in ("github", "shopify")]
     found = sent(signing_destination(loaded, *presets, more=", key_suffix: a"))
     assert found["X-GitHub-Event"] == found["X-Shopify-Topic"] == JOB.topic
@@ -110,7 +114,7 @@ def test_a_preset_adds_the_headers_that_the_services_middleware_requires(loaded:
     assert (found["X-Shopify-Shop-Domain"], found["X-Shopify-API-Version"]) == ("outbox-relay.invalid", "unstable")
 
 
-def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(loaded: Load) -> None:
+def test_destination_and_job_headers_override_the_extra_headers_of_a_preset(loaded: Load) -> None:
     presets = ("{preset: github, secret: {env: K}}", "{preset: github, secret: {env: S}, header: X-Next}")
     destination = signing_destination(loaded, *presets, more=", headers: {x-github-event: push}")
 
@@ -121,13 +125,13 @@ def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(load
     assert added(replace(JOB, headers={"X-GITHUB-DELIVERY": "own"})) == ["push", "own"]
 
 
-def test_a_row_cannot_replace_a_signature() -> None:
+def test_job_headers_cannot_override_signature_headers() -> None:
     signed = Destination("shop", "", signatures=(Signature("X-Signature", b"k", timestamp_header="X-Time"),))
     forged = replace(JOB, headers={"x-signature": "forged", "X-TIME": "0", "X-Own": "1"})
     assert [name for name, _ in build_headers(forged, signed, 9)][-3:] == ["X-Time", "X-Signature", "X-Own"]
 
 
-def test_a_signature_reproduces_the_published_example() -> None:
+def test_ed25519_signature_matches_the_standard_webhooks_test_vector() -> None:
     key = signing_key(WHSK, ENDPOINT)
     assert isinstance(key, PrivateKey)
     assert public_key(key) == WHPK
@@ -135,26 +139,26 @@ def test_a_signature_reproduces_the_published_example() -> None:
     assert found.split(" ")[0] == V2A
 
 
-def test_the_public_library_verifies_with_the_public_key(loaded: Load) -> None:
+def test_standardwebhooks_library_verifies_with_the_public_key(loaded: Load) -> None:
     text = "destinations: {shop: {url: 'https://shop.example', secrets: [{env: A}, {env: S}]}}"
     [destination] = loaded(text, A=WHSK).resolved_destinations()
     found = sent(destination)
     WebhookAsymmetric("shop", [WHPK]).verify(JOB.body, found)
-    # It does not accept a request to another destination.
+    # The signature is not valid for another destination.
     with pytest.raises(WebhookVerificationError):
         WebhookAsymmetric("other", [WHPK]).verify(JOB.body, found)
     # A receiver that still has the shared secret accepts the same request.
     Webhook("whsec_" + "QUJD" * 8).verify(JOB.body, found)
 
 
-def test_receivers_of_the_older_asymmetric_scheme_verify_too() -> None:
+def test_ed25519_key_also_produces_a_valid_legacy_v1a_signature() -> None:
     found = sent(Destination("shop", "", secrets=(signing_key(WHSK, "shop"),)), timestamp_s=9)["webhook-signature"]
     [signature] = [each[4:] for each in found.split(" ") if each.startswith("v1a,")]
     key = Ed25519PublicKey.from_public_bytes(base64.b64decode(WHPK[5:]))
     key.verify(base64.b64decode(signature), f"{JOB.idempotency_key}.9.".encode() + JOB.body)
 
 
-def test_a_key_in_libsodiums_form_is_the_same_key() -> None:
+def test_64_byte_libsodium_key_equals_the_32_byte_private_key() -> None:
     both = base64.b64decode(WHSK[5:]) + base64.b64decode(WHPK[5:])
     assert signing_key("whsk_" + base64.b64encode(both).decode(), "shop") == signing_key(WHSK, "shop")
 
@@ -172,6 +176,6 @@ def test_a_key_in_libsodiums_form_is_the_same_key() -> None:
         ),
     ],
 )
-def test_a_key_of_the_wrong_kind_or_length_is_refused(refused: LoadErrors, key: str, why: str) -> None:
+def test_signing_key_of_the_wrong_kind_or_length_is_rejected(refused: LoadErrors, key: str, why: str) -> None:
     [line] = refused("destinations: {shop: {url: 'https://shop.example', secrets: [{env: K}]}}", K=key)
     assert line == f"relay.yaml:1: destinations.shop.secrets[0]: env K: {why}"

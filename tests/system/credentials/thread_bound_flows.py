@@ -1,4 +1,4 @@
-"""Callables for `httpx.auth` whose objects work only in the thread that has made them, as SQLite's connections do."""
+"""Callables for `httpx.auth` whose objects work only in the thread that created them, like SQLite connections."""
 
 import asyncio
 import sqlite3
@@ -6,14 +6,14 @@ import threading
 
 import httpx
 
-#: Each "made" and "freed" of an object with SQLite, with its thread.
+#: A log of ("made" or "freed", thread) entries, which record where each auth object was created and freed.
 history = []
 
 
 class _Stored(httpx.Auth):
     def __init__(self, key):
         self.store, self.key = sqlite3.connect(":memory:"), key
-        # A later test has a list of its own.
+        # Keep a reference to this test's list, so that a late `__del__` does not write to a later test's list.
         self.history = history
         self.history.append(("made", threading.current_thread()))
 

@@ -1,4 +1,4 @@
-"""Fixtures of the pages' tests."""
+"""Fixtures for the tests of the documentation's examples."""
 
 from collections.abc import AsyncIterator
 
@@ -21,7 +21,7 @@ def _two_databases(postgres: Postgres, template: str) -> dict[str, str]:
 
 @pytest.fixture
 def dsns(_two_databases: dict[str, str]) -> dict[str, str]:
-    """The empty, migrated databases north and south. Emptying them is much quicker than creating and removing them."""
+    """The DSNs of two empty, migrated databases, north and south. Emptying them is much faster than recreating them."""
     for dsn in _two_databases.values():
         with psycopg.connect(dsn, autocommit=True) as connection:
             connection.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
@@ -31,7 +31,10 @@ def dsns(_two_databases: dict[str, str]) -> dict[str, str]:
 
 @pytest.fixture
 async def inbox(database: str, receiver: Receiver) -> AsyncIterator[Inbox]:
-    """Answers the requests of `receiver`, from destinations and endpoints with the tests' usual secrets."""
+    """An inbox that handles the requests to `receiver`.
+
+    It accepts the default destination and endpoint test secrets.
+    """
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
         await connection.execute("SET search_path = pg_temp")
         await connection.execute(outbox.SCHEMA.encode())

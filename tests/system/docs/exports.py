@@ -1,4 +1,4 @@
-"""What the APIs of Svix, Outpost and Convoy return for an endpoint, and the steps of the page that imports it."""
+"""Sample endpoint exports from the Svix, Outpost and Convoy APIs, and helpers that run the documented import."""
 
 from collections.abc import Mapping, Sequence
 
@@ -20,12 +20,12 @@ def convoy_filter(event_type: str = "order.paid", **fields: object) -> ApiRespon
 
 
 def subscribed(*filters: ApiResponse, **fields: object) -> ApiResponse:
-    """Returns the part of Convoy's answer with one subscription."""
+    """Returns the `subscriptions` field of a Convoy response, with one subscription."""
     subscription = {"function": None, "source_metadata": None, "filters": filters or [convoy_filter()]}
     return {"subscriptions": [subscription | fields]}
 
 
-# An endpoint for order.paid that uses no other feature.
+# For each product, a basic endpoint that subscribes to order.paid and uses no other feature.
 PLAIN: dict[str, ApiResponse] = {
     "svix": {
         "url": URL,
@@ -60,7 +60,10 @@ async def run(connection: Connection, block: str) -> None:
 
 
 async def export(connection: Connection, sender: str, changes: Sequence[ApiResponse]) -> None:
-    """Fills `exported` with a plain endpoint for each change. Their tenants are t00, t01 and so on."""
+    """Fills the `exported` table with one endpoint per entry of `changes`, which overrides fields of `PLAIN`.
+
+    The endpoints belong to the tenants t00, t01 and so on.
+    """
     await connection.execute("DROP SCHEMA IF EXISTS endpoint_import CASCADE")
     await run(connection, "tables")
     for number, change in enumerate(changes):
@@ -70,5 +73,5 @@ async def export(connection: Connection, sender: str, changes: Sequence[ApiRespo
 
 
 async def report(connection: Connection) -> list[tuple[str, str]]:
-    """Returns the result of each endpoint, and what was not carried over."""
+    """Returns each endpoint's import result and the features that were not imported."""
     return [(row[-2], row[-1]) for row in await (await connection.execute(snippet(PAGE, "report").encode())).fetchall()]

@@ -1,4 +1,4 @@
-"""A receiver that is built on `outbox_receiver`, with `drop_older`."""
+"""A test receiver that uses the `outbox_receiver` library with `drop_older`."""
 
 import json
 from collections import defaultdict
@@ -14,9 +14,10 @@ from tests.support.receiver import Arrival
 
 @dataclass
 class Inbox:
-    """`answer` is for a `Receiver`. `applied` has the `n` of each payload that had an effect, by entity key.
+    """Verifies and deduplicates webhook requests. Use its `answer` method as the handler of a `Receiver`.
 
-    `refusal` returns the status for an event that is not to be processed, or None.
+    `applied` maps each entity key to the `n` fields of the payloads that were processed. `refusal` returns the HTTP
+    status with which to reject an event, or None to process the event.
     """
 
     connection: Connection

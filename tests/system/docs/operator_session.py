@@ -1,4 +1,4 @@
-"""An installation with default settings, in which a test types the commands of the operator's pages."""
+"""Runs the commands from the operations guides against an installation with default settings."""
 
 import shlex
 from dataclasses import dataclass
@@ -10,9 +10,9 @@ from tests.support.markdown import snippet
 from tests.support.queries import Connection, until, value
 from tests.support.receiver import Arrival, Receiver, Responder
 
-#: The id that the pages name.
+#: The job id that the examples in the documentation use.
 FIRST_JOB_ID = 4711
-#: After this many attempts, the next one is more than five minutes away, so only a command can bring it about.
+#: After this many attempts, the next retry is more than 5 minutes away, so only a command triggers it during a test.
 STUCK_ATTEMPTS = 4
 _ASKING = ("timer cancel", "job retry", "job cancel", "job erase", "dead redrive", "dead discard", "replay --")
 _AWAIT_RETRY = "SELECT array_agg(id) FROM outbox.job WHERE attempts > 0 AND attempts < %s AND id = ANY(%s)"
@@ -23,7 +23,7 @@ SELECT bool_and(status = 'dead' OR status = 'pending' AND attempts >= %s AND run
 
 
 def reject_negative(number: int) -> Responder:
-    """A receiver that answers a negative amount with this status, and accepts all other jobs."""
+    """Returns a handler that responds to an amount of -1 with the status `number`, and accepts all other jobs."""
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=number if b"-1" in arrival.body else 204)
@@ -33,7 +33,7 @@ def reject_negative(number: int) -> Responder:
 
 @dataclass
 class OperatorSession:
-    """The destination `billing` gets `order.paid`."""
+    """An operator's terminal session. The destination `billing` subscribes to `order.paid`."""
 
     installation: Installation
     connection: Connection
@@ -53,20 +53,20 @@ class OperatorSession:
         return int(await value(self.connection, statement, topic, entity_key, f'{{"amount": {amount}}}'))
 
     async def fail(self, *jobs: int, attempts: int = STUCK_ATTEMPTS) -> None:
-        """Lets the replica try the jobs this often. `relay job retry` skips the hours between the attempts."""
+        """Waits until each job has failed `attempts` times, and runs `relay job retry` to skip the backoff."""
         for attempt in range(1, attempts + 1):
-            # The first retries come within seconds, so a job may be ahead already.
+            # The first retries are only seconds apart, so a job may already have made this attempt.
             if behind := await value(self.connection, _AWAIT_RETRY, attempt, list(jobs)):
                 await self.installation.command("job", "retry", *map(str, behind), "--yes")
             await until(self.connection, _HAVE_FAILED, attempt, list(jobs))
 
     async def reach(self, *statuses: str) -> None:
-        """Waits until the jobs have these statuses, in the order of their ids."""
+        """Waits until the jobs, sorted by id, have these statuses."""
         query = "SELECT array_agg(status::text ORDER BY id) = %s::text[] FROM outbox.job"
         await until(self.connection, query, list(statuses))
 
     async def type(self, line: str, codes: tuple[int, ...] = (0,)) -> str:
-        """Types a command, confirms it if it would ask, and returns what it prints."""
+        """Runs a `relay` command line, with `--yes` if it would ask for confirmation, and returns its output."""
         program, *arguments = shlex.split(line, comments=True)
         assert program == "relay"
         asks = " ".join(arguments).startswith(_ASKING) and not {"--yes", "--dry-run"} & set(arguments)
@@ -75,12 +75,12 @@ class OperatorSession:
         return done.output + done.error
 
     async def follow(self, page: str, name: str) -> list[str]:
-        """Types the commands of a marked block, and returns what each prints."""
+        """Runs the commands of a named code block in a documentation page, and returns the output of each."""
         return [await self.type(line) for line in snippet(page, name).splitlines()]
 
 
 async def create_session(installation: Installation, connection: Connection, receiver: Receiver) -> OperatorSession:
-    """It has the relay's default settings, and its first job gets the id `FIRST_JOB_ID`."""
+    """Creates a session with the relay's default settings, in which the first job gets the id `FIRST_JOB_ID`."""
     await connection.execute("SELECT setval('outbox.job_id_seq', %s, false)", [FIRST_JOB_ID])
     installation.base_settings = {}
     return OperatorSession(installation, connection, receiver)

@@ -1,4 +1,4 @@
-"""The project of docs/produce/customer-webhooks.md. tests/release/browser deploys it behind nginx."""
+"""The example project in docs/produce/customer-webhooks.md. tests/release/browser deploys it behind nginx."""
 
 import json
 import re
@@ -19,15 +19,15 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
 
 
 @pytest.mark.long
-def test_the_test_of_the_page_passes(project: Shop) -> None:
+def test_documented_pytest_example_passes_in_the_example_project(project: Shop) -> None:
     assert "1 passed" in project.run(project.block("pytest"))
 
 
 @pytest.mark.long
-def test_dumpdata_leaves_out_the_model_for_jobs(project: Shop) -> None:
-    """The model of docs/produce/django.md, as a user who may not read jobs."""
+def test_django_dumpdata_omits_the_job_model(project: Shop) -> None:
+    """Uses the model from docs/produce/django.md, and a database user that may not read jobs."""
     code = snippet("docs/produce/django.md", "model")
-    # The project has a model for orders of its own.
+    # The project already has its own Order model.
     without_order = re.sub(r"^class Order.*?(?=^class )", "", code, flags=re.DOTALL | re.MULTILINE)
     with (project.folder / "shop/models.py").open("a") as models:
         models.write(without_order)

@@ -1,4 +1,4 @@
-"""The page about deduplication: whatever comes at the same time, each key has one effect."""
+"""The examples in docs/receive/deduplication.md process each idempotency key once, even under concurrency."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -17,7 +17,7 @@ Receive = Callable[..., int]
 
 @pytest.fixture
 def receiver(new_database: str) -> Iterator[psycopg.Connection[Any]]:
-    """A connection to a receiver's database: its table of keys, and an account."""
+    """A connection to a receiver's database, with the table of idempotency keys and an account table."""
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute(snippet(PAGE, "table").encode())
         connection.execute("CREATE TABLE account AS SELECT 0 AS balance")
@@ -26,7 +26,7 @@ def receiver(new_database: str) -> Iterator[psycopg.Connection[Any]]:
 
 @pytest.fixture
 def receive() -> Receive:
-    """The function of the page, in which a copy waits however long the first request takes."""
+    """The documented `receive` function without its lock timeout, so that a duplicate waits for the first request."""
     names: dict[str, Any] = {}
     exec(snippet(PAGE, "python").replace("'5s'", "0"), names)  # noqa: S102
     found: Receive = names["receive"]
@@ -34,17 +34,17 @@ def receive() -> Receive:
 
 
 def credit(connection: psycopg.Connection[Any], body: bytes) -> None:
-    """An effect that two of are seen."""
+    """Adds to the balance. This is not idempotent, so processing a duplicate is detectable."""
     connection.execute("UPDATE account SET balance = balance + %s", (int(body),))
 
 
 def balance(connection: psycopg.Connection[Any]) -> int:
-    """What came of the effects."""
+    """Returns the account's current balance."""
     [row] = connection.execute("SELECT balance FROM account").fetchall()
     return int(row[0])
 
 
-def test_copies_that_come_at_once_have_one_effect(
+def test_concurrent_duplicate_requests_are_processed_once(
     receiver: psycopg.Connection[Any], receive: Receive, new_database: str
 ) -> None:
     together = threading.Barrier(8)
@@ -60,7 +60,7 @@ def test_copies_that_come_at_once_have_one_effect(
     assert balance(receiver) == 20
 
 
-def test_a_copy_is_processed_if_the_first_was_rolled_back(
+def test_duplicate_request_is_processed_if_the_first_request_rolls_back(
     receiver: psycopg.Connection[Any], receive: Receive, new_database: str
 ) -> None:
     inside, go = threading.Event(), threading.Event()
@@ -92,7 +92,7 @@ def _until_one_waits(connection: psycopg.Connection[Any]) -> None:
     eventually_sync(lambda: connection.execute(query).fetchall() == [(1,)], every_s=0)
 
 
-def test_a_copy_that_would_wait_too_long_is_answered_409(
+def test_duplicate_request_gets_409_after_the_lock_timeout(
     receiver: psycopg.Connection[Any], receive: Receive, new_database: str
 ) -> None:
     answers = []

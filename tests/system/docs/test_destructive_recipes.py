@@ -12,7 +12,7 @@ from tests.support.markdown import snippet
     ("page", "name", "file"),
     [("citus", "sh undo", "outbox-backup.sql"), ("moving-tenants", "copy", "moved.sql")],
 )
-def test_a_stale_file_is_not_loaded_when_pg_dump_is_unavailable(postgres, new_database, tmp_path, page, name, file):
+def test_stale_dump_file_is_not_loaded_when_pg_dump_is_unavailable(postgres, new_database, tmp_path, page, name, file):
     (tmp_path / "psql").symlink_to(postgres.binaries / "psql")
     (tmp_path / file).write_text("CREATE TABLE stale ()")
     variables = {"PATH": str(tmp_path)} | dict.fromkeys(("COORDINATOR_DSN", "OLD", "NEW"), new_database)
@@ -25,7 +25,7 @@ def test_a_stale_file_is_not_loaded_when_pg_dump_is_unavailable(postgres, new_da
 
 
 @pytest.mark.parametrize(("new", "expected"), [("new", "new\n"), ("", "old\n")])
-def test_rotation_leaves_a_private_file_with_a_secret(tmp_path, new, expected):
+def test_secret_rotation_script_keeps_mode_0600_and_never_writes_an_empty_secret(tmp_path, new, expected):
     secret = tmp_path / "billing.secret"
     secret.write_text("old\n")
     secret.chmod(0o600)

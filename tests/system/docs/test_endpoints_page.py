@@ -1,4 +1,4 @@
-"""docs/produce/endpoints.md, with the test's own database and ports."""
+"""Runs the examples in docs/produce/endpoints.md with the test's own database and ports."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,9 @@ PAGE = "docs/produce/endpoints.md"
 @pytest.mark.timeout(300)
 @pytest.mark.needs("curl")
 @pytest.mark.long
-async def test_the_page_leads_to_a_first_delivery(new_database: str, receiver: Receiver, tmp_path: Path) -> None:
+async def test_endpoints_guide_adds_an_endpoint_and_delivers_a_signed_event(
+    new_database: str, receiver: Receiver, tmp_path: Path
+) -> None:
     ours = {
         "8080": str(free_port()),
         "127.0.0.1:8099": f"127.0.0.1:{receiver.port}",
@@ -36,7 +38,7 @@ async def test_the_page_leads_to_a_first_delivery(new_database: str, receiver: R
     }
     page = "".join(snippet(PAGE, name) for name in ("configure", "add", "insert"))
     assert all(theirs in page for theirs in ours)
-    # In one pass, since a port of the test may contain that of the page.
+    # Replace in one pass, because a test port may contain a documented port as a substring.
     script = re.sub("|".join(map(re.escape, ours)), lambda found: ours[found[0]], page)
     clean = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     clean = {name: value for name, value in clean.items() if not name.startswith(("RELAY_", "OTEL_"))}
@@ -57,7 +59,7 @@ async def test_the_page_leads_to_a_first_delivery(new_database: str, receiver: R
         {"order_id": 42},
     )
 
-    # No replica runs any more, and no job is inserted, so nothing is sent to the example's host.
+    # The replica has stopped and no job is inserted, so nothing is sent to the host in the SQL example.
     async with await psycopg.AsyncConnection.connect(new_database, autocommit=True) as connection:
         await connection.execute(f"SET ROLE outbox_endpoints; {snippet(PAGE, 'sql')} RESET ROLE".encode())
         verbs = await rows(

@@ -1,4 +1,4 @@
-"""docs/operate/events.md describes the events that are sent."""
+"""The relay's own events match their descriptions and schemas in docs/operate/events.md."""
 
 import json
 import re
@@ -28,7 +28,7 @@ SERVE_OPS = """INSERT INTO outbox.visit (seen_by, version, every_s, destinations
 
 
 def schemas() -> dict[str, dict[str, object]]:
-    """Returns the schema of the data of each event."""
+    """Returns the documented JSON schema of each event's `data` field, by topic."""
     found = re.findall(
         r"^### (relay\.[a-z.]+)\n(?:(?!^#).)*?^```json\n(.*?)^```$", text(PAGE), re.DOTALL | re.MULTILINE
     )
@@ -36,12 +36,15 @@ def schemas() -> dict[str, dict[str, object]]:
 
 
 def outline(event: ExampleEvent) -> tuple[object, ...]:
-    """Returns what decides whether a template can render an event: its keys, and which of the job's fields exist."""
+    """Returns the properties that determine whether a template can render an event.
+
+    These are the payload's keys, the keys of its `data`, and the path template fields that have no value.
+    """
     absent = {name for name, value in path_values(event, "").items() if value is None}
     return set(event.payload), set(event.payload["data"]), absent
 
 
-async def test_every_event_is_as_its_schema_says(database: str, connection: Connection) -> None:
+async def test_every_relay_event_matches_its_documented_schema(database: str, connection: Connection) -> None:
     jobs = Jobs(connection)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.*}')")
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('a')")
@@ -94,7 +97,9 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         assert outline(ExampleEvent(payload, entity_key, tenant)) in map(outline, example_events(topic))
 
 
-async def test_the_examples_cover_the_events_without_a_destination(database: str, connection: Connection) -> None:
+async def test_example_events_match_the_real_events_that_have_no_destination(
+    database: str, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.*}')")
     await connection.execute(SERVE_OPS)
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('typo', '{}')")
@@ -113,7 +118,7 @@ async def test_the_examples_cover_the_events_without_a_destination(database: str
 
 
 @pytest.mark.parametrize("topic", EVENT_TOPICS)
-def test_the_examples_have_the_nulls_and_list_lengths_that_the_schema_allows(topic: str) -> None:
+def test_example_events_cover_the_nulls_and_list_lengths_that_the_schema_allows(topic: str) -> None:
     schema: Any = schemas()[topic]
     examples = [each.payload["data"] for each in example_events(topic)]
     for data in examples:

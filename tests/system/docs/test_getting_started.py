@@ -1,4 +1,4 @@
-"""docs/getting-started.md, and its sequel in docs/receive/developing.md, by copy and paste into two terminals."""
+"""Pastes the commands of docs/getting-started.md and docs/receive/developing.md into two shells."""
 
 import asyncio
 import os
@@ -21,11 +21,11 @@ from tests.support.queries import rows, until
 from tests.support.waiting import eventually
 
 END = "that was the block"
-STAND = [sys.executable, "-m", "relay.local.devenv"]
+DEVENV = [sys.executable, "-m", "relay.local.devenv"]
 
 
 def blocks(terminal: str) -> list[str]:
-    """The commands of the pages for one terminal, block by block."""
+    """Returns the documented command blocks that are marked for this terminal."""
     fence = rf"<!-- terminal: {terminal} -->\n```sh\n(.*?)^```$"
     return re.findall(
         fence, text("docs/getting-started.md") + text("docs/receive/developing.md"), re.DOTALL | re.MULTILINE
@@ -34,11 +34,11 @@ def blocks(terminal: str) -> list[str]:
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    """A folder like this checkout, in which a page may leave files."""
+    """A directory of symlinks to this checkout, in which the documented commands can create files."""
     for entry in ROOT.iterdir():
         if entry.name != ".venv":
             (tmp_path / entry.name).symlink_to(entry)
-    # Ready, or make would install this folder into the environment of the tests.
+    # Mark the virtualenv as up to date. Otherwise make would install this directory into the tests' own environment.
     (tmp_path / ".venv").mkdir()
     for entry in Path(sys.prefix).iterdir():
         if entry.name != ".demo":
@@ -48,13 +48,13 @@ def clone(tmp_path: Path) -> Path:
 
 
 class Terminal:
-    """A shell that is typed into."""
+    """A running shell that receives commands on stdin."""
 
     def __init__(self, shell: asyncio.subprocess.Process) -> None:
         self._shell = shell
 
     async def paste(self, commands: str) -> str:
-        """Types a block; what it printed. Fails where its last command did."""
+        """Runs a block of commands, asserts that the last command succeeds, and returns the output."""
         assert self._shell.stdin is not None
         assert self._shell.stdout is not None
         self._shell.stdin.write(f"{commands}\necho {END} $?\n".encode())
@@ -69,7 +69,7 @@ class Terminal:
 
 @asynccontextmanager
 async def terminal(folder: Path) -> AsyncIterator[Terminal]:
-    """A shell in `folder`, ended with everything it has started."""
+    """Starts a shell in `folder`. On exit, terminates the shell's process group."""
     clean = {name: value for name, value in os.environ.items() if not name.startswith(("RELAY_", "MAKE"))}
     shell = await asyncio.create_subprocess_exec(
         "bash", "-m", cwd=folder, env=clean, start_new_session=True,
@@ -84,8 +84,8 @@ async def terminal(folder: Path) -> AsyncIterator[Terminal]:
         await shell.wait()
 
 
-def test_the_stand_starts_although_its_former_port_is_taken() -> None:
-    with socket.create_server(("127.0.0.1", LEGACY_PORT)), subprocess.Popen(STAND, stdout=subprocess.PIPE) as stand:
+def test_dev_environment_starts_even_if_its_legacy_port_is_in_use() -> None:
+    with socket.create_server(("127.0.0.1", LEGACY_PORT)), subprocess.Popen(DEVENV, stdout=subprocess.PIPE) as stand:
         try:
             assert b"press Ctrl-C to stop both\n" in stand.stdout
             psycopg.connect(DSN).close()
@@ -95,24 +95,24 @@ def test_the_stand_starts_although_its_former_port_is_taken() -> None:
 
 
 @pytest.mark.parametrize("port", [POSTGRES_PORT, pytest.param(RECEIVER_PORT, marks=pytest.mark.long)])
-def test_the_stand_names_only_the_port_that_is_taken(port: int) -> None:
+def test_dev_environment_error_mentions_only_the_port_that_is_in_use(port: int) -> None:
     with socket.create_server(("127.0.0.1", port)):
-        ended = subprocess.run(STAND, capture_output=True, text=True, check=False)
+        ended = subprocess.run(DEVENV, capture_output=True, text=True, check=False)
     assert (ended.returncode, set(re.findall(r":(\d+)", ended.stderr))) == (1, {str(port)})
 
 
 @pytest.mark.timeout(300)
-async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) -> None:
+async def test_getting_started_commands_work_in_sequence(clone: Path) -> None:
     async with terminal(clone) as stand, terminal(clone) as shop:
         [start] = blocks("stand")
         standing = asyncio.create_task(stand.paste(start))
         try:
-            await eventually(_answers, every_s=0.05)
+            await eventually(_accepts_connections, every_s=0.05)
             configure, run, insert, look, refuse, discard, capture, *of_receiver, stop = blocks("shop")
             program, fail, explain, serve, result = of_receiver
             assert "applied" in await shop.paste(configure)
             await shop.paste(run)
-            # The former port must lead to the database that the page uses.
+            # The legacy port must reach the same database that the guide uses.
             async with await psycopg.AsyncConnection.connect(DSN, port=LEGACY_PORT, autocommit=True) as connection:
                 await shop.paste(insert)
                 await until(connection, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'done'")
@@ -126,12 +126,13 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
                 assert len(await rows(connection, "SELECT DISTINCT entity_key FROM outbox.job")) == 1
                 await shop.paste(program)
                 await shop.paste(fail)
-                # An attempt may come before `relay listen` has started, and then has another error.
+                # An attempt made before `relay listen` has started fails with a different error.
                 await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = 6 AND status = 502")
                 assert "no response from http://127.0.0.1:8101" in await shop.paste(explain)
                 await shop.paste(serve)
                 await wait_for_port(8101)
-                # After a slow start, the next attempt is a minute away. After a quick one, the job may be done already.
+                # If the receiver started slowly, the next retry is a minute away. If it started quickly, the job may
+                # already be done, and the command fails.
                 await shop.paste("relay job retry 6 --yes || true")
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = 6")
                 assert (await shop.paste(result)).count("POST /hooks") == 2
@@ -143,7 +144,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
     assert found == [(1, "done"), (2, "discarded"), (3, "done"), (4, "done"), (5, "done"), (6, "done")]
 
 
-async def _answers() -> bool:
+async def _accepts_connections() -> bool:
     try:
         await (await psycopg.AsyncConnection.connect(DSN)).close()
     except psycopg.OperationalError:

@@ -1,4 +1,7 @@
-"""docs/produce/moving-endpoints.md: the import widens no endpoint, and says for each what it could not carry over."""
+"""The endpoint import in docs/produce/moving-endpoints.md.
+
+No imported endpoint receives more events than before, and the report lists the features that were not imported.
+"""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,7 +16,7 @@ from tests.system.docs.exports import SECRET, TIME, URL, ApiResponse, convoy_fil
 
 pytestmark = pytest.mark.long
 
-# By sender: a change to a plain endpoint, and what the report says of it.
+# For each product: overrides that prevent the import of a basic endpoint, and the reason in the report.
 OBSTACLES: dict[str, list[tuple[ApiResponse, str]]] = {
     "svix": [
         ({"channels": ["project-1"]}, 'channels ["project-1"]'),
@@ -54,7 +57,7 @@ DROPPED: dict[str, tuple[ApiResponse, str]] = {
         "a rate limit; the previous secret",
     ),
 }
-# By sender: a change to a plain endpoint, and which of order.paid and order.shipped it then gets.
+# For each product: overrides for a basic endpoint, and which of order.paid and order.shipped it then receives.
 SUBSCRIPTIONS: dict[str, list[tuple[ApiResponse, list[str]]]] = {
     "svix": [
         ({"disabled": True}, []),
@@ -73,7 +76,7 @@ SUBSCRIPTIONS: dict[str, list[tuple[ApiResponse, list[str]]]] = {
 
 @pytest.fixture
 async def connection(sandbox: Sandbox, tmp_path: Path, new_database: str) -> AsyncIterator[Connection]:
-    """A connection to a database with endpoints. No replica runs, so nothing is sent."""
+    """A connection to a database with the endpoints feature enabled. No replica runs, so nothing is sent."""
     await enable(Installation(sandbox, tmp_path, new_database))
     async with await Connection.connect(new_database, autocommit=True) as opened:
         yield opened
@@ -92,7 +95,7 @@ async def routed(connection: Connection, number: int) -> list[str]:
 
 
 @pytest.mark.parametrize("sender", OBSTACLES)
-async def test_the_report_says_what_each_endpoint_lacks_and_one_with_an_obstacle_is_not_added(
+async def test_import_skips_unsupported_endpoints_and_reports_dropped_features(
     connection: Connection, sender: str
 ) -> None:
     changes, obstacles = zip(*OBSTACLES[sender], strict=True)
@@ -108,7 +111,7 @@ async def test_the_report_says_what_each_endpoint_lacks_and_one_with_an_obstacle
 
 
 @pytest.mark.parametrize("sender", SUBSCRIPTIONS)
-async def test_an_endpoint_gets_the_topics_that_it_got_before_and_a_disabled_one_none(
+async def test_imported_endpoint_keeps_its_topics_and_receives_nothing_if_disabled(
     connection: Connection, sender: str
 ) -> None:
     changes, topics = zip(({}, ["order.paid"]), *SUBSCRIPTIONS[sender], strict=True)
@@ -118,7 +121,7 @@ async def test_an_endpoint_gets_the_topics_that_it_got_before_and_a_disabled_one
     assert [await routed(connection, number) for number in range(len(changes))] == list(topics)
 
 
-async def test_a_login_in_a_url_becomes_a_header_unless_the_endpoint_has_one(connection: Connection) -> None:
+async def test_url_credentials_become_an_authorization_header_unless_one_is_already_set(connection: Connection) -> None:
     configs = [
         {"url": "https://ada@acme.example/hooks"},
         {"url": "https://ada:pw@acme.example/hooks", "custom_headers": '{"authorization": "Bearer theirs"}'},
@@ -136,7 +139,7 @@ async def test_a_login_in_a_url_becomes_a_header_unless_the_endpoint_has_one(con
     ]
 
 
-async def test_a_second_import_adds_what_was_resolved_and_changes_no_other(connection: Connection) -> None:
+async def test_second_import_adds_fixed_endpoints_and_leaves_existing_ones_unchanged(connection: Connection) -> None:
     await export(connection, "svix", [{"disabled": True}, {"headers": None}])
     await run(connection, "import")
     await connection.execute("SELECT outbox.change_endpoint(tenant, name, state => 'active') FROM outbox.endpoint")
@@ -145,7 +148,9 @@ async def test_a_second_import_adds_what_was_resolved_and_changes_no_other(conne
     assert [await routed(connection, number) for number in range(2)] == [["order.paid"], ["order.paid"]]
 
 
-async def test_the_import_works_next_to_a_table_named_answers_and_a_publication(connection: Connection) -> None:
+async def test_import_works_with_an_existing_answers_table_and_an_all_tables_publication(
+    connection: Connection,
+) -> None:
     await connection.execute("CREATE TABLE public.answers (id int); CREATE PUBLICATION everything FOR ALL TABLES")
     await export(connection, "svix", [{}])
     await run(connection, "import")

@@ -1,4 +1,4 @@
-"""The commands of the guides to jobs, dead letters and replays do what the guides say, with default settings."""
+"""The commands in the job, dead letter and replay guides work as documented, with default settings."""
 
 import pytest
 
@@ -19,7 +19,7 @@ async def it(installation, connection, receiver):
     return found
 
 
-async def test_a_failing_job_is_found_paused_and_retried(it):
+async def test_documented_commands_find_a_failing_job_pause_delivery_and_retry_the_job(it):
     await it.fail(await it.insert("order-42", -1))
     listed, shown = await it.follow(JOBS, "find")
     assert ("4711" in listed, "422 Unprocessable" in shown) == (True, True)
@@ -33,7 +33,7 @@ async def test_a_failing_job_is_found_paused_and_retried(it):
     await it.reach("done")
 
 
-async def test_waiting_and_unrouted_jobs_are_cancelled(it):
+async def test_documented_commands_cancel_pending_and_unrouted_jobs(it):
     await it.type("relay pause billing")
     await it.insert()
     await it.insert(topic="order.shipped")
@@ -41,13 +41,13 @@ async def test_waiting_and_unrouted_jobs_are_cancelled(it):
     await it.reach("discarded", "discarded")
 
 
-async def test_a_timer_is_listed_and_cancelled(it):
+async def test_documented_commands_list_and_cancel_a_timer(it):
     await it.connection.execute("SELECT outbox.schedule('order.reminder', 'order-42', now() + '3 d', '{}')")
     listed, cancelled = await it.follow(JOBS, "timers")
     assert ("order-42" in listed, cancelled) == (True, "1 matched: 1 cancelled\n")
 
 
-async def test_an_unrouted_job_arrives_once_a_destination_subscribes(it):
+async def test_documented_commands_route_an_unrouted_job_to_a_new_subscription(it):
     await it.insert(topic="order.shipped")
     await it.reach("unrouted")
     it.configure({"topics": ["order.*"]})
@@ -55,7 +55,7 @@ async def test_an_unrouted_job_arrives_once_a_destination_subscribes(it):
     await it.reach("done")
 
 
-async def test_a_delivered_job_is_replayed_and_erased(it):
+async def test_documented_commands_replay_and_erase_a_delivered_job(it):
     await it.insert("customer-42")
     await it.reach("done")
     await it.follow(REPLAY, "replay")
@@ -66,7 +66,7 @@ async def test_a_delivered_job_is_replayed_and_erased(it):
     assert await rows(it.connection, "SELECT status, entity_key FROM outbox.job") == [("discarded", None)]
 
 
-async def test_dead_letters_are_explained_discarded_and_redriven(it):
+async def test_documented_commands_explain_discard_and_redrive_dead_letters(it):
     refused = await it.insert("order-42", -1), await it.insert("order-43", -1)
     await it.insert("order-42")
     await it.fail(*refused, attempts=12)

@@ -1,4 +1,4 @@
-"""The page about managed PostgreSQL: no statement needs a superuser."""
+"""The installation steps in docs/deploy/managed-postgresql.md need no superuser."""
 
 import psycopg
 from click.testing import CliRunner
@@ -8,10 +8,11 @@ from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 
 
-def test_an_administrator_who_is_no_superuser_installs_the_relay(postgres: Postgres) -> None:
+def test_non_superuser_administrator_can_install_the_relay(postgres: Postgres) -> None:
     with psycopg.connect(postgres.dsn(), autocommit=True) as superuser:
         superuser.execute("CREATE ROLE cloud_admin LOGIN CREATEROLE CREATEDB")
-        # On a new server it creates these roles, and may then grant them. Here another test may have created them.
+        # On a new server, the administrator creates the outbox roles and can therefore grant them. Here, another test
+        # may already have created them.
         for (role,) in superuser.execute("SELECT rolname FROM pg_roles WHERE rolname LIKE 'outbox_%'").fetchall():
             superuser.execute(f"GRANT {role} TO cloud_admin WITH ADMIN OPTION".encode())
         try:
@@ -28,5 +29,5 @@ def test_an_administrator_who_is_no_superuser_installs_the_relay(postgres: Postg
 
 
 def relay(dsn: str, verb: str) -> int:
-    """Runs a command; returns its exit code."""
+    """Runs a `relay` command and returns its exit code."""
     return CliRunner(env={"RELAY_DATABASE_DSN": dsn}).invoke(main, [verb]).exit_code

@@ -1,4 +1,4 @@
-"""By the steps of docs/deploy/merging-relays.md, two running relays become one without a repeat or a gap."""
+"""Following docs/deploy/merging-relays.md merges two running relays without duplicating or losing jobs."""
 
 import asyncio
 import shlex
@@ -29,14 +29,14 @@ pytestmark = pytest.mark.long
 PAGE = "docs/deploy/merging-relays.md"
 SOUTH_SECRET = "whsec_" + "U09V" * 8
 VARIABLES = {"NORTH_SECRET": SECRET, "SOUTH_SECRET": SOUTH_SECRET, "NORTH_KEY": KEY, "SOUTH_KEY": OTHER_KEY}
-#: The topics that each database writes.
+#: The topics of the jobs inserted into each database.
 TOPICS = {"north": ["order.paid", "invoice.sent"], "south": ["order.paid", "parcel.sent", "invoice.sent"]}
 GENERATIONS = {"north": 7, "south": 3}
 
 
 @dataclass
 class Relays:
-    """The two relays of the page's example, and the merged one."""
+    """The two relays in the guide's example, and the merged relay that replaces them."""
 
     old: dict[str, Installation]
     merged: Installation
@@ -44,7 +44,7 @@ class Relays:
     receiver: Receiver
 
     def page(self) -> dict[str, Any]:
-        """The page's configuration, with receivers on this machine."""
+        """Returns the guide's merged configuration, with its URLs pointing at the test receiver."""
         content: dict[str, Any] = yaml.safe_load(snippet(PAGE, "merged"))
         for name, destination in content["destinations"].items():
             destination["url"] = self.receiver.url(f"/{name}")
@@ -94,7 +94,10 @@ async def relays(sandbox, dsns, receiver, tmp_path) -> AsyncIterator[Relays]:
 
 
 async def produce(connection: Connection, name: str, stop: asyncio.Event) -> int:
-    """Writes rounds with a job for each topic, and keeps a few of them waiting; the number of rounds."""
+    """Inserts one job per topic in rounds until `stop` is set, and returns the number of rounds.
+
+    Waits after each round until fewer than 6 jobs are unfinished.
+    """
     for number in count():
         if stop.is_set():
             break
@@ -104,7 +107,7 @@ async def produce(connection: Connection, name: str, stop: asyncio.Event) -> int
     return number
 
 
-async def test_two_relays_under_load_become_one_without_a_repeat_or_a_gap(relays: Relays, receiver, inbox: Inbox):
+async def test_merging_two_relays_under_load_neither_duplicates_nor_loses_jobs(relays: Relays, receiver, inbox: Inbox):
     inbox.secrets, inbox.first_database = [*inbox.secrets, SOUTH_SECRET], "north"
     old = {}
     for name, connection in relays.connections.items():
@@ -150,7 +153,7 @@ def entity(arrival: Arrival) -> str:
 
 
 @pytest.mark.long
-async def test_old_and_new_replicas_agree_if_the_new_ones_have_both_secrets(relays: Relays):
+async def test_old_and_merged_replicas_report_no_config_mismatch_with_both_secrets(relays: Relays):
     await relays.deploy_old("south")
     await relays.prepare()
     await relays.old["south"].start("old")
@@ -161,7 +164,7 @@ async def test_old_and_new_replicas_agree_if_the_new_ones_have_both_secrets(rela
     assert ([name for name, _ in differing], find_disagreements(differing)) == (["billing"], {})
 
 
-async def test_a_generation_that_is_too_low_is_refused_for_that_database(relays: Relays):
+async def test_sync_rejects_a_generation_lower_than_one_databases_and_reports_that_database(relays: Relays):
     for name in relays.old:
         await relays.deploy_old(name)
     relays.merged.configure(**relays.page() | {"registry": {"generation": 4}})
@@ -173,7 +176,7 @@ async def test_a_generation_that_is_too_low_is_refused_for_that_database(relays:
 @pytest.mark.parametrize(
     ("before", "after", "effects"), [("", "", [1]), ("north", "{database}", [1]), ("", "{database}", [1, 1])]
 )
-async def test_a_job_whose_response_was_lost_is_repeated_only_if_its_key_changes(
+async def test_job_resent_after_the_merge_is_processed_twice_only_if_its_key_changes(
     relays: Relays, receiver, inbox: Inbox, before: str, after: str, effects: list[int]
 ):
     async def lose_the_response(arrival: Arrival) -> web.StreamResponse:

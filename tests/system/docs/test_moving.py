@@ -1,4 +1,7 @@
-"""The page about moving: order and keys are kept, and nothing becomes two jobs, however often it is run."""
+"""The SQL recipes in docs/produce/moving.md, which migrate an existing outbox or job table to the relay.
+
+The recipes preserve ordering and keys, and create no duplicate jobs when they are run again.
+"""
 
 import hashlib
 import uuid
@@ -23,7 +26,8 @@ DEBEZIUM = b"INSERT INTO outboxevent VALUES (%s, 'order', %s, 'paid', %s)"
 UUIDS = [uuid.UUID(int=n) for n in (9, 3, 7, 1, 5)]  # not in the order in which they are inserted
 UUID_IDS = "ALTER TABLE outbox_events DROP id, ADD id uuid PRIMARY KEY DEFAULT gen_random_uuid()"
 LOCK_WAITS = b"SELECT count(*) FROM pg_locks WHERE NOT granted"
-#: By recipe: the blocks that create the table and the trigger, the table, and its columns for type, key and payload.
+#: For each recipe: the code blocks that create the table and the trigger, the table name, and the columns for the event
+#: type, entity key and payload.
 RECIPES = {
     "own": ("own table", "own move", "outbox_events", ("event_type", "aggregate_id", "payload")),
     "debezium": ("debezium table", "debezium forward", "outboxevent", ("type", "aggregateid", "payload")),
@@ -32,7 +36,7 @@ RECIPES = {
 
 @pytest.fixture
 def old(database: str) -> Iterator[Connection[TupleRow]]:
-    """A connection of an application's user, who owns the old tables and may insert jobs."""
+    """A connection as the application user that owns the legacy tables and may insert jobs."""
     with psycopg.connect(database, autocommit=True) as superuser:
         superuser.execute("CREATE ROLE old LOGIN IN ROLE outbox_producer")
         superuser.execute("CREATE SCHEMA old AUTHORIZATION old")
@@ -54,34 +58,34 @@ def app(old: Connection[TupleRow], database: str) -> Iterator[Connection[TupleRo
 
 
 def run(connection: Connection[TupleRow], *names: str) -> None:
-    """Runs snippets of the page."""
+    """Runs the named SQL blocks of the guide."""
     for name in names:
         connection.execute(snippet(PAGE, name).encode())
 
 
 def jobs(database: str) -> list[TupleRow]:
-    """Every job, in the order of ids."""
+    """Returns all jobs in id order."""
     with psycopg.connect(database) as connection:
         query = b"SELECT topic, entity_key, payload::text, idempotency_key FROM outbox.job ORDER BY id"
         return connection.execute(query).fetchall()
 
 
 def moved_own(*numbers: int) -> list[TupleRow]:
-    """The jobs of rows of the own table."""
+    """Returns the jobs expected for these rows of the custom outbox table."""
     return [("order.paid", f"order-{n % 2}", f'{{"n": {n}}}', f"outbox_events-{n}") for n in numbers]
 
 
 def write_own(connection: Connection[TupleRow], *numbers: int) -> None:
-    """Rows of the own table, in turn for two entities."""
+    """Inserts rows into the custom outbox table, alternating between two entities."""
     for n in numbers:
         connection.execute(OWN, (f"order-{n % 2}", f'{{"n": {n}}}'))
 
 
-def test_an_outbox_table_is_moved_in_order_and_then_forwards(old: Connection[TupleRow], database: str) -> None:
+def test_migration_moves_pending_rows_in_order_and_forwards_new_rows(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table")
     write_own(old, 1, 2, 3, 4)
     old.execute("UPDATE outbox_events SET published_at = now() WHERE id = 1")
-    old.execute("UPDATE outbox_events SET payload = payload WHERE id = 2")  # lies behind the others now
+    old.execute("UPDATE outbox_events SET payload = payload WHERE id = 2")  # moves the row to the end of the heap
     run(old, "own move")
     write_own(old, 5, 6)
     assert jobs(database) == moved_own(2, 3, 4, 5, 6)
@@ -90,7 +94,7 @@ def test_an_outbox_table_is_moved_in_order_and_then_forwards(old: Connection[Tup
     assert old.execute("SELECT count(*) FROM outbox_events WHERE published_at IS NULL").fetchone() == (0,)
 
 
-def test_a_move_that_is_rolled_back_leaves_what_waits(old: Connection[TupleRow], database: str) -> None:
+def test_rolled_back_migration_creates_no_jobs_and_can_be_rerun(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table")
     write_own(old, 1, 2)
     old.execute("UPDATE outbox_events SET event_type = 'relay.job.dead' WHERE id = 2")
@@ -103,7 +107,7 @@ def test_a_move_that_is_rolled_back_leaves_what_waits(old: Connection[TupleRow],
     assert jobs(database) == moved_own(1, 2)
 
 
-def test_a_row_that_commits_during_the_move_is_a_job(old: Connection[TupleRow], database: str) -> None:
+def test_row_committed_during_the_migration_becomes_a_job(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table")
     waiting = b"SELECT count(*) FROM pg_locks WHERE relation = 'old.outbox_events'::regclass AND NOT granted"
     with (
@@ -120,13 +124,13 @@ def test_a_row_that_commits_during_the_move_is_a_job(old: Connection[TupleRow], 
 
 
 def write_debezium(connection: Connection[TupleRow], *numbers: int) -> None:
-    """Rows of Debezium's table, in turn for two entities."""
+    """Inserts rows into the Debezium outbox table, alternating between two entities."""
     for n in numbers:
         connection.execute(DEBEZIUM, (UUIDS[n], str(n % 2), f'{{"n": {n}}}'))
 
 
 def moved_debezium(*numbers: int) -> list[TupleRow]:
-    """The jobs of rows of Debezium's table."""
+    """Returns the jobs expected for these rows of the Debezium outbox table."""
     return [("order.paid", f"order-{n % 2}", f'{{"n": {n}}}', str(UUIDS[n])) for n in numbers]
 
 
@@ -137,7 +141,9 @@ def move_debezium(connection: Connection[TupleRow], order: str = "") -> None:
     connection.execute(snippet(PAGE, "debezium forward").replace(trigger, move + trigger).encode())
 
 
-def test_debeziums_table_forwards_what_comes_once(old: Connection[TupleRow], database: str) -> None:
+def test_debezium_trigger_forwards_only_new_rows_once_even_if_installed_twice(
+    old: Connection[TupleRow], database: str
+) -> None:
     run(old, "debezium table")
     write_debezium(old, 0)
     run(old, "debezium forward", "debezium forward")
@@ -145,7 +151,7 @@ def test_debeziums_table_forwards_what_comes_once(old: Connection[TupleRow], dat
     assert jobs(database) == moved_debezium(1, 2)
 
 
-def test_debeziums_table_moves_what_waits_in_order_and_once(old: Connection[TupleRow], database: str) -> None:
+def test_debezium_migration_moves_existing_rows_once_and_in_order(old: Connection[TupleRow], database: str) -> None:
     run(old, "debezium table")
     write_debezium(old, 0, 1, 2)
     move_debezium(old)
@@ -154,13 +160,13 @@ def test_debeziums_table_moves_what_waits_in_order_and_once(old: Connection[Tupl
     assert jobs(database) == moved_debezium(0, 1, 2, 3, 4)
 
 
-def test_a_null_payload_of_debeziums_is_sent_as_null(old: Connection[TupleRow], database: str) -> None:
+def test_null_debezium_payload_becomes_json_null(old: Connection[TupleRow], database: str) -> None:
     run(old, "debezium table", "debezium forward")
     old.execute(DEBEZIUM, (UUIDS[0], "0", None))
     assert jobs(database) == [("order.paid", "order-0", "null", str(UUIDS[0]))]
 
 
-def test_a_job_queues_table_moves_what_waits_once(old: Connection[TupleRow], database: str) -> None:
+def test_job_queue_migration_moves_only_waiting_webhook_jobs_once(old: Connection[TupleRow], database: str) -> None:
     old.execute(
         "CREATE TABLE queue_jobs (id bigserial, queue text, state text, args jsonb, run_at timestamptz, priority int)"
     )
@@ -204,9 +210,7 @@ def test_uuid_rows_keep_their_order_across_and_within_transactions(old: Connecti
     assert payloads(database) == [str(n) for n in range(1, 21)]
 
 
-def test_integer_ids_take_precedence_over_the_start_of_the_transaction(
-    old: Connection[TupleRow], database: str
-) -> None:
+def test_migration_orders_rows_by_integer_id_rather_than_created_at(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table")
     write_own(old, *range(1, 12))
     old.execute("UPDATE outbox_events SET created_at = now() - id * interval '1 s'")
@@ -215,7 +219,9 @@ def test_integer_ids_take_precedence_over_the_start_of_the_transaction(
 
 
 @pytest.mark.parametrize("created_at", ["'2026-01-01'", "NULL"])
-def test_uuid_rows_in_an_unknown_order_are_not_moved(old: Connection[TupleRow], database: str, created_at: str) -> None:
+def test_migration_fails_if_the_order_of_uuid_rows_is_unknown(
+    old: Connection[TupleRow], database: str, created_at: str
+) -> None:
     run(old, "own table")
     old.execute(f"{UUID_IDS}, ALTER created_at DROP NOT NULL, ALTER created_at SET DEFAULT {created_at}".encode())
     write_own(old, 1, 3)
@@ -232,8 +238,8 @@ def test_uuid_rows_in_an_unknown_order_are_not_moved(old: Connection[TupleRow], 
         "INSERT INTO outbox_events (event_type, aggregate_id, payload) VALUES ('a', 'b', '1'), ('a', 'b', '2')",
     ],
 )
-def test_uuid_rows_written_by_one_statement_are_not_moved(old: Connection[TupleRow], statement: str) -> None:
-    """Only their physical position distinguishes them, and that depends on the query plan and on free space."""
+def test_migration_fails_for_uuid_rows_written_by_one_statement(old: Connection[TupleRow], statement: str) -> None:
+    """Such rows differ only in physical position, which depends on the query plan and on free space."""
     run(old, "own table")
     old.execute(UUID_IDS)
     with old.transaction():
@@ -251,7 +257,7 @@ def test_uuid_rows_written_by_one_statement_are_not_moved(old: Connection[TupleR
         ("UPDATE SET payload = excluded.payload, published_at = NULL", ["1", "2", "3"]),
     ],
 )
-def test_an_upsert_sends_a_row_again_only_if_it_resets_published_at(
+def test_upsert_resends_a_row_only_if_it_resets_published_at(
     old: Connection[TupleRow], database: str, action: str, sent: list[str]
 ) -> None:
     run(old, "own table", "own move")
@@ -261,13 +267,13 @@ def test_an_upsert_sends_a_row_again_only_if_it_resets_published_at(
     assert jobs(database) == [("order.paid", "order", payload, "outbox_events-1") for payload in sent]
 
 
-def test_a_row_inserted_as_published_is_not_sent(old: Connection[TupleRow], database: str) -> None:
+def test_row_inserted_with_published_at_set_creates_no_job(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table", "own move")
     old.execute("INSERT INTO outbox_events VALUES (1, 'order.paid', 'order', '1', now(), now())")
     assert jobs(database) == []
 
 
-def test_a_row_that_another_trigger_updates_is_sent_once(old: Connection[TupleRow], database: str) -> None:
+def test_row_updated_by_another_trigger_creates_one_job(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table", "own move")
     old.execute("""
         CREATE FUNCTION enrich() RETURNS trigger LANGUAGE plpgsql
@@ -277,7 +283,7 @@ def test_a_row_that_another_trigger_updates_is_sent_once(old: Connection[TupleRo
     assert payloads(database) == ["2"]
 
 
-def test_a_partitioned_table_is_moved_and_forwarded(old: Connection[TupleRow], database: str) -> None:
+def test_partitioned_outbox_table_is_migrated_and_forwards_new_rows(old: Connection[TupleRow], database: str) -> None:
     old.execute(snippet(PAGE, "own table").replace(");", ") PARTITION BY HASH (id);").encode())
     for n in range(3):
         old.execute(f"CREATE TABLE p{n} PARTITION OF outbox_events FOR VALUES WITH (MODULUS 3, REMAINDER {n})".encode())
@@ -288,8 +294,8 @@ def test_a_partitioned_table_is_moved_and_forwarded(old: Connection[TupleRow], d
     assert jobs(database) == moved_own(1, 2, 3, 4, 5, 6)
 
 
-def test_the_move_waits_for_a_worker_that_has_locked_rows(old: Connection[TupleRow], database: str) -> None:
-    """With a weaker table lock, the move and the worker's UPDATE deadlock."""
+def test_migration_waits_for_a_legacy_worker_that_has_locked_rows(old: Connection[TupleRow], database: str) -> None:
+    """With a weaker table lock, the migration would deadlock with the worker's UPDATE."""
     run(old, "own table")
     write_own(old, 1, 2)
     with (
@@ -308,7 +314,9 @@ def test_the_move_waits_for_a_worker_that_has_locked_rows(old: Connection[TupleR
     assert jobs(database) == moved_own(2)
 
 
-def test_concurrent_producers_lose_and_repeat_nothing(old: Connection[TupleRow], database: str) -> None:
+def test_migration_with_concurrent_producers_loses_and_duplicates_no_rows(
+    old: Connection[TupleRow], database: str
+) -> None:
     run(old, "own table")
     old.execute(UUID_IDS)
 
@@ -327,7 +335,7 @@ def test_concurrent_producers_lose_and_repeat_nothing(old: Connection[TupleRow],
         assert [int(payload) for _, key, payload, _ in found if key == entity] == list(range(100))
 
 
-def test_serializable_producers_do_not_conflict(old: Connection[TupleRow], database: str) -> None:
+def test_forwarding_trigger_causes_no_serialization_failures(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table", "own move")
     old.execute("VACUUM ANALYZE outbox_events")
     with psycopg.connect(old.info.dsn) as one, psycopg.connect(old.info.dsn) as two:
@@ -337,14 +345,14 @@ def test_serializable_producers_do_not_conflict(old: Connection[TupleRow], datab
     assert jobs(database) == moved_own(1, 2, 3, 4)
 
 
-def test_the_move_fails_if_a_policy_hides_rows(old: Connection[TupleRow]) -> None:
+def test_migration_fails_if_row_level_security_hides_rows(old: Connection[TupleRow]) -> None:
     run(old, "own table")
     old.execute("ALTER TABLE outbox_events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     with pytest.raises(psycopg.errors.InsufficientPrivilege, match="row-level security"):
         run(old, "own move")
 
 
-def test_an_insert_fails_if_a_later_policy_hides_its_row(old: Connection[TupleRow]) -> None:
+def test_insert_fails_if_row_level_security_added_later_hides_the_new_row(old: Connection[TupleRow]) -> None:
     run(old, "own table", "own move")
     old.execute("ALTER TABLE outbox_events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     old.execute("CREATE POLICY writers ON outbox_events FOR INSERT WITH CHECK (true)")
@@ -359,7 +367,7 @@ def create_partitioned_by_published_at(old: Connection[TupleRow]) -> None:
     old.execute("CREATE TABLE published PARTITION OF outbox_events DEFAULT")
 
 
-def test_a_forwarded_row_can_move_to_another_partition(old: Connection[TupleRow], database: str) -> None:
+def test_forwarding_works_on_a_table_partitioned_by_published_at(old: Connection[TupleRow], database: str) -> None:
     create_partitioned_by_published_at(old)
     write_own(old, 1, 2)
     run(old, "own move")
@@ -368,7 +376,7 @@ def test_a_forwarded_row_can_move_to_another_partition(old: Connection[TupleRow]
 
 
 @pytest.mark.parametrize("is_partitioned", [False, True])
-def test_the_move_fails_if_a_publication_prevents_updates(
+def test_migration_fails_if_a_published_table_has_no_replica_identity(
     old: Connection[TupleRow], database: str, *, is_partitioned: bool
 ) -> None:
     if is_partitioned:
@@ -385,14 +393,16 @@ def test_the_move_fails_if_a_publication_prevents_updates(
             superuser.execute("DROP PUBLICATION events")
 
 
-def test_the_table_name_can_be_schema_qualified(old: Connection[TupleRow], database: str) -> None:
+def test_migration_accepts_a_schema_qualified_table_name(old: Connection[TupleRow], database: str) -> None:
     run(old, "own table")
     old.execute(snippet(PAGE, "own move").replace("outbox_events", "old.outbox_events").encode())
     write_own(old, 1)
     assert [job[3] for job in jobs(database)] == ["old_outbox_events-1"]
 
 
-def test_an_orm_gets_its_ids_and_row_counts(old: Connection[TupleRow], database: str) -> None:
+def test_sqlalchemy_inserts_still_return_ids_with_the_forwarding_trigger(
+    old: Connection[TupleRow], database: str
+) -> None:
     run(old, "own table", "own move")
     engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(old.info.dsn))
 
@@ -413,7 +423,7 @@ def test_an_orm_gets_its_ids_and_row_counts(old: Connection[TupleRow], database:
 
 
 class Forwarded:
-    """The table of a recipe, with nullable text columns unless `types` has others for the key and the payload."""
+    """A recipe's legacy table, with nullable text columns. `types` overrides the key and payload column types."""
 
     def __init__(self, old: Connection[TupleRow], recipe: str, types: tuple[str, str] = ("text", "text")) -> None:
         table, self._trigger, self.name, self.columns = RECIPES[recipe]
@@ -422,7 +432,7 @@ class Forwarded:
         for column, kind in zip(self.columns, ("text", *types), strict=True):
             old.execute(f"ALTER TABLE {self.name} DROP {column}, ADD {column} {kind}".encode())
         old.execute(f"ALTER TABLE {self.name} DROP id, ADD id uuid PRIMARY KEY DEFAULT gen_random_uuid()".encode())
-        #: What the recipe puts before a topic and before an entity key.
+        #: The prefixes that the recipe adds to the topic and to the entity key.
         self.prefixes = ("order.", "order-") if recipe == "debezium" else ("", "")
         if recipe == "debezium":
             old.execute("ALTER TABLE outboxevent ALTER aggregatetype SET DEFAULT 'order'")
@@ -431,7 +441,7 @@ class Forwarded:
         run(self._old, self._trigger)
 
     def insert(self, connection: Connection[TupleRow], *values: str | None) -> int:
-        """Returns the row count."""
+        """Inserts a row into the legacy table, and returns the reported row count."""
         names = map(sql.Identifier, (self.name, *self.columns))
         statement = sql.SQL("INSERT INTO old.{} ({}, {}, {}) VALUES (%s, %s, %s)").format(*names)
         return connection.execute(statement, values).rowcount
@@ -439,7 +449,7 @@ class Forwarded:
 
 @pytest.mark.parametrize("recipe", RECIPES)
 @pytest.mark.parametrize(("types", "key"), [(("bigint", "json"), "42"), (("uuid", "varchar(8000)"), str(UUIDS[0]))])
-def test_a_user_without_privileges_on_the_outbox_keeps_writing(
+def test_inserts_are_forwarded_for_a_user_without_outbox_privileges(
     old: Connection[TupleRow], app: Connection[TupleRow], database: str, recipe: str, types: tuple[str, str], key: str
 ) -> None:
     table = Forwarded(old, recipe, types)
@@ -462,7 +472,7 @@ def test_lastval_still_returns_the_applications_id(
     assert app.execute("SELECT lastval()").fetchone() == (700,)
 
 
-def test_a_temporary_table_does_not_replace_the_old_table(
+def test_temporary_table_with_the_same_name_does_not_break_forwarding(
     old: Connection[TupleRow], app: Connection[TupleRow], database: str
 ) -> None:
     table = Forwarded(old, "own")
@@ -473,7 +483,9 @@ def test_a_temporary_table_does_not_replace_the_old_table(
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_values_that_a_job_cannot_contain_are_converted(old: Connection[TupleRow], database: str, recipe: str) -> None:
+def test_forwarding_converts_invalid_topics_entity_keys_and_null_payloads(
+    old: Connection[TupleRow], database: str, recipe: str
+) -> None:
     table = Forwarded(old, recipe)
     table.forward()
     topic, entity = table.prefixes
@@ -494,7 +506,7 @@ def test_values_that_a_job_cannot_contain_are_converted(old: Connection[TupleRow
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_the_check_finds_the_payloads_that_would_fail(old: Connection[TupleRow], recipe: str) -> None:
+def test_payload_check_query_finds_oversized_and_invalid_json_payloads(old: Connection[TupleRow], recipe: str) -> None:
     table = Forwarded(old, recipe)
     check = snippet(PAGE, "check payloads").replace("outbox_events", table.name).encode()
     largest = '"' + "x" * (2**20 - 2) + '"'
@@ -515,7 +527,7 @@ def test_the_check_finds_the_payloads_that_would_fail(old: Connection[TupleRow],
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_a_missing_column_fails_the_move_of_an_empty_table(old: Connection[TupleRow], recipe: str) -> None:
+def test_migration_fails_on_a_missing_column_even_if_the_table_is_empty(old: Connection[TupleRow], recipe: str) -> None:
     table = Forwarded(old, recipe)
     old.execute(f"ALTER TABLE {table.name} RENAME payload TO data".encode())
     with pytest.raises(psycopg.errors.UndefinedColumn):
@@ -523,7 +535,7 @@ def test_a_missing_column_fails_the_move_of_an_empty_table(old: Connection[Tuple
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_a_missing_grant_fails_the_move_of_an_empty_table(
+def test_migration_fails_on_a_missing_grant_even_if_the_table_is_empty(
     old: Connection[TupleRow], database: str, recipe: str
 ) -> None:
     table = Forwarded(old, recipe)
@@ -534,7 +546,9 @@ def test_a_missing_grant_fails_the_move_of_an_empty_table(
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_the_trigger_does_not_block_migrations(old: Connection[TupleRow], database: str, recipe: str) -> None:
+def test_forwarding_trigger_does_not_prevent_altering_or_dropping_the_table(
+    old: Connection[TupleRow], database: str, recipe: str
+) -> None:
     table = Forwarded(old, recipe)
     table.forward()
     table.insert(old, "paid", "1", "1")  # Caches the trigger's plans, as on a pooled connection.
@@ -548,7 +562,7 @@ def test_the_trigger_does_not_block_migrations(old: Connection[TupleRow], databa
 
 
 @pytest.mark.parametrize("recipe", RECIPES)
-def test_a_renamed_table_keeps_forwarding(old: Connection[TupleRow], database: str, recipe: str) -> None:
+def test_renamed_legacy_table_still_forwards_rows(old: Connection[TupleRow], database: str, recipe: str) -> None:
     table = Forwarded(old, recipe)
     table.forward()
     old.execute(f'ALTER TABLE {table.name} RENAME TO "Legacy Events"'.encode())
@@ -557,7 +571,9 @@ def test_a_renamed_table_keeps_forwarding(old: Connection[TupleRow], database: s
     assert payloads(database) == ["1"]
 
 
-def test_debezium_rows_that_are_skipped_or_deleted_are_sent_once(old: Connection[TupleRow], database: str) -> None:
+def test_debezium_row_is_forwarded_once_despite_a_conflicting_insert_and_a_delete(
+    old: Connection[TupleRow], database: str
+) -> None:
     run(old, "debezium table", "debezium forward")
     with old.transaction():
         write_debezium(old, 0)
@@ -566,7 +582,7 @@ def test_debezium_rows_that_are_skipped_or_deleted_are_sent_once(old: Connection
     assert jobs(database) == moved_debezium(0)
 
 
-def test_debezium_rows_in_reused_space_keep_their_order(old: Connection[TupleRow], database: str) -> None:
+def test_debezium_rows_stored_in_vacuumed_space_are_migrated_in_order(old: Connection[TupleRow], database: str) -> None:
     run(old, "debezium table")
     old.execute(DEBEZIUM, (uuid.uuid4(), "0", "0"))
     write_debezium(old, 0, 1)
@@ -577,7 +593,7 @@ def test_debezium_rows_in_reused_space_keep_their_order(old: Connection[TupleRow
     assert jobs(database) == moved_debezium(0, 1, 2, 3, 4)
 
 
-def test_the_quarkus_table_is_moved_by_its_timestamp(old: Connection[TupleRow], database: str) -> None:
+def test_quarkus_outbox_rows_are_migrated_in_timestamp_order(old: Connection[TupleRow], database: str) -> None:
     run(old, "debezium table")
     old.execute(
         "ALTER TABLE outboxevent ALTER payload TYPE varchar(8000), ADD tracingspancontext varchar(256),"
@@ -597,7 +613,9 @@ QUEUE = """
 """
 
 
-def test_scheduled_and_retryable_queue_jobs_keep_their_time(old: Connection[TupleRow], database: str) -> None:
+def test_migrated_scheduled_and_retryable_queue_jobs_keep_their_run_at(
+    old: Connection[TupleRow], database: str
+) -> None:
     old.execute(QUEUE)
     old.execute("INSERT INTO queue_jobs (state) SELECT unnest(enum_range(NULL::job_state))")
     old.execute("SET TIME ZONE INTERVAL '9 hours'")
@@ -609,7 +627,7 @@ def test_scheduled_and_retryable_queue_jobs_keep_their_time(old: Connection[Tupl
 
 
 @pytest.mark.parametrize("args", ['{"body": 1}', '{"destination": "shop"}'])
-def test_an_incomplete_queue_job_stops_the_move(old: Connection[TupleRow], args: str) -> None:
+def test_queue_job_without_destination_or_body_aborts_the_migration(old: Connection[TupleRow], args: str) -> None:
     old.execute(QUEUE)
     old.execute("INSERT INTO queue_jobs (args) VALUES (DEFAULT), (%s)", (args,))
     with pytest.raises(psycopg.errors.CheckViolation):
@@ -619,7 +637,7 @@ def test_an_incomplete_queue_job_stops_the_move(old: Connection[TupleRow], args:
 
 
 @pytest.mark.long
-async def test_converted_values_are_delivered(
+async def test_migrated_and_forwarded_rows_with_converted_values_are_delivered(
     old: Connection[TupleRow], installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url("/"), "topics": ["Order::Placed", "Order_Placed"]}})
@@ -639,7 +657,7 @@ WEBHOOK = """
 """
 
 
-def test_a_supabase_table_without_a_primary_key_keeps_its_webhook(old: Connection[TupleRow]) -> None:
+def test_supabase_recipe_fails_without_a_primary_key_and_keeps_the_old_webhook(old: Connection[TupleRow]) -> None:
     old.execute(WEBHOOK)
     with pytest.raises(psycopg.Error, match="primary key"):
         run(old, "supabase")
@@ -649,7 +667,7 @@ def test_a_supabase_table_without_a_primary_key_keeps_its_webhook(old: Connectio
     ]
 
 
-def test_a_supabase_user_can_upsert_an_oversized_row(
+def test_supabase_recipe_omits_an_oversized_row_instead_of_failing_the_insert(
     old: Connection[TupleRow], app: Connection[TupleRow], database: str
 ) -> None:
     old.execute(f"{WEBHOOK}; ALTER TABLE orders ADD PRIMARY KEY (id)")

@@ -1,6 +1,6 @@
-"""docs/produce/moving-endpoints.md: customers who verify another sender's signatures accept the relay's.
+"""With the settings in docs/produce/moving-endpoints.md, Svix, Outpost and Convoy receivers accept our signatures.
 
-Each verifier does what that sender tells its receivers to do, and uses no code of the relay.
+Each verifier follows that product's instructions for receivers, and uses no relay code.
 """
 
 import base64
@@ -61,7 +61,7 @@ def _hex(secret: str, signed: bytes) -> str:
     return hmac.digest(secret.encode(), signed, "sha256").hex()
 
 
-# By the name of its block on the page: the verifier, and a secret in the sender's form.
+# For each code block in the guide: the verifier, and a secret in that product's format.
 SENDERS: dict[str, tuple[Verifier, str]] = {
     "svix": (svix, "whsec_" + "T0xE" * 8),
     "outpost": (outpost, "whsec_" + "0f" * 32),
@@ -76,7 +76,7 @@ def section(sender: str) -> dict[str, object]:
 
 
 def signed(folder: Path, sender: str, *secrets: SigningSecret) -> dict[str, str]:
-    """Returns the headers of a delivery with the page's settings, by their names in lower case."""
+    """Returns the headers, with lowercase names, of a delivery that uses the guide's settings for this product."""
     (folder / "relay.yaml").write_text(json.dumps({"endpoints": {**SECTION, "deadline_s": 5, **section(sender)}}))
     policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": "host=db", "ENDPOINT_KEY": KEY}).resolved_endpoints()
     assert policy is not None
@@ -86,7 +86,7 @@ def signed(folder: Path, sender: str, *secrets: SigningSecret) -> dict[str, str]
 
 
 @pytest.mark.parametrize("sender", SENDERS)
-def test_only_the_imported_secret_verifies_the_body(tmp_path: Path, sender: str) -> None:
+def test_signature_verifies_only_with_the_imported_secret_and_the_original_body(tmp_path: Path, sender: str) -> None:
     verify, secret = SENDERS[sender]
     sent = signed(tmp_path, sender, SigningSecret(secret))
     assert verify(sent, JOB.body, secret)
@@ -95,30 +95,30 @@ def test_only_the_imported_secret_verifies_the_body(tmp_path: Path, sender: str)
 
 
 @pytest.mark.parametrize("sender", SENDERS)
-def test_after_a_rotation_both_secrets_verify_if_the_header_has_room(tmp_path: Path, sender: str) -> None:
+def test_both_secrets_verify_during_rotation_except_with_convoys_single_signature(tmp_path: Path, sender: str) -> None:
     verify, secret = SENDERS[sender]
     sent = signed(tmp_path, sender, SigningSecret(NEW_SECRET), SigningSecret(secret, until_epoch_s=1))
     assert verify(sent, JOB.body, secret)
     assert verify(sent, JOB.body, NEW_SECRET) == (sender != "convoy")
 
 
-def test_outposts_receivers_get_the_id_and_the_topic(tmp_path: Path) -> None:
+def test_outpost_settings_send_the_event_id_and_topic_headers(tmp_path: Path) -> None:
     sent = signed(tmp_path, "outpost", SigningSecret(NEW_SECRET))
     assert (sent["x-outpost-event-id"], sent["x-outpost-topic"]) == (JOB.idempotency_key, JOB.topic)
 
 
-def test_outposts_standard_mode_gets_the_topic_and_no_further_signature(tmp_path: Path) -> None:
+def test_outpost_standard_mode_sends_the_topic_and_only_the_standard_signature(tmp_path: Path) -> None:
     sent = signed(tmp_path, "outpost standard", SigningSecret(NEW_SECRET))
     assert sent["webhook-topic"] == JOB.topic
     assert [name for name in sent if "signature" in name] == ["webhook-signature"]
 
 
 @pytest.mark.parametrize("sender", ["convoy", "convoy advanced"])
-def test_convoys_receivers_get_the_idempotency_key(tmp_path: Path, sender: str) -> None:
+def test_convoy_settings_send_the_idempotency_key_header(tmp_path: Path, sender: str) -> None:
     assert signed(tmp_path, sender, SigningSecret(NEW_SECRET))["x-convoy-idempotency-key"] == JOB.idempotency_key
 
 
-async def test_an_imported_endpoint_gets_its_headers_its_password_and_both_signatures(
+async def test_imported_endpoint_receives_its_api_key_basic_auth_and_both_signatures(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver
 ) -> None:
     verify, secret = SENDERS["convoy advanced"]

@@ -1,4 +1,4 @@
-"""After the steps of docs/deploy/moving-tenants.md, receivers have all jobs of the tenant in order."""
+"""Moving a tenant as described in docs/deploy/moving-tenants.md delivers all of the tenant's jobs in order."""
 
 import asyncio
 import os
@@ -31,7 +31,7 @@ RETRYING = "SELECT attempts > 0 FROM outbox.job WHERE id = %s"
 
 @dataclass
 class Shards:
-    """One relay for the databases north and south, and the steps of the page."""
+    """One relay that serves the databases north and south, with methods that run the guide's steps."""
 
     relay: Installation
     dsns: dict[str, str]
@@ -45,7 +45,11 @@ class Shards:
                 await connection.execute(snippet(PAGE, block).encode())
 
     async def copy(self, old: str, new: str) -> None:
-        """A shell runs the block, but only prints the arguments of `relay`, which is then forked to save time."""
+        """Runs the guide's `copy` script.
+
+        In the shell, `relay` is a stub that prints its arguments. The real command then runs in a forked process, which
+        starts faster.
+        """
         script = snippet(PAGE, "copy").replace("--database south", f"--database {new}")
         shell = await asyncio.create_subprocess_exec(
             *("sh", "-ec", f'exec 3>&1 >&2; relay() {{ printf "%s\\n" "$@" >&3; }}\n{script}'),
@@ -94,12 +98,12 @@ async def shards(sandbox, postgres, dsns, receiver, tmp_path) -> AsyncIterator[S
             name: await stack.enter_async_context(await psycopg.AsyncConnection.connect(dsn, autocommit=True))
             for name, dsn in dsns.items()
         }
-        # The ids of the new database are far behind.
+        # Make the target database's job ids much lower than the source database's.
         await connections["north"].execute("SELECT setval('outbox.job_id_seq', 5000000)")
         yield Shards(relay, dsns, connections, postgres.binaries, tmp_path)
 
 
-async def test_without_the_steps_an_old_job_undoes_a_new_one(shards, inbox):
+async def test_switching_databases_without_moving_pending_jobs_breaks_ordering(shards, inbox):
     north, south = shards.connections.values()
     inbox.refusal = lambda event: 500 if event.database == "north" else None
     await shards.relay.start()
@@ -110,7 +114,7 @@ async def test_without_the_steps_an_old_job_undoes_a_new_one(shards, inbox):
     assert inbox.applied == {"order": [2, 1]}
 
 
-async def test_retrying_and_dead_jobs_keep_their_order_there_and_back(shards, inbox):
+async def test_retrying_and_dead_jobs_stay_ordered_when_a_tenant_moves_away_and_back(shards, inbox):
     async def write(database: str, number: int, entity: str, state: str) -> None:
         connection = shards.connections[database]
         await wait_for_status(connection, await insert(connection, "acme", number, entity, "parcel.sent"), state)
@@ -139,7 +143,7 @@ async def test_retrying_and_dead_jobs_keep_their_order_there_and_back(shards, in
     assert inbox.applied == {"retrying": [1, 2, 3, 4, 5], "dead": [1, 2, 3, 4, 5], "healthy": [3, 4, 5]}
 
 
-async def test_a_request_in_flight_is_awaited_and_has_one_effect_although_it_fails(shards, inbox, receiver):
+async def test_tenant_move_waits_for_an_in_flight_job_which_fails_but_is_processed_once(shards, inbox, receiver):
     north, south = shards.connections.values()
     may_end = asyncio.Event()
 
@@ -166,7 +170,7 @@ async def test_a_request_in_flight_is_awaited_and_has_one_effect_although_it_fai
     assert inbox.applied == {"order": [1, 2, 3]}
 
 
-async def test_a_backlog_moves_while_it_is_sent_and_other_tenants_stay(shards, inbox, receiver):
+async def test_tenant_backlog_moves_during_delivery_and_other_tenants_stay(shards, inbox, receiver):
     north, south = shards.connections.values()
     write = """
         INSERT INTO outbox.job (tenant, topic, entity_key, payload)
@@ -192,7 +196,7 @@ async def test_a_backlog_moves_while_it_is_sent_and_other_tenants_stay(shards, i
     assert await rows(south, "SELECT DISTINCT tenant FROM outbox.job") == [("acme",)]
 
 
-async def test_endpoints_keep_their_secrets_states_and_jobs_and_see_rising_numbers(shards, inbox, receiver):
+async def test_moved_endpoint_keeps_its_secret_state_jobs_and_sequence_order(shards, inbox, receiver):
     north, south = shards.connections.values()
     name = await add(north, "acme", receiver.url("/acme"))
     await add(north, "other", receiver.url("/other"))
@@ -219,7 +223,7 @@ async def test_endpoints_keep_their_secrets_states_and_jobs_and_see_rising_numbe
     assert {(each.path, each.headers.get("Relay-Database")) for each in receiver.arrivals} == {("/acme", None)}
 
 
-async def test_a_namesake_refuses_the_move_and_giving_up_restores_every_job(shards, receiver):
+async def test_move_fails_if_the_target_has_the_same_tenant_and_undo_restores_all_jobs(shards, receiver):
     north, south = shards.connections.values()
     state = "SELECT to_jsonb(j) - 'id' FROM outbox.job j ORDER BY id"
     for connection in (north, south):
@@ -255,7 +259,7 @@ async def test_timers_move_and_fire_once_in_the_new_database(shards, receiver):
     assert (await rows(north, left), await rows(south, left)) == ([("other", "later")], [("acme", "later")])
 
 
-async def test_a_tenant_moves_into_a_database_that_publishes_all_tables(shards):
+async def test_tenant_can_move_into_a_database_with_an_all_tables_publication(shards):
     north, south = shards.connections.values()
     await insert(north, "acme", 1, "order")
     await south.execute("CREATE PUBLICATION everything FOR ALL TABLES")
@@ -266,7 +270,7 @@ async def test_a_tenant_moves_into_a_database_that_publishes_all_tables(shards):
     assert await rows(south, "SELECT tenant FROM outbox.job") == [("acme",)]
 
 
-async def test_nothing_is_taken_during_a_replay(connection):
+async def test_tenant_move_fails_while_a_replay_is_running(connection):
     await insert(connection, "acme")
     async with connection.transaction(force_rollback=True):
         await connection.execute(snippet(PAGE, "choose").replace("BEGIN;", "").replace("COMMIT;", "").encode())
@@ -278,13 +282,13 @@ async def test_nothing_is_taken_during_a_replay(connection):
             await connection.execute(snippet(PAGE, "take").encode())
 
 
-async def test_every_column_that_an_unfinished_job_can_have_is_copied(connection):
+async def test_tenant_move_copies_all_job_columns_except_id_lease_and_discard_fields(connection):
     [copied] = re.findall(r"INSERT INTO outbox\.job \((.*?)\)", snippet(PAGE, "put"), re.DOTALL)
     left_out = {name for (name,) in await rows(connection, COLUMNS)} - set(re.findall(r"\w+", copied))
     assert left_out == {"id", "locked_until", "locked_by", "discard_reason", "superseded_by"}
 
 
-def test_the_citus_guide_creates_the_same_views_and_tables() -> None:
+def test_citus_guide_creates_the_same_views_and_tables_as_the_tenant_move_guide() -> None:
     """The Citus guide replaces only step 1, and its own tests are skipped without the extension."""
     created = re.compile(r"CREATE (?:VIEW|TABLE) \w+")
     assert created.findall(snippet("docs/deploy/citus.md", "sql choose")) == created.findall(snippet(PAGE, "choose"))

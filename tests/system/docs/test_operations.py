@@ -1,4 +1,4 @@
-"""The operators' pages: their events and columns are the code's, their statements run, their grants suffice."""
+"""The operations guides: log events and status columns match the code, and the SQL and grants work."""
 
 import ast
 import os
@@ -50,7 +50,7 @@ def _events() -> set[tuple[str, str]]:
                     func=ast.Name(id="event"), args=[ast.Attribute(attr=level), ast.Constant(value=str(name)), *_]
                 ):
                     found.add((name, level.lower()))
-                # The page gives the level for a single database, which the code names last.
+                # For a conditional level, the reference lists the single-database level, which is the `else` branch.
                 case ast.Call(
                     func=ast.Name(id="event"),
                     args=[ast.IfExp(orelse=ast.Attribute(attr=level)), ast.Constant(value=str(name)), *_],
@@ -59,13 +59,13 @@ def _events() -> set[tuple[str, str]]:
     return found
 
 
-def test_the_page_lists_exactly_the_events_of_the_code() -> None:
+def test_log_reference_lists_exactly_the_events_and_levels_in_the_code() -> None:
     rows = [(row[0].strip("`"), row[1]) for row in table(LOG, "event")]
     assert len(rows) == len(set(rows))
     assert set(rows) == _events()
 
 
-def test_every_event_has_a_literal_name() -> None:
+def test_every_log_event_name_is_a_string_literal() -> None:
     calls = sum(len(re.findall(r"(?<!def )\bevent\(", source)) for source in _sources_with_events())
     literal = sum(
         isinstance(node, ast.Call)
@@ -78,10 +78,10 @@ def test_every_event_has_a_literal_name() -> None:
     assert calls == literal
 
 
-def test_the_page_has_every_column_of_status_in_order(
+def test_status_guide_lists_every_column_of_relay_status_in_order(
     database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Without a destination, the command prints a sentence instead of the table.
+    # Without a destination, `relay status` prints a message instead of the table.
     with psycopg.connect(database) as connection:
         connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.paid}')")
     monkeypatch.chdir(tmp_path)
@@ -95,13 +95,13 @@ def test_the_page_has_every_column_of_status_in_order(
     assert re.split("  +", head)[1:] == columns
 
 
-async def test_the_query_for_vacuum_runs_as_a_reader(connection: Connection) -> None:
+async def test_runbook_vacuum_query_runs_as_outbox_reader(connection: Connection) -> None:
     async with connection.transaction(force_rollback=True):
         await connection.execute("SET LOCAL ROLE outbox_reader")
         await connection.execute(snippet(RUNBOOK, "sql vacuum").encode())
 
 
-async def test_the_query_for_vacuum_finds_an_open_transaction(connection: Connection, database: str) -> None:
+async def test_runbook_vacuum_query_finds_an_open_transaction(connection: Connection, database: str) -> None:
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await other.execute("SELECT 1 FROM outbox.job")
@@ -109,7 +109,7 @@ async def test_the_query_for_vacuum_finds_an_open_transaction(connection: Connec
         assert f"session {other.info.backend_pid}" in [row[0] for row in await cursor.fetchall()]
 
 
-async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Connection) -> None:
+async def test_documented_grants_are_sufficient_and_let_producers_only_insert(connection: Connection) -> None:
     insert = b"INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}') RETURNING id"
     async with connection.transaction(force_rollback=True):
         for role in ("shop", "relay", "support"):
@@ -139,33 +139,33 @@ async def test_the_pages_grants_suffice_and_producers_only_insert(connection: Co
                 await connection.execute(insert)
 
 
-def test_the_roles_of_the_page_are_those_of_the_schema() -> None:
+def test_documented_create_role_statements_match_the_schema() -> None:
     wanted = [line for line in text("schema/roles.sql").splitlines() if line.startswith("CREATE ROLE")]
     assert snippet(DATABASE, "sql roles").splitlines() == wanted
 
 
-def test_the_connection_string_for_tls_is_one_that_libpq_reads(tmp_path: Path) -> None:
+def test_documented_tls_connection_string_is_parsed_by_libpq(tmp_path: Path) -> None:
     secure, _ = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(secure)
     parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
     assert (parts["sslmode"], parts["host"], parts["sslkey"]) == ("verify-full", "db.example", "/etc/relay/client.key")
 
 
-def test_the_configuration_for_a_pooler_loads(tmp_path: Path) -> None:
+def test_documented_connection_pooler_configuration_loads(tmp_path: Path) -> None:
     _, pooler = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(pooler)
     database = load(tmp_path / "relay.yaml", {}).database
     assert (database.prepared_statements, database.listen_dsn is None) == (False, False)
 
 
-def test_the_configuration_for_a_failover_asks_for_the_primary_among_several_hosts(tmp_path: Path) -> None:
+def test_documented_failover_dsn_lists_two_hosts_and_requires_read_write(tmp_path: Path) -> None:
     [several] = blocks(FAILOVER, "yaml")
     (tmp_path / "relay.yaml").write_text(several)
     parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
     assert (parts["host"], parts["target_session_attrs"]) == ("one.example,two.example", "read-write")
 
 
-async def test_a_relay_works_under_the_policies_of_the_page(connection: Connection) -> None:
+async def test_documented_row_security_policies_restrict_producers_but_not_the_relay(connection: Connection) -> None:
     async with connection.transaction(force_rollback=True):
         await connection.execute(snippet(DATABASE, "sql policies").encode())
         await connection.execute("SET LOCAL ROLE outbox_producer")
@@ -185,7 +185,7 @@ CAUGHT_UP = "SELECT bool_and(srsubstate = 'r'), (SELECT count(*) FROM outbox.job
 
 @pytest.fixture
 def sides() -> Iterator[tuple[Postgres, Postgres]]:
-    """Two clusters, the old one ready for logical replication."""
+    """Two PostgreSQL servers. The first (old) server has `wal_level = logical`."""
     old = {**OPTIONS, "wal_level": "logical"}
     with (
         Sandbox() as here,
@@ -197,7 +197,7 @@ def sides() -> Iterator[tuple[Postgres, Postgres]]:
 
 
 @pytest.mark.long
-async def test_after_logical_replication_new_jobs_have_higher_ids(
+async def test_advance_ids_prevents_job_id_reuse_after_logical_replication(
     sides: tuple[Postgres, Postgres], tmp_path: Path
 ) -> None:
     blue, green = sides

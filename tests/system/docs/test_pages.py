@@ -1,4 +1,4 @@
-"""What holds for every page: links lead somewhere, and names exist."""
+"""Checks for all documentation pages: links resolve, and the commands, settings and files mentioned exist."""
 
 import re
 import tomllib
@@ -12,7 +12,7 @@ from tests.support.markdown import PAGES, ROOT, inline_code, prose, table, text,
 from tools.generators.reference import reference
 
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
-# The rules of schema/job.sql that no producer can break.
+# The constraints in schema/job.sql that a producer cannot violate.
 RULES_FOR_STATES = {
     "job_attempts_within_claims",
     "job_blocked_has_an_entity",
@@ -28,7 +28,7 @@ RULES_FOR_STATES = {
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_every_relative_link_leads_to_a_file_and_heading(path: str) -> None:
+def test_every_relative_link_points_to_an_existing_file_and_heading(path: str) -> None:
     page = ROOT / path
     for target in re.findall(r"\]\(([^)\s]+)\)", prose(page.read_text())):
         if re.match(r"https?://|mailto:", target):
@@ -48,7 +48,7 @@ def _anchors(page: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("path", PATHS)
-def test_every_verb_that_a_page_names_exists(path: str) -> None:
+def test_every_relay_command_mentioned_in_the_docs_exists(path: str) -> None:
     named = re.findall(r"(?:`|^\$ )relay((?: [a-z][a-z-]*)+)", text(path), re.MULTILINE)
     for words in named:
         command: click.Command = main
@@ -59,7 +59,7 @@ def test_every_verb_that_a_page_names_exists(path: str) -> None:
             command = command.commands[word]
 
 
-def test_every_target_of_make_that_a_page_names_exists() -> None:
+def test_every_make_target_mentioned_in_the_docs_exists() -> None:
     targets = re.findall(r"^([a-z-]+):", text("Makefile"), re.MULTILINE)
     named = {
         (path, word)
@@ -72,7 +72,7 @@ def test_every_target_of_make_that_a_page_names_exists() -> None:
 
 
 def _settings() -> set[str]:
-    """The keys of the reference, each with its section."""
+    """Returns every setting in the configuration reference, as `section.key`."""
     return {
         f"{group.partition('`')[0]}.{key}"
         for group in re.split(r"^## `", reference(), flags=re.MULTILINE)[1:]
@@ -80,10 +80,10 @@ def _settings() -> set[str]:
     }
 
 
-def test_every_setting_that_a_page_names_with_its_section_exists() -> None:
+def test_every_dotted_setting_name_mentioned_in_the_docs_exists() -> None:
     settings = _settings()
     parents = {setting.rpartition(".")[0] for setting in settings}
-    # Without an underscore, the name could be that of a file, a host or a value of the chart.
+    # Only names with an underscore are checked. Other dotted names could be files, hosts or Helm chart values.
     named = {
         (path, found[0])
         for path in PATHS
@@ -94,13 +94,13 @@ def test_every_setting_that_a_page_names_with_its_section_exists() -> None:
     assert [each for each in sorted(named) if each[1] not in settings] == []
 
 
-def test_the_table_of_states_has_exactly_the_statuses() -> None:
+def test_documented_state_transitions_list_exactly_the_job_statuses() -> None:
     [statuses] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", text("schema/job.sql"))
     named = {word for row in table("ARCHITECTURE.md", "from") for cell in row[:2] for word in inline_code(cell)}
     assert named == set(re.findall(r"'(\w+)'", statuses))
 
 
-def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
+def test_documented_insert_errors_list_exactly_the_producer_facing_constraints() -> None:
     cells = [row[0] for row in table("docs/produce/contract.md", "Error")]
     named = [code for cell in cells for code in inline_code(cell) if code.startswith("job_")]
     of_trigger, of_constraint = (
@@ -109,13 +109,13 @@ def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
     assert sorted(named) == sorted(of_trigger | (of_constraint - RULES_FOR_STATES))
 
 
-def test_the_layers_of_the_page_are_those_that_are_checked() -> None:
+def test_documented_layers_match_the_import_linter_contract() -> None:
     contract = tomllib.loads(text("pyproject.toml"))["tool"]["importlinter"]["contracts"][0]
     checked = [{module.strip().removeprefix("relay.") for module in layer.split("|")} for layer in contract["layers"]]
     assert _layers() == checked
 
 
-def test_every_module_is_in_one_layer() -> None:
+def test_every_top_level_module_is_in_exactly_one_documented_layer() -> None:
     modules = {file.stem for file in (ROOT / "relay").glob("*.py")} - {"__init__"}
     modules |= {file.parent.name for file in (ROOT / "relay").glob("*/__init__.py")}
     assert sorted(module for layer in _layers() for module in layer) == sorted(modules)
@@ -125,7 +125,7 @@ def _layers() -> list[set[str]]:
     return [{code.rstrip("/") for code in inline_code(row[1])} for row in table("ARCHITECTURE.md", "layer")]
 
 
-def test_the_table_of_features_has_every_folder_and_file_with_the_name_of_one() -> None:
+def test_architecture_feature_table_lists_every_module_named_after_a_feature() -> None:
     package = ROOT / "relay"
     for _, home, parts in table("ARCHITECTURE.md", "feature"):
         name = home.strip("`/")
@@ -134,14 +134,14 @@ def test_the_table_of_features_has_every_folder_and_file_with_the_name_of_one() 
 
 
 @pytest.mark.parametrize("path", ["ARCHITECTURE.md", *(path for path in PATHS if path.startswith("docs/design/"))])
-def test_every_file_that_a_design_page_names_exists(path: str) -> None:
+def test_every_file_mentioned_in_the_design_docs_exists(path: str) -> None:
     named = [code for code in inline_code(text(path)) if re.fullmatch(r"[\w/]+(\.py|\.sql|/)", code)]
     missing = [name for name in named if not ((ROOT / name).exists() or (ROOT / "relay" / name).exists())]
     assert missing == []
 
 
 @pytest.mark.needs("git")
-def test_no_file_names_a_package_registry() -> None:
+def test_no_tracked_file_contains_a_package_registry_hostname() -> None:
     hosts = ("pypi" + ".org", "files.python" + "hosted", "npm" + "js.", "yarn" + "pkg", "crates" + ".io")
     pattern = re.compile("|".join(map(re.escape, hosts)) + r"|\bregistry\.[a-z0-9-]+\.(?:com|org|io|net)\b")
     found = [

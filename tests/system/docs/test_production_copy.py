@@ -1,4 +1,4 @@
-"""A copy of production, prepared by the steps of docs/operate/backup.md, sends nothing to production's receivers."""
+"""A copy of the production database, prepared as in docs/operate/backup.md, never calls production receivers."""
 
 import base64
 import re
@@ -42,7 +42,7 @@ async def environments(sandbox, postgres, tmp_path):
         await each.close()
 
 
-async def test_staging_reaches_only_its_own_receivers(environments, postgres, receiver, tmp_path):
+async def test_disarmed_production_copy_delivers_only_to_staging_receivers(environments, postgres, receiver, tmp_path):
     production, staging = environments
     await enable(production, destinations=billing(receiver, "/real"), registry={"generation": 7})
     async with await psycopg.AsyncConnection.connect(production.dsn, autocommit=True) as connection:
@@ -58,7 +58,7 @@ async def test_staging_reaches_only_its_own_receivers(environments, postgres, re
         await connection.execute(UNDER_WAY)
     dump(postgres, production.dsn, tmp_path / "shop.dump")
 
-    # Staging even has production's key, with which it could read every endpoint.
+    # Staging is even given production's encryption key, which could decrypt every endpoint.
     await follow_the_page(staging, postgres, receiver, tmp_path)
 
     async with await psycopg.AsyncConnection.connect(staging.dsn, autocommit=True) as connection:
@@ -74,7 +74,7 @@ async def test_staging_reaches_only_its_own_receivers(environments, postgres, re
     assert numbers(receiver.arrivals[2:]) == [1] * 4
 
 
-async def test_advice_that_would_arm_a_copy_mentions_disarming_first(installation, receiver):
+async def test_advice_that_would_enable_delivery_from_a_copy_mentions_disarm_copy_first(installation, receiver):
     await enable(installation, destinations=billing(receiver, "/real"))
     added = await installation.succeed("endpoint", "add", "acme", receiver.url("/real"), "--json")
     name = re.findall(r"ep\.\w+", added)[0]
@@ -100,7 +100,7 @@ def billing(receiver, path):
 
 
 async def follow_the_page(staging, postgres, receiver, folder):
-    """Runs each line of the page, with the test's addresses and files in place of the page's."""
+    """Runs the documented commands, substituting the test's DSN and file paths."""
     staging.environment["ENDPOINT_KEY"] = KEY
     staging.configure(billing(receiver, "/staging"), endpoints=SECTION)
     places = {

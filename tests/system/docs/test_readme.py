@@ -33,17 +33,17 @@ def _destination(tmp_path: Path) -> Destination:
     return destination
 
 
-def test_the_configuration_of_the_readme_loads(tmp_path: Path) -> None:
+def test_readme_configuration_loads(tmp_path: Path) -> None:
     destination = _destination(tmp_path)
     assert (destination.name, destination.url) == ("billing", "https://billing.example/hooks/outbox")
 
 
-def test_the_example_configuration_loads() -> None:
+def test_relay_example_yaml_loads() -> None:
     environ = {"RELAY_DATABASE_DSN": "postgresql://localhost/app", "BILLING_WEBHOOK_SECRET": SECRET}
     assert load(ROOT / "relay.example.yaml", environ).destinations.keys() == {"billing", "search"}
 
 
-async def test_the_insert_of_the_readme_causes_its_request(
+async def test_readme_insert_produces_the_request_shown_in_the_receiver_guide(
     tmp_path: Path, database: str, connection: Connection
 ) -> None:
     destination = _destination(tmp_path)
@@ -75,12 +75,12 @@ async def test_the_insert_of_the_readme_causes_its_request(
     Webhook(SECRET).verify(arrived.body, dict(arrived.headers))
 
 
-async def test_the_steps_of_the_readme_deliver_its_request(
+async def test_readme_quick_start_delivers_the_request_shown_in_the_readme(
     tmp_path: Path, new_database: str, receiver: Receiver
 ) -> None:
     [configuration], [insert], [request] = (blocks("README.md", language) for language in ("yaml", "sql", "http"))
     (tmp_path / "relay.yaml").write_text(configuration.replace("https://billing.example/", receiver.url("/")))
-    # Installing needs a network, so tests/release/package does that.
+    # Skip `pip install`, which needs network access. tests/release/package covers it.
     install, *commands = snippet("README.md", "run").splitlines()
     assert install.endswith("pip install .")
     script = "\n".join(commands).replace("postgresql://owner@db.example/shop", f"'{new_database}'")

@@ -1,4 +1,4 @@
-"""The receivers of docs/receive in Python are complete programs; tests/release/languages runs the others."""
+"""Runs the Python example receivers in docs/receive. tests/release/languages runs those in other languages."""
 
 import sys
 from pathlib import Path
@@ -38,7 +38,7 @@ def programs(tmp_path: Path) -> dict[str, Program]:
     }
 
 
-async def test_the_receivers_in_python(
+async def test_flask_fastapi_and_django_example_receivers_work_end_to_end(
     programs: dict[str, Program], sandbox: Sandbox, installation: Installation, connection: Connection
 ) -> None:
     await check(programs, sandbox, installation, connection)
@@ -47,7 +47,7 @@ async def test_the_receivers_in_python(
 @pytest.mark.long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", ["flask", "fastapi", "django"])
-async def test_a_receiver_survives_a_backlog_and_a_restart_of_its_database(
+async def test_example_receiver_survives_a_backlog_and_a_restart_of_its_database(
     programs: dict[str, Program], name: str, installation: Installation, connection: Connection
 ) -> None:
     await check_backlog_and_restart(programs[name], installation, connection)

@@ -1,4 +1,4 @@
-"""The receivers' pages: the table of headers is what arrives, and the snippets that verify do what they say."""
+"""The receiver guides: the documented headers match real requests, and the signature verification examples work."""
 
 import base64
 import json
@@ -36,7 +36,7 @@ def _python(name: str) -> Verified:
 
 def _javascript(tmp_path: Path) -> Verified:
     module = tmp_path / "verified.mjs"
-    # No built-in fetches anything here: the module has nothing but node:crypto.
+    # The module imports only node:crypto, so nothing has to be installed.
     module.write_text(snippet(SIGNATURES, "javascript"))
     program = (
         f"import {{ verified }} from {json.dumps(module.as_uri())};"
@@ -61,7 +61,7 @@ def _javascript(tmp_path: Path) -> Verified:
     params=["python library", "python by hand", pytest.param("javascript", marks=pytest.mark.needs("node"))]
 )
 def verified(request: pytest.FixtureRequest, tmp_path: Path) -> Verified:
-    """The function of one snippet."""
+    """The `verified` function of one documented example."""
     return _javascript(tmp_path) if request.param == "javascript" else _python(request.param)
 
 
@@ -69,54 +69,54 @@ def _signed(job: Job = JOB, destination: Destination = DESTINATION, *, age_s: in
     return {name.lower(): value for name, value in build_headers(job, destination, int(time.time()) - age_s)}
 
 
-async def test_a_delivery_as_it_arrives_verifies(verified: Verified) -> None:
+async def test_documented_verifier_accepts_a_real_delivery(verified: Verified) -> None:
     arrived = await deliver(JOB, DESTINATION)
     assert verified([SECRET], arrived.lower, arrived.body) is True
 
 
-def test_both_secrets_verify_a_delivery_during_a_rotation(verified: Verified) -> None:
+def test_documented_verifier_accepts_both_secrets_during_a_rotation(verified: Verified) -> None:
     rotating = replace(DESTINATION, secrets=(secret_bytes(OTHER), secret_bytes(SECRET)))
     assert verified([SECRET], _signed(destination=rotating), JOB.body) is True
     assert verified([OTHER], _signed(destination=rotating), JOB.body) is True
     assert verified([OTHER, SECRET], _signed(), JOB.body) is True
 
 
-def test_a_wrong_secret_is_refused(verified: Verified) -> None:
+def test_documented_verifier_rejects_a_wrong_secret(verified: Verified) -> None:
     assert verified([OTHER], _signed(), JOB.body) is False
 
 
-def test_a_body_that_was_parsed_and_written_again_is_refused(verified: Verified) -> None:
+def test_documented_verifier_rejects_a_reserialized_body(verified: Verified) -> None:
     assert verified([SECRET], _signed(), json.dumps(json.loads(JOB.body)).encode()) is False
 
 
-def test_another_key_is_refused(verified: Verified) -> None:
+def test_documented_verifier_rejects_a_changed_webhook_id(verified: Verified) -> None:
     assert verified([SECRET], {**_signed(), "webhook-id": "another"}, JOB.body) is False
 
 
 @pytest.mark.parametrize("age_s", [330, -330])
-def test_a_timestamp_more_than_five_minutes_away_is_refused(verified: Verified, age_s: int) -> None:
+def test_documented_verifier_rejects_a_timestamp_more_than_5_minutes_off(verified: Verified, age_s: int) -> None:
     assert verified([SECRET], _signed(age_s=age_s), JOB.body) is False
 
 
-def test_a_timestamp_of_less_than_five_minutes_ago_is_accepted(verified: Verified) -> None:
+def test_documented_verifier_accepts_a_timestamp_less_than_5_minutes_old(verified: Verified) -> None:
     assert verified([SECRET], _signed(age_s=240), JOB.body) is True
 
 
 @pytest.mark.parametrize("signature", ["", "v1,", "v1,bm90IHRoaXM=", "v2,bm90IHRoaXM="])
-def test_a_signature_that_is_none_is_refused(verified: Verified, signature: str) -> None:
+def test_documented_verifier_rejects_an_empty_or_invalid_signature(verified: Verified, signature: str) -> None:
     assert verified([SECRET], {**_signed(), "webhook-signature": signature}, JOB.body) is False
 
 
-def test_a_delivery_without_a_signature_is_refused(verified: Verified) -> None:
+def test_documented_verifier_rejects_an_unsigned_delivery(verified: Verified) -> None:
     assert verified([SECRET], _signed(destination=replace(DESTINATION, secrets=())), JOB.body) is False
 
 
-def test_a_body_that_is_not_text_verifies(verified: Verified) -> None:
+def test_documented_verifier_accepts_a_binary_body(verified: Verified) -> None:
     binary = replace(JOB, body=bytes(range(256)))
     assert verified([SECRET], _signed(binary), binary.body) is True
 
 
-async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
+async def test_documented_header_table_matches_the_sent_headers_in_order() -> None:
     everything = replace(
         JOB,
         headers={"X-Row": "1"},
@@ -134,7 +134,7 @@ async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
     assert [name for name, _ in arrived.headers] == [name for names in listed for name in names]
 
 
-def test_a_delivery_verifies_with_its_public_key() -> None:
+def test_documented_public_key_verifier_accepts_only_its_own_destination() -> None:
     key = signing_key("whsk_" + "QUJD" * 10 + "QUI=", "billing")
     assert isinstance(key, PrivateKey)
     headers = _signed(destination=replace(DESTINATION, secrets=(key,)))

@@ -1,4 +1,4 @@
-"""The recipes for chat services, PagerDuty and CloudEvents give what each vendor documents, whatever an event says."""
+"""The chat, PagerDuty and CloudEvents recipes produce bodies that meet each vendor's rules, for any event content."""
 
 import json
 import textwrap
@@ -20,7 +20,7 @@ EVENTS = "docs/operate/events.md"
 ROUTING_KEY = "r" * 32
 LONGEST_NAME = "n" * 63
 HOSTILE = '<!channel> @everyone <at>all</at> [a](https://a.example) "}]}'
-# The longest error of an attempt, in characters that count twice where a limit is in UTF-16.
+# An error message of the maximum length, padded with characters that take two UTF-16 code units each.
 ERROR = HOSTILE.ljust(MAX_DETAIL_LENGTH, "😀")
 RECOVERED = {"subject": LONGEST_NAME, "code": "jobs_failing", "since": "2026-01-31T09:30:00+00:00"}
 INCIDENTS = {
@@ -57,7 +57,7 @@ async def send(receiver):
 
 @pytest.fixture
 def bodies(configured, send):
-    """Returns the body of each event that a recipe subscribes to, with the longest values that the event can have."""
+    """Returns a function that renders each event that a recipe subscribes to, with maximum-length values."""
 
     async def sent(recipe, database=LONGEST_NAME):
         destination, found = configured(snippet(EVENTS, recipe)), {}
@@ -80,7 +80,7 @@ def utf16_length(text):
     return len(text.encode("utf-16-le")) // 2
 
 
-async def test_slack_gets_valid_blocks_and_foreign_text_only_as_plain_text(bodies):
+async def test_slack_recipe_sends_valid_blocks_with_untrusted_text_as_plain_text(bodies):
     found = await bodies("slack")
     assert found.keys() == set(EVENT_TOPICS)
     for topic, body in found.items():
@@ -92,7 +92,7 @@ async def test_slack_gets_valid_blocks_and_foreign_text_only_as_plain_text(bodie
     assert found["relay.operation"]["blocks"][0]["text"]["text"].endswith(f"retry by {HOSTILE}")
 
 
-async def test_teams_gets_a_small_card_with_one_text_run(bodies):
+async def test_teams_recipe_sends_one_text_run_within_the_size_limit(bodies):
     for topic, body in (await bodies("teams")).items():
         [attachment] = body["attachments"]
         [block] = attachment["content"]["body"]
@@ -102,7 +102,7 @@ async def test_teams_gets_a_small_card_with_one_text_run(bodies):
         assert len(json.dumps(body)) < 28_000
 
 
-async def test_discord_gets_a_short_message_that_may_mention_nobody(bodies):
+async def test_discord_recipe_disables_mentions_and_stays_within_2000_characters(bodies):
     for topic, body in (await bodies("discord")).items():
         assert body["allowed_mentions"] == {"parse": []}
         assert body["content"].endswith(ERROR) or topic == "relay.job.recovered"
@@ -110,17 +110,17 @@ async def test_discord_gets_a_short_message_that_may_mention_nobody(bodies):
 
 
 @pytest.mark.parametrize("recipe", ["slack", "teams", "discord", "pagerduty"])
-async def test_the_message_about_a_dead_letter_names_its_job(bodies, recipe):
+async def test_dead_letter_notification_contains_the_job_id(bodies, recipe):
     assert str(2**62) in json.dumps((await bodies(recipe))["relay.job.dead"])
 
 
 @pytest.mark.parametrize("recipe", ["slack", "teams", "discord", "pagerduty"])
-async def test_the_message_about_delayed_jobs_has_the_headline_and_the_remedy(bodies, recipe):
+async def test_delayed_jobs_notification_contains_the_headline_and_remedy(bodies, recipe):
     message = json.dumps((await bodies(recipe))["relay.job.delayed"])
     assert all(json.dumps(INCIDENTS["relay.job.delayed"][key])[1:-1] in message for key in ("headline", "remedy"))
 
 
-async def test_pagerduty_gets_events_within_its_limits(bodies):
+async def test_pagerduty_recipe_sends_required_fields_within_the_size_limits(bodies):
     for body in (await bodies("pagerduty")).values():
         assert (body["routing_key"], body["payload"].keys() >= {"summary", "source", "severity"}) == (ROUTING_KEY, True)
         assert len(body["dedup_key"]) <= 255
@@ -136,14 +136,14 @@ async def test_pagerduty_gets_events_within_its_limits(bodies):
         ("job.delayed", "job.recovered"),
     ],
 )
-async def test_an_alert_in_pagerduty_is_resolved_only_by_its_own_database(bodies, begins, ends):
+async def test_pagerduty_alert_is_resolved_only_by_an_event_from_the_same_database(bodies, begins, ends):
     north, south = await bodies("pagerduty", "north"), await bodies("pagerduty", "south")
     trigger, resolve = north[f"relay.{begins}"], north[f"relay.{ends}"]
     assert (trigger["event_action"], resolve["event_action"]) == ("trigger", "resolve")
     assert trigger["dedup_key"] == resolve["dedup_key"] != south[f"relay.{ends}"]["dedup_key"]
 
 
-async def test_the_sdk_of_cloudevents_reads_the_event(configured, send):
+async def test_cloudevents_sdk_parses_the_request_of_the_cloudevents_recipe(configured, send):
     recipe = textwrap.indent(snippet("docs/produce/bodies.md", "cloudevents"), "    ")
     destination = configured(f"destinations:\n  bus:\n    url: https://bus.example/\n    signed: false\n{recipe}")
     arrival = await send(destination, JOB)

@@ -1,4 +1,4 @@
-"""The runbook's symptoms: a real replica gets into each trouble, and the page's commands show and repair it."""
+"""Reproduces each runbook problem with a real replica, and runs the documented commands to diagnose and fix it."""
 
 import asyncio
 import datetime as dt
@@ -27,14 +27,14 @@ async def it(installation, connection, receiver):
 
 
 async def diagnose(it, name, codes=(0,)):
-    """Types the commands that show a cause. Each prints what its comment says."""
+    """Runs the runbook's diagnostic commands, and asserts that each prints the text in its shell comment."""
     for line in snippet(PAGE, f"{name} cause").splitlines():
         assert line.partition("# ")[2] in await it.type(line, codes)
 
 
 @pytest.fixture
 async def _hanging(it):
-    """Makes the receiver give no answer. Its requests end with the test, or its shutdown would wait for them."""
+    """Makes the receiver hang. The requests are released after the test, so that the receiver can shut down."""
     ended = asyncio.Event()
 
     async def answer(arrival):
@@ -47,7 +47,7 @@ async def _hanging(it):
 
 
 def symptoms():
-    """Returns each command of the table of symptoms, with what to look for in its output."""
+    """Returns each command in the runbook's symptom table, with the strings expected in its output."""
     return {inline_code(command)[0]: inline_code(seen) for _, command, seen, _ in table(PAGE, "symptom")}
 
 
@@ -57,7 +57,7 @@ async def shows(it, command, codes=(0,)):
 
 
 @pytest.mark.usefixtures("_hanging")
-async def test_the_command_for_duplicates_shows_the_job_of_a_killed_replica(it):
+async def test_runbook_command_for_duplicates_shows_the_expired_lease_of_a_killed_replica(it):
     replica = await it.start({"deadline_s": 600}, replica={"lease_s": 900, "termination_grace_s": 900})
     await it.insert()
     await it.receiver.wait_arrived(1)
@@ -72,7 +72,7 @@ async def test_the_command_for_duplicates_shows_the_job_of_a_killed_replica(it):
     await shows(it, command)
 
 
-async def test_every_other_symptom_has_a_command_that_shows_it(it):
+async def test_runbook_symptom_commands_print_their_documented_output(it):
     it.installation.environment["ENDPOINT_KEY"] = KEY
     endpoints = SECTION | {"deadline_s": 15}
     it.configure(endpoints=endpoints)
@@ -93,7 +93,7 @@ async def test_every_other_symptom_has_a_command_that_shows_it(it):
     await shows(it, "relay check", (1,))
 
 
-async def test_a_certificate_has_expired(it, tmp_path):
+async def test_runbook_diagnoses_an_expired_certificate(it, tmp_path):
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     yesterday = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
@@ -103,16 +103,16 @@ async def test_a_certificate_has_expired(it, tmp_path):
         await it.fail(await it.insert())
         await diagnose(it, "certificate")
         authority.issue_cert("127.0.0.1").configure_cert(context)
-        await it.type("relay job retry --destination billing --yes")  # an early try would take seconds
+        await it.type("relay job retry --destination billing --yes")  # faster than waiting for an early try
         await it.reach("done")
 
 
 @pytest.mark.usefixtures("_hanging")
-async def test_a_receiver_hangs(it):
-    replica = await it.start({"deadline_s": 1})  # four attempts would take a minute with the default
+async def test_runbook_diagnoses_and_fixes_a_hanging_receiver(it):
+    replica = await it.start({"deadline_s": 1})  # with the default, 4 attempts would take a minute
     await it.fail(await it.insert())
     await diagnose(it, "hang")
-    it.configure()  # the delivery may take longer than that second
+    it.configure()  # restore the default deadline, because the delivery may take longer than 1 s
     replica.signal(signal.SIGHUP)
     await replica.event("configuration_read")
     it.receiver.answer = accept
@@ -120,7 +120,7 @@ async def test_a_receiver_hangs(it):
     await it.reach("done")
 
 
-async def test_a_job_that_gets_400_is_no_dead_letter_and_blocks_its_entity_until_it_is_cancelled(it):
+async def test_runbook_unblocks_an_entity_by_canceling_a_job_that_keeps_getting_400(it):
     it.receiver.answer = reject_negative(400)
     await it.start()
     refused, _ = await it.insert("order-42", -1), await it.insert("order-42")
@@ -131,7 +131,7 @@ async def test_a_job_that_gets_400_is_no_dead_letter_and_blocks_its_entity_until
     await it.reach("discarded", "done")
 
 
-async def test_a_receiver_refuses_every_job(it):
+async def test_runbook_diagnoses_and_fixes_a_receiver_that_rejects_every_job(it):
     it.receiver.answer = status(422)
     await it.start()
     await it.fail(await it.insert(), attempts=12)
@@ -143,7 +143,7 @@ async def test_a_receiver_refuses_every_job(it):
     await it.reach("done", "done")
 
 
-async def test_a_standby_is_reported_and_promoted(it):
+async def test_runbook_diagnoses_and_promotes_a_read_only_standby(it):
     with Sandbox() as sandbox, Postgres(sandbox) as postgres:
         postgres.stop()
         (postgres.data_dir / "standby.signal").touch()
@@ -153,5 +153,5 @@ async def test_a_standby_is_reported_and_promoted(it):
         promote, check = snippet(PAGE, "standby repair").splitlines()
         program, *arguments = shlex.split(promote.replace("$RELAY_DATABASE_DSN", postgres.dsn()))
         await asyncio.to_thread(subprocess.check_output, [str(find_binaries() / program), *arguments])
-        # The new server has no schema, which is a fault too.
+        # The command still exits with 1, because the promoted server has no outbox schema.
         assert check.partition("# ")[2] in await it.type(check, (1,))

@@ -1,4 +1,4 @@
-"""docs/deploy/small.md: each way to run the relay delivers a job."""
+"""The deployment examples in docs/deploy/small.md: Procfile, Docker Compose, systemd and cron."""
 
 import asyncio
 import json
@@ -34,28 +34,28 @@ JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.paid'
 
 @dataclass
 class Machine:
-    """A folder in place of /etc/relay, and a migrated database with one job."""
+    """A simulated host: a directory that replaces /etc/relay, and a migrated database with one job."""
 
     sandbox: Sandbox
     folder: Path
     variables: dict[str, str]
 
     def example(self, name: str) -> str:
-        """A block of the page, with the paths of this machine."""
+        """Returns a code block of the guide, with its paths replaced by the test's paths."""
         return snippet(PAGE, name).replace("/opt/relay/bin", str(BIN)).replace("/etc/relay", str(self.folder))
 
     def environment(self, **variables: str) -> dict[str, str]:
-        """The environment of a program that finds this checkout's `relay`."""
+        """Returns an environment in which programs find this checkout's `relay` command."""
         return environment_with(PATH=f"{BIN}:/usr/bin:/bin", PYTHONPATH=str(ROOT), **variables)
 
     async def run(self, *argv: object, **variables: str) -> subprocess.CompletedProcess[str]:
-        """Runs a program until it ends."""
+        """Runs a program to completion."""
         how = {"cwd": self.folder, "env": self.environment(**variables), "capture_output": True, "text": True}
         return await asyncio.to_thread(subprocess.run, list(map(str, argv)), timeout=WAIT_TIMEOUT_S, check=False, **how)
 
     @asynccontextmanager
     async def running(self, *argv: object) -> AsyncIterator[subprocess.Popen[bytes]]:
-        """Runs a program with the two variables, and stops it by SIGTERM."""
+        """Runs a program in the background with DATABASE_URL and BILLING_SECRET set, and stops it with SIGTERM."""
         environment = self.environment(RELAY_CONFIG=str(self.folder / "relay.yaml"), **self.variables)
         process = self.sandbox.start(list(map(str, argv)), log=self.folder / "log", env=environment)
         try:
@@ -75,7 +75,7 @@ async def machine(sandbox: Sandbox, tmp_path: Path, database: str, receiver: Rec
     return Machine(sandbox, tmp_path, variables)
 
 
-async def test_the_procfile_releases_and_serves_on_the_port_that_it_is_given(
+async def test_procfile_runs_the_release_step_and_serves_on_the_assigned_port(
     machine: Machine, receiver: Receiver
 ) -> None:
     (machine.folder / "Procfile").write_text(machine.example("procfile"))
@@ -91,19 +91,19 @@ async def test_the_procfile_releases_and_serves_on_the_port_that_it_is_given(
     assert "replica_stopped" in (machine.folder / "log").read_text()
 
 
-async def test_compose_accepts_the_service_and_passes_the_variables(machine: Machine) -> None:
+async def test_docker_compose_accepts_the_documented_service_and_passes_the_variables(machine: Machine) -> None:
     (machine.folder / "compose.yaml").write_text(snippet(PAGE, "compose"))
     checked = await machine.run(BIN / "docker-compose", "--project-name", "shop", "config", **machine.variables)
     assert yaml.safe_load(checked.stdout)["services"]["relay"]["environment"] == machine.variables
 
 
 @pytest.mark.parametrize("services", [snippet(PAGE, "compose"), text("docker-compose.yml")], ids=["page", "file"])
-def test_no_program_that_ignores_sigterm_is_the_first_process_of_a_container(services: str) -> None:
+def test_compose_services_with_a_custom_entrypoint_set_init_to_forward_sigterm(services: str) -> None:
     replaced = [each for each in yaml.safe_load(services)["services"].values() if "entrypoint" in each]
     assert {each.get("init") for each in replaced} == {True}
 
 
-async def test_the_health_check_of_the_image_ignores_a_proxy(machine: Machine, receiver: Receiver) -> None:
+async def test_dockerfile_health_check_ignores_http_proxy(machine: Machine, receiver: Receiver) -> None:
     [command] = re.findall(r"^HEALTHCHECK .*\n +CMD (.*)", text("Dockerfile"), re.MULTILINE)
     port, proxy = str(httpx.URL(receiver.url()).port), f"http://127.0.0.1:{free_port()}"
     checked = await machine.run(*json.loads(command), RELAY_WEB_PORT=port, http_proxy=proxy, no_proxy="", NO_PROXY="")
@@ -111,7 +111,7 @@ async def test_the_health_check_of_the_image_ignores_a_proxy(machine: Machine, r
 
 
 @pytest.mark.long
-async def test_the_containers_entrypoint_passes_the_signal_to_the_relay(machine: Machine, receiver: Receiver) -> None:
+async def test_compose_entrypoint_passes_sigterm_to_the_relay(machine: Machine, receiver: Receiver) -> None:
     service = yaml.safe_load(snippet(PAGE, "compose"))["services"]["relay"]
     async with machine.running(*service["entrypoint"]) as process:
         await receiver.wait_for(1)
@@ -119,15 +119,15 @@ async def test_the_containers_entrypoint_passes_the_signal_to_the_relay(machine:
 
 
 @pytest.mark.needs("systemd-analyze")
-async def test_systemd_accepts_the_unit(machine: Machine) -> None:
+async def test_systemd_accepts_the_documented_unit_file(machine: Machine) -> None:
     (machine.folder / "relay.service").write_text(machine.example("systemd"))
     verified = await machine.run("systemd-analyze", "verify", "--man=no", "./relay.service")
-    # An unknown key is only a warning.
+    # systemd only warns about an unknown key, so check stderr too.
     assert (verified.returncode, "relay.service" in verified.stderr) == (0, False), verified.stderr
 
 
 @pytest.mark.long
-async def test_the_commands_of_the_unit_deliver(machine: Machine, receiver: Receiver) -> None:
+async def test_systemd_unit_commands_deliver_a_job(machine: Machine, receiver: Receiver) -> None:
     unit = machine.example("systemd")
     *before, start = (shlex.split(each) for each in re.findall(r"^ExecStart(?:Pre)?=(.*)", unit, re.MULTILINE))
     for command in before:
@@ -137,7 +137,7 @@ async def test_the_commands_of_the_unit_deliver(machine: Machine, receiver: Rece
 
 
 @pytest.mark.long
-async def test_cron_delivers_in_silence_and_the_watch_speaks_only_without_it(
+async def test_cron_job_delivers_silently_and_the_watch_script_alerts_only_until_it_runs(
     machine: Machine, receiver: Receiver
 ) -> None:
     *settings, line = machine.example("cron").splitlines()
@@ -152,7 +152,7 @@ async def test_cron_delivers_in_silence_and_the_watch_speaks_only_without_it(
 
 
 @pytest.mark.long
-async def test_the_watch_is_silent_if_a_relay_is_back_at_its_second_look(machine: Machine) -> None:
+async def test_watch_script_is_silent_if_the_relay_is_back_by_the_second_check(machine: Machine) -> None:
     restarting = "relay sync >/dev/null; sleep() { relay run --until-idle >/dev/null 2>&1; }; "
     calm = await machine.run("sh", "-c", restarting + machine.example("watch"), **machine.variables)
     assert (calm.returncode, calm.stdout) == (0, "")

@@ -38,7 +38,7 @@ def as_shop(dsn: str) -> str:
 
 @dataclass
 class Cluster:
-    """Two servers, and a replica that lists both."""
+    """A primary, a standby, and a relay replica whose connection string lists both servers."""
 
     servers: ReplicationPair
     replica: Replica
@@ -86,7 +86,7 @@ async def cluster(
 
 
 @pytest.mark.parametrize("cluster", [False, True], ids=["asynchronous", "synchronous"], indirect=True)
-async def test_the_replica_follows_and_the_old_primary_stays_fenced(cluster: Cluster) -> None:
+async def test_relay_delivers_from_the_new_primary_and_the_old_primary_stays_read_only(cluster: Cluster) -> None:
     old, new = cluster.servers.primary, cluster.servers.standby
     await cluster.switch(old, new)
     await cluster.deliver_job(new, 2)
@@ -94,7 +94,7 @@ async def test_the_replica_follows_and_the_old_primary_stays_fenced(cluster: Clu
         await run(as_shop(old.dsn("app")), INSERT)
 
 
-async def test_switching_back_removes_the_earlier_fence(cluster: Cluster) -> None:
+async def test_switching_back_makes_the_original_primary_writable_again(cluster: Cluster) -> None:
     first, second = cluster.servers.primary, cluster.servers.standby
     await run_block(first, "fence")
     await cluster.replica.event("database_read_only")
@@ -110,7 +110,7 @@ async def test_switching_back_removes_the_earlier_fence(cluster: Cluster) -> Non
     await cluster.deliver_job(first, 3)
 
 
-async def test_a_replicated_fence_is_reset_on_the_new_primary(cluster: Cluster) -> None:
+async def test_database_level_read_only_fence_replicates_and_is_reset_on_the_new_primary(cluster: Cluster) -> None:
     old, new = cluster.servers.primary, cluster.servers.standby
     async with connected(as_shop(old.dsn("app"))) as session:
         await run_block(old, "fence database")

@@ -1,4 +1,4 @@
-"""The examples of the common tasks, as they are written, on one database and one replica with default settings."""
+"""Runs the documented examples of common tasks against one database and one replica with default settings."""
 
 import asyncio
 import base64
@@ -55,7 +55,7 @@ FINISHED = "SELECT count(*) = 0 FROM outbox.job WHERE status NOT IN ('done', 'di
 
 @dataclass
 class Shop:
-    """A deployment with the destination billing. `folder` stands for /etc/relay."""
+    """A deployment with the destination `billing`. `folder` replaces /etc/relay."""
 
     installation: Installation
     folder: Path
@@ -67,7 +67,10 @@ class Shop:
         return snippet(page, marker).replace("/etc/relay", str(self.folder))
 
     async def type(self, commands: str, job: int = 0) -> str:
-        """Types commands at a terminal, with `job` for the page's id, and confirms them. Returns what they print."""
+        """Runs commands in a pseudo-terminal, confirms their prompts, and returns their output.
+
+        `job` replaces the example job id 4711.
+        """
         printed = ""
         for line in commands.replace("4711", str(job)).replace(" && ", "\n").splitlines():
             program, *arguments = shlex.split(line)
@@ -97,16 +100,16 @@ class Shop:
         return await value(self.connection, INSERT, entity, max_attempts)
 
     async def failed(self, job: int) -> None:
-        """Waits until the outcome of a failed attempt is written."""
+        """Waits until a failed attempt of the job is recorded."""
         await until(self.connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = %s", job)
 
     async def delivered(self) -> list[Arrival]:
-        """Waits until no job is left, and returns the requests that were accepted."""
+        """Waits until all jobs are done or discarded, and returns the requests that the receiver accepted."""
         await until(self.connection, FINISHED)
         return [each for each in self.receiver.answered if (each.status or 0) < 300]
 
     async def reloaded(self, change: str) -> None:
-        """Runs a shell command, and waits until the replica has read its files by itself."""
+        """Runs a shell command, and waits until the replica has automatically reloaded its configuration."""
         assert self.replica is not None
         before = len(self.replica.logged("configuration_read"))
         environment = {"PATH": os.environ["PATH"], "NEW_SECRET": NEW_SECRET}
@@ -118,7 +121,7 @@ class Shop:
 async def deployed(
     sandbox: Sandbox, postgres: Postgres, tmp_path_factory: pytest.TempPathFactory
 ) -> AsyncIterator[Shop]:
-    """Released into an empty database by the commands of the page."""
+    """A running deployment, installed into an empty database with the documented release commands."""
     folder, dsn = tmp_path_factory.mktemp("tasks"), postgres.create_database("tasks")
     installation = Installation(sandbox, folder, dsn)
     async with Receiver() as receiver, await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
@@ -140,7 +143,7 @@ async def deployed(
 
 @pytest.fixture
 async def shop(deployed: Shop) -> Shop:
-    """The deployment without jobs, with the new orders 42 and 43, and with a receiver that accepts everything."""
+    """The deployment, reset to no jobs, new orders 42 and 43, and a receiver that accepts every request."""
     await deployed.connection.execute("DELETE FROM outbox.job; DROP TABLE IF EXISTS orders, received, payment")
     await deployed.produce(snippet(PRODUCE, "table"))
     await deployed.produce("INSERT INTO orders VALUES (42, 'new'), (43, 'new')")
@@ -149,24 +152,24 @@ async def shop(deployed: Shop) -> Shop:
     return deployed
 
 
-async def test_a_second_release_changes_nothing(shop: Shop) -> None:
+async def test_rerunning_the_release_commands_changes_nothing(shop: Shop) -> None:
     before = await rows(shop.connection, "SELECT * FROM outbox.operation")
     assert "applied" not in await shop.type(snippet(DEPLOY, "release"))
     assert await rows(shop.connection, "SELECT * FROM outbox.operation") == before
 
 
-async def test_an_event_arrives_as_it_was_written(shop: Shop) -> None:
+async def test_event_arrives_with_its_entity_key_and_unchanged_payload(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "event"))
     [arrival] = await shop.delivered()
     assert (arrival.headers["Relay-Entity-Key"], arrival.body) == ("order-42", b'{"order_id": 42, "total": "19.99"}')
 
 
-async def test_an_event_for_one_destination_needs_no_subscription(shop: Shop) -> None:
+async def test_event_with_an_explicit_destination_needs_no_subscription(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "destination"))
     assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["invoice.requested"]
 
 
-async def test_a_reminder_holds_up_no_event_and_the_payment_takes_it_back(shop: Shop) -> None:
+async def test_reminder_timer_blocks_no_event_and_can_be_unscheduled(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "later"))
     await shop.insert()
     assert len(await shop.delivered()) == 1
@@ -178,7 +181,7 @@ async def test_a_reminder_holds_up_no_event_and_the_payment_takes_it_back(shop: 
     assert await rows(shop.connection, "TABLE outbox.timer") == []
 
 
-async def test_a_reminder_that_has_fired_arrives_before_the_payment(shop: Shop) -> None:
+async def test_reminder_that_already_fired_arrives_before_the_payment_event(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "later").replace("3 days", "0 days"))
     await until(shop.connection, "SELECT count(*) = 0 FROM outbox.timer")
 
@@ -187,7 +190,7 @@ async def test_a_reminder_that_has_fired_arrives_before_the_payment(shop: Shop) 
     assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["order.reminder", "order.paid"]
 
 
-async def test_a_throttled_event_keeps_its_time_and_has_the_latest_state(shop: Shop) -> None:
+async def test_throttling_timer_keeps_its_run_at_and_takes_the_latest_payload(shop: Shop) -> None:
     example = snippet("docs/produce/timers.md", "throttle").replace("1 minute", "1 day")
     await shop.produce(example)
     run_at = await value(shop.connection, "SELECT run_at FROM outbox.timer")
@@ -198,7 +201,7 @@ async def test_a_throttled_event_keeps_its_time_and_has_the_latest_state(shop: S
     assert left == [(run_at, {"status": "shipped"})]
 
 
-async def test_an_event_is_sent_only_before_it_expires(shop: Shop) -> None:
+async def test_expired_event_is_discarded_instead_of_sent(shop: Shop) -> None:
     example = snippet(PRODUCE, "expiry")
     await shop.produce(example + example.replace("now() +", "now() -"))
     assert len(await shop.delivered()) == 1
@@ -206,13 +209,13 @@ async def test_an_event_is_sent_only_before_it_expires(shop: Shop) -> None:
     assert ends == [("done", None), ("discarded", "expired")]
 
 
-async def test_one_statement_sends_an_event_for_each_row(shop: Shop) -> None:
+async def test_bulk_insert_example_sends_one_event_per_row(shop: Shop) -> None:
     await shop.produce("UPDATE orders SET status = 'paid'")
     await shop.produce(snippet(PRODUCE, "many"))
     assert sorted(json.loads(each.body)["order_id"] for each in await shop.delivered()) == [42, 43]
 
 
-async def test_only_the_jobs_of_an_import_have_its_priority(shop: Shop) -> None:
+async def test_bulk_import_priority_applies_only_to_the_imported_jobs(shop: Shop) -> None:
     await shop.connection.execute("CREATE ROLE tasks_importer LOGIN IN ROLE outbox_producer")
     dsn = shop.connection.info.dsn
     async with await psycopg.AsyncConnection.connect(dsn, user="tasks_importer", autocommit=True) as importer:
@@ -225,18 +228,18 @@ async def test_only_the_jobs_of_an_import_have_its_priority(shop: Shop) -> None:
     assert sent == [("order.imported", 3, 1_000), ("order.paid", 1, 1)]
 
 
-async def test_a_chosen_key_and_header_arrive_with_both_jobs(shop: Shop) -> None:
+async def test_two_jobs_with_the_same_custom_idempotency_key_and_header_both_arrive(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "key") * 2)
     assert [(each.key, each.headers["X-Shop"]) for each in await shop.delivered()] == [("refund-7", "berlin")] * 2
 
 
-async def test_a_captured_table_sends_its_changes(shop: Shop) -> None:
+async def test_captured_table_sends_update_and_delete_events(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "capture"))
     await shop.produce("UPDATE orders SET status = 'paid' WHERE id = 42; DELETE FROM orders WHERE id = 42")
     assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["orders.updated", "orders.deleted"]
 
 
-async def test_the_receiver_verifies_and_has_one_effect_for_two_requests(shop: Shop) -> None:
+async def test_example_receiver_verifies_signatures_and_processes_a_duplicate_once(shop: Shop) -> None:
     page: dict[str, Any] = {}
     exec(snippet(RECEIVE, "verify") + snippet(RECEIVE, "once"), page)  # noqa: S102 - the page is ours
     await shop.connection.execute(snippet(RECEIVE, "tables").encode())
@@ -253,14 +256,14 @@ async def test_the_receiver_verifies_and_has_one_effect_for_two_requests(shop: S
     assert await rows(shop.connection, "SELECT order_id, total::text FROM payment") == [(42, "19.99")]
 
 
-async def test_a_test_request_is_signed(shop: Shop) -> None:
+async def test_ping_request_is_signed(shop: Shop) -> None:
     await shop.type(snippet(RECEIVE, "ping"))
     arrival, _wrongly_signed = await shop.receiver.wait_for(2)
     assert arrival.headers["Relay-Topic"] == "relay.ping"
     Webhook(SECRET).verify(arrival.body, dict(arrival.headers))
 
 
-async def test_an_event_is_found_by_its_entity(shop: Shop) -> None:
+async def test_documented_commands_find_a_job_by_its_entity_key(shop: Shop) -> None:
     job = await shop.insert()
     [arrival] = await shop.delivered()
     search, show = snippet(OPERATE, "find").splitlines()
@@ -268,8 +271,8 @@ async def test_an_event_is_found_by_its_entity(shop: Shop) -> None:
     assert arrival.key in await shop.type(show, job)
 
 
-async def test_a_retry_ends_the_waits_of_an_outage(shop: Shop) -> None:
-    # Both the replica and the job wait for an hour, so only both commands together get the job delivered.
+async def test_documented_retry_commands_override_a_one_hour_retry_after(shop: Shop) -> None:
+    # Retry-After delays both the destination and the job for an hour, so both documented commands are needed.
     shop.receiver.answer = status(503, **{"Retry-After": "3600"})
     job = await shop.insert()
     await shop.failed(job)
@@ -278,11 +281,11 @@ async def test_a_retry_ends_the_waits_of_an_outage(shop: Shop) -> None:
     assert [each.sequence for each in await shop.delivered()] == [job]
 
 
-async def test_a_rejected_job_is_no_dead_letter_and_its_entity_continues_once_it_is_cancelled(shop: Shop) -> None:
+async def test_job_rejected_with_422_is_not_dead_and_canceling_it_unblocks_its_entity(shop: Shop) -> None:
     shop.receiver.answer = status(422)
     bad, behind = await shop.insert(), await shop.insert()
     await shop.failed(bad)
-    # A retry must not begin during the commands, which pass over a running job.
+    # Postpone the retry so that it cannot start during the commands, which skip running jobs.
     await until(shop.connection, POSTPONED, bad)
     assert await value(shop.connection, "SELECT count(*) FROM outbox.job WHERE status = 'dead'") == 0
 
@@ -296,7 +299,7 @@ async def test_a_rejected_job_is_no_dead_letter_and_its_entity_continues_once_it
     assert [each.sequence for each in await shop.delivered()] == [behind]
 
 
-async def test_a_dead_letter_is_reported_and_sent_again_before_the_jobs_behind_it(shop: Shop) -> None:
+async def test_dead_letter_appears_in_status_and_is_redriven_before_the_jobs_it_blocks(shop: Shop) -> None:
     shop.receiver.answer = status(500)
     dead, behind = await shop.insert(max_attempts=1), await shop.insert()
     await shop.failed(dead)
@@ -306,7 +309,7 @@ async def test_a_dead_letter_is_reported_and_sent_again_before_the_jobs_behind_i
     assert [each.sequence for each in await shop.delivered()] == [dead, behind]
 
 
-async def test_a_paused_destination_keeps_its_jobs_until_it_is_resumed(shop: Shop) -> None:
+async def test_paused_destination_keeps_its_jobs_pending_until_resumed(shop: Shop) -> None:
     await shop.type(snippet(OPERATE, "pause"))
     job = await shop.insert()
     assert "their maintenance" in await shop.type("relay status")
@@ -315,7 +318,7 @@ async def test_a_paused_destination_keeps_its_jobs_until_it_is_resumed(shop: Sho
     assert [each.sequence for each in await shop.delivered()] == [job]
 
 
-async def test_a_replay_sends_the_same_keys_in_order(shop: Shop) -> None:
+async def test_replay_resends_jobs_in_order_with_the_same_idempotency_keys(shop: Shop) -> None:
     await shop.insert()
     await shop.insert()
     keys = [each.key for each in await shop.delivered()]
@@ -325,17 +328,17 @@ async def test_a_replay_sends_the_same_keys_in_order(shop: Shop) -> None:
     await until(shop.connection, "SELECT bool_and(ended_at IS NOT NULL) FROM outbox.replay")
 
 
-# The last two tests change the deployment for good, so they stay at the end.
+# The following two tests change the shared deployment permanently, so they must stay last.
 
 
-async def test_a_new_secret_in_a_file_signs_without_a_restart(shop: Shop) -> None:
+async def test_rotated_secret_file_is_used_for_signing_without_a_restart(shop: Shop) -> None:
     await shop.reloaded(shop.example(SIGNATURES, "replace"))
     await shop.insert()
     [arrival] = await shop.delivered()
     assert Webhook(NEW_SECRET).verify(arrival.body, dict(arrival.headers))["order_id"] == 42
 
 
-async def test_a_new_destination_gets_the_events_after_the_sync(shop: Shop) -> None:
+async def test_new_destination_receives_events_after_relay_sync(shop: Shop) -> None:
     added = shop.example(OPERATE, "new destination").replace("https://search.example", shop.receiver.url("/search"))
     await shop.reloaded(f"printf %s {shlex.quote(added)} >> relay.yaml")
     await shop.type("relay sync")

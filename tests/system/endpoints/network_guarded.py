@@ -1,4 +1,4 @@
-"""A replica with a resolver of the test's own, which cannot connect to anything but the test's servers."""
+"""A replica whose DNS answers the test controls, and which can connect only to the test's own servers."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ _INSERT = """
 INSERT INTO outbox.job (tenant, topic, payload, max_attempts) VALUES (%s, 'order.paid', '{}', 1) RETURNING id
 """
 _CONTROL = "INSERT INTO outbox.job (destination, topic, payload, max_attempts) VALUES ('control', 't', '{}', 1)"
-# A job waits for ever if a replica has found a fault in its endpoint.
+# A job never finishes if its endpoint failed validation, so `fault` also counts as an outcome.
 _ENDED = """
 SELECT bool_and(j.finished_at IS NOT NULL OR e.fault IS NOT NULL)
   FROM outbox.job j JOIN outbox.endpoint e ON e.name = j.destination
@@ -35,13 +35,13 @@ SELECT j.tenant, CASE WHEN e.fault IS NOT NULL THEN 'refused when saved' ELSE co
 
 @dataclass(frozen=True)
 class GuardedReplica:
-    """The replica's database, and the folder of its network guard."""
+    """Controls a guarded replica through its database and the directory with its network guard's files."""
 
     connection: Connection
     folder: Path
 
     def answer(self, names: Mapping[str, Sequence[str]]) -> None:
-        """Gives these names their addresses from now on."""
+        """Makes these host names resolve to these addresses from now on."""
         unfinished = self.folder / "names.new"
         unfinished.write_text(
             json.dumps({name: [each] for name, each in {"localhost": ["127.0.0.1"], **names}.items()})
@@ -49,7 +49,7 @@ class GuardedReplica:
         unfinished.replace(self.folder / "names.json")
 
     def stopped(self) -> list[str]:
-        """The addresses to which the replica has tried to connect in vain."""
+        """Returns the addresses of the connection attempts that the network guard blocked."""
         return (self.folder / "refused").read_text().split()
 
     async def add(self, tenant: str, url: str) -> None:
@@ -57,11 +57,14 @@ class GuardedReplica:
         await self.connection.execute("SELECT outbox.add_endpoint(%s, %s)", (tenant, url))
 
     async def sealed(self) -> None:
-        """Waits until the replica has checked all endpoints."""
+        """Waits until the replica has validated and sealed (encrypted) all endpoints."""
         await until(self.connection, "SELECT bool_and(unsealed IS NULL) FROM outbox.endpoint")
 
     async def send(self, *tenants: str) -> dict[str, str]:
-        """Gives each tenant a job with one attempt. Returns `done`, or the class of the error, for each."""
+        """Inserts a single-attempt job for each tenant, and returns each tenant's outcome.
+
+        The outcome is `done`, the error class, or `refused when saved` if the endpoint failed validation.
+        """
         ids = [await value(self.connection, _INSERT, tenant) for tenant in tenants]
         await until(self.connection, _ENDED, ids)
         return dict(await rows(self.connection, _OUTCOMES, ids))
@@ -75,7 +78,10 @@ async def guarded_replica(
     section: Mapping[str, object],
     defaults: Mapping[str, object],
 ) -> AsyncIterator[GuardedReplica]:
-    """Runs a replica that can connect to these ports of 127.0.0.1. `section` has `egress` only if it is given."""
+    """Runs a replica that can connect only to its database and to these ports on 127.0.0.1.
+
+    `section` overrides the `endpoints` settings. `egress` keeps its default unless `section` sets it.
+    """
     async with await AsyncConnection.connect(installation.dsn, autocommit=True) as connection:
         (folder / "ports.json").write_text(json.dumps([*ports, connection.info.port]))
         found = GuardedReplica(connection, folder)
@@ -90,7 +96,8 @@ async def guarded_replica(
                 assert done.code == 0, done.error
             try:
                 await installation.start()
-                # No test names a foreign address before the guard has stopped a connection to a port of our own.
+                # Before any test uses an external address, verify that the guard blocks a connection to an unlisted
+                # local port.
                 await connection.execute(_CONTROL)
                 await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
                 assert set(found.stopped()) == {"127.0.0.1"}

@@ -1,4 +1,7 @@
-"""An endpoint that fails some jobs still gets the others, unless it is abandoned or one of a crowd."""
+"""An endpoint that fails some jobs still receives its other jobs.
+
+It receives only probes after it has failed for an hour, or while many endpoints are failing (a mass failure).
+"""
 
 import pytest
 from aiohttp import web
@@ -10,8 +13,8 @@ from tests.support.queries import until, value
 from tests.support.receiver import status
 
 GOOD = 1_000
-#: After its first probes, an endpoint that has failed for long gets the next in an hour.
-PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}, "probe_cap_s": 3_600}
+#: With these settings, retries and all but the first probes are an hour apart.
+SLOW_RETRIES = {"retry": {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}, "probe_cap_s": 3_600}
 SEALED = "SELECT bool_and(unsealed IS NULL AND NOT changed) FROM outbox.endpoint"
 FAILING = """UPDATE outbox.endpoint
                 SET probing = true, failures = 10, failing_since = now(), failed_for_s = %s, version = version + 1,
@@ -26,8 +29,8 @@ def failing_with(number):
 
 
 @pytest.mark.parametrize("answer", [500, 404])
-async def test_a_good_job_between_bad_ones_arrives(installation, connection, receiver, answer):
-    await enable(installation, PATIENT)
+async def test_good_job_between_poison_jobs_is_delivered(installation, connection, receiver, answer):
+    await enable(installation, SLOW_RETRIES)
     await add(connection, "acme", receiver.url())
     receiver.answer = failing_with(answer)
     jobs = [await insert(connection, "acme", number) for number in [*range(25), GOOD, *range(25, 50)]]
@@ -38,8 +41,8 @@ async def test_a_good_job_between_bad_ones_arrives(installation, connection, rec
     assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
 
 
-async def test_a_new_job_does_not_wait_for_a_probe_that_is_far_off(installation, connection, receiver):
-    await enable(installation, PATIENT)
+async def test_new_job_for_a_failing_endpoint_does_not_wait_for_the_next_probe(installation, connection, receiver):
+    await enable(installation, SLOW_RETRIES)
     await installation.start()
     await add(connection, "acme", receiver.url())
     await until(connection, SEALED)
@@ -50,8 +53,10 @@ async def test_a_new_job_does_not_wait_for_a_probe_that_is_far_off(installation,
     assert not await value(connection, "SELECT probing FROM outbox.endpoint")
 
 
-async def test_after_an_hour_it_gets_only_probes_of_its_oldest_and_newest_job(installation, connection, receiver):
-    await enable(installation, {**PATIENT, "probe_cap_s": 0.05})
+async def test_endpoint_failing_for_an_hour_gets_only_probes_alternating_old_and_new_jobs(
+    installation, connection, receiver
+):
+    await enable(installation, {**SLOW_RETRIES, "probe_cap_s": 0.05})
     receiver.answer = status(500)
     first = await installation.start()
     await add(connection, "acme", receiver.url())
@@ -67,8 +72,8 @@ async def test_after_an_hour_it_gets_only_probes_of_its_oldest_and_newest_job(in
     assert await value(connection, "SELECT sifts_until IS NULL FROM outbox.endpoint")
 
 
-async def test_a_crowd_gets_only_probes(installation, connection, receiver):
-    await enable(installation, PATIENT)
+async def test_new_jobs_of_failing_endpoints_wait_for_probes_during_a_mass_failure(installation, connection, receiver):
+    await enable(installation, SLOW_RETRIES)
     first = await installation.start()
     tenants = [f"tenant{number}" for number in range(20)]
     for tenant in tenants:
@@ -79,7 +84,7 @@ async def test_a_crowd_gets_only_probes(installation, connection, receiver):
     await add(connection, "healthy", receiver.url())
     await installation.start("two")
 
-    # One at a time, so that the replica never has many of them at once.
+    # Insert one job at a time, so that the replica never has many failing endpoints loaded concurrently.
     for tenant in tenants[:3]:
         await insert(connection, tenant)
         await wait_for_status(connection, await insert(connection, "healthy"), "done")

@@ -1,4 +1,4 @@
-"""A running replica delivers the changes of a captured table, and needs nothing of capture until one is."""
+"""A running replica delivers a captured table's changes, and does not use capture until a table is captured."""
 
 import pytest
 from standardwebhooks import Webhook
@@ -31,7 +31,7 @@ def verified(arrivals, secret):
     return [Webhook(secret).verify(each.body, dict(each.headers)) for each in arrivals]
 
 
-async def test_the_statement_of_the_guide_gives_ordered_signed_events(installation, shop: Shop, receiver):
+async def test_documented_capture_statement_produces_ordered_signed_events(installation, shop: Shop, receiver):
     async def fail_once(arrival):
         return await (status(503) if len(receiver.arrivals) == 1 else accept)(arrival)
 
@@ -55,7 +55,9 @@ async def test_the_statement_of_the_guide_gives_ordered_signed_events(installati
     assert {each.headers["Relay-Entity-Key"] for each in arrivals} == {"orders:42"}
 
 
-async def test_with_a_tenant_each_customer_gets_the_events_of_its_rows(installation, shop: Shop, connection, receiver):
+async def test_capture_with_a_tenant_column_sends_each_row_only_to_its_tenants_endpoint(
+    installation, shop: Shop, connection, receiver
+):
     await enable(installation, {"topics": {f"invoice.{op}": {} for op in ("created", "updated", "deleted")}})
     for tenant in ("acme", "globex"):
         await add(connection, tenant, receiver.url(f"/{tenant}"))
@@ -81,7 +83,7 @@ async def test_with_a_tenant_each_customer_gets_the_events_of_its_rows(installat
     }
 
 
-async def test_without_a_capture_neither_producer_nor_replica_calls_its_functions(installation, shop: Shop, receiver):
+async def test_capture_functions_are_never_called_if_no_table_is_captured(installation, shop: Shop, receiver):
     shop.admin.execute(
         "UPDATE pg_proc SET prosrc = 'BEGIN RAISE undefined_function; END', prosqlbody = NULL,"
         " prolang = (SELECT oid FROM pg_language WHERE lanname = 'plpgsql') WHERE proname ~ 'capture'"

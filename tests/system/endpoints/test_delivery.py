@@ -1,4 +1,4 @@
-"""A replica delivers the jobs of tenants to their endpoints, and follows every change of an endpoint."""
+"""A replica delivers tenants' jobs to their endpoints, and picks up every change to an endpoint."""
 
 import asyncio
 import hashlib
@@ -18,7 +18,7 @@ VALUES ('Zoë & Co', 'order.paid', '{}', '{"X-Internal": "1"}', %s)
 """
 
 
-async def test_an_endpoint_learns_nothing_that_a_configured_destination_gets_about_the_operator(
+async def test_endpoint_requests_omit_internal_headers_that_configured_destinations_get(
     installation, connection, receiver
 ):
     await enable(installation, destinations={"audit": {"url": receiver.url("/audit"), "topics": ["*"]}})
@@ -32,7 +32,7 @@ async def test_an_endpoint_learns_nothing_that_a_configured_destination_gets_abo
     assert got["/audit"]["Relay-Tenant"] == "Zo%C3%AB%20&%20Co"
 
 
-async def test_the_operator_can_reveal_more_and_add_a_signature(installation, connection, receiver):
+async def test_reveal_and_signatures_settings_add_headers_to_endpoint_requests(installation, connection, receiver):
     section = {"reveal": ["trace_context", "headers", "sequence"], "signatures": [{"header": "X-Signature"}]}
     await enable(installation, section)
     await add(connection, "Zoë & Co", receiver.url())
@@ -45,7 +45,7 @@ async def test_the_operator_can_reveal_more_and_add_a_signature(installation, co
     assert arrival.headers["X-Signature"] == hmac.new(SECRET.encode(), b"{}", hashlib.sha256).hexdigest()
 
 
-async def test_a_change_applies_to_the_next_job_without_a_notify(installation, connection, receiver):
+async def test_changed_endpoint_url_applies_to_the_next_job_without_notify(installation, connection, receiver):
     await enable(installation, replica={"notify": False})
     await installation.start()
     name = await add(connection, "acme", receiver.url("/0"))
@@ -57,7 +57,7 @@ async def test_a_change_applies_to_the_next_job_without_a_notify(installation, c
     assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
 
 
-async def test_a_pause_stops_a_chain_and_resuming_continues_it(installation, connection, receiver):
+async def test_pausing_an_endpoint_stops_an_entitys_next_job_until_it_is_resumed(installation, connection, receiver):
     await enable(installation)
     name = await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
@@ -81,7 +81,7 @@ async def test_a_pause_stops_a_chain_and_resuming_continues_it(installation, con
     assert numbers(await receiver.wait_for(3)) == [0, 1, 2]
 
 
-async def test_a_job_that_breaks_isolation_is_discarded_unsent(installation, connection, receiver):
+async def test_job_of_another_tenant_or_an_internal_topic_is_discarded_as_forbidden(installation, connection, receiver):
     await enable(installation)
     await add(connection, "acme", receiver.url())
     foreign, internal, valid = [await insert(connection, "acme", number, "order-1") for number in range(3)]
@@ -95,7 +95,7 @@ async def test_a_job_that_breaks_isolation_is_discarded_unsent(installation, con
     assert await rows(connection, "SELECT discard_reason FROM outbox.job WHERE id < %s", valid) == [("forbidden",)] * 2
 
 
-async def test_credentials_that_are_copied_to_another_endpoint_are_not_used(installation, connection, receiver):
+async def test_sealed_credentials_copied_from_another_endpoint_are_not_used(installation, connection, receiver):
     await enable(installation)
     replica = await installation.start()
     await add(connection, "acme", receiver.url("/acme"))
@@ -111,7 +111,7 @@ async def test_credentials_that_are_copied_to_another_endpoint_are_not_used(inst
     assert await rows(connection, "SELECT status, attempts FROM outbox.job WHERE id = %s", job) == [("pending", 0)]
 
 
-async def test_an_invalid_filter_holds_the_jobs_until_it_is_corrected(installation, connection, receiver):
+async def test_jobs_wait_until_an_invalid_endpoint_filter_is_corrected(installation, connection, receiver):
     await enable(installation)
     await installation.start()
     name = await value(connection, """SELECT outbox.add_endpoint('acme', %s, filter => '{"n": 1}')""", receiver.url())
@@ -127,7 +127,7 @@ async def test_an_invalid_filter_holds_the_jobs_until_it_is_corrected(installati
     assert numbers(receiver.arrivals) == [200]
 
 
-async def test_another_origin_does_not_get_the_headers_of_the_former_one(installation, connection, receiver):
+async def test_changing_an_endpoints_origin_drops_its_custom_headers(installation, connection, receiver):
     await enable(installation)
     await installation.start()
     query = """SELECT outbox.add_endpoint('acme', %s, headers => '{"X-Key": "for the first host"}')"""
@@ -139,7 +139,7 @@ async def test_another_origin_does_not_get_the_headers_of_the_former_one(install
     assert ["X-Key" in each.headers for each in receiver.arrivals] == [True, False]
 
 
-async def test_a_late_commit_without_a_notify_is_found(installation, connection, receiver):
+async def test_late_committing_endpoint_job_is_delivered_without_notify(installation, connection, receiver):
     await enable(installation, replica={"notify": False})
     await installation.start()
     name = await add(connection, "acme", receiver.url())
@@ -154,7 +154,9 @@ async def test_a_late_commit_without_a_notify_is_found(installation, connection,
     assert numbers(await receiver.wait_for(1)) == [7]
 
 
-async def test_a_tenant_that_hangs_stays_within_its_limit_and_delays_no_other(installation, connection, receiver):
+async def test_tenant_with_hanging_endpoints_stays_within_its_limit_and_blocks_no_other(
+    installation, connection, receiver
+):
     await enable(installation, {"max_in_flight_per_tenant": 6}, replica={"connection_budget": 32})
     never = asyncio.Event()
 

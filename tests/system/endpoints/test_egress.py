@@ -1,6 +1,6 @@
-"""A tenant's URL reaches no forbidden address, and gets nothing that is meant for the operator's own destinations.
+"""Endpoint URLs cannot reach forbidden addresses, and endpoints do not inherit the `defaults` of destinations.
 
-The replicas run behind the network guard, so even a broken policy would send no packet to a foreign address.
+The replicas run behind the network guard, so even a broken egress policy would send nothing to an external address.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ NO_WEBHOOK = [
     "fd00:ec2::254",
     "224.0.0.1",
 ]
-# All that a tenant can be shown of its endpoints and their attempts.
+# All the error text that a tenant can see about its endpoints and their attempts.
 SHOWN = """
 SELECT concat((SELECT string_agg(concat(e.failing_why, e.fault, e.state_why), ' ')
                  FROM outbox.endpoint e WHERE e.tenant = ANY (%s)),
@@ -48,7 +48,7 @@ SELECT concat((SELECT string_agg(concat(e.failing_why, e.fault, e.state_why), ' 
 
 @dataclass(frozen=True)
 class Servers:
-    """All that the replicas can reach. `certificates` has the client's certificate of each TLS connection."""
+    """The only servers that the replicas can reach. `certificates` lists each TLS connection's client certificate."""
 
     hook: Receiver
     other: Receiver
@@ -78,7 +78,7 @@ async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Serv
 
 @pytest.fixture
 def servers(shared: Servers) -> Servers:
-    """The servers, without the requests of earlier tests."""
+    """The shared servers, with the requests of earlier tests cleared."""
     shared.hook.answer = accept
     shared.hook.arrivals.clear()
     shared.other.arrivals.clear()
@@ -89,7 +89,7 @@ def servers(shared: Servers) -> Servers:
 async def public(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
 ) -> AsyncIterator[GuardedReplica]:
-    """A replica whose `defaults` allow any address, and whose section `endpoints` says nothing of egress."""
+    """A replica with `defaults.egress: any`, and with `endpoints.egress` left at its default."""
     folder = tmp_path_factory.mktemp("public")
     installation = Installation(sandbox, folder, postgres.create_database("egress_public", template=template))
     async with guarded_replica(installation, folder, shared.ports, {}, {"egress": "any"}) as found:
@@ -100,7 +100,7 @@ async def public(
 async def wide(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
 ) -> AsyncIterator[GuardedReplica]:
-    """A replica whose endpoints may have any address, and whose `defaults` have a proxy and credentials."""
+    """A replica with `endpoints.egress: any`, whose `defaults` set a proxy, a header and a client certificate."""
     folder = tmp_path_factory.mktemp("wide")
     installation = Installation(sandbox, folder, postgres.create_database("egress_wide", template=template))
     certificate, key = shared.authority.client()
@@ -116,7 +116,7 @@ async def wide(
 
 
 async def outcomes_of_hosts(replica: GuardedReplica, hosts: Sequence[str], port: int) -> dict[str, str]:
-    """Each host gets a tenant of that name, unless `add_endpoint` refuses it."""
+    """Adds an endpoint for each host that `add_endpoint` accepts, sends it a job, and returns the outcomes by host."""
     added = []
     for host in hosts:
         with contextlib.suppress(psycopg.errors.CheckViolation):
@@ -142,34 +142,40 @@ async def assert_rebinding_is_refused(
     assert [address for address in addresses if address in shown] == []
 
 
-async def test_no_notation_of_a_forbidden_address_is_connected_to(public: GuardedReplica, servers: Servers) -> None:
+async def test_endpoint_cannot_reach_a_forbidden_address_in_any_notation(
+    public: GuardedReplica, servers: Servers
+) -> None:
     outcomes = await outcomes_of_hosts(public, [*LOOPBACK, *ALWAYS_BLOCKED, *NOT_AN_ADDRESS], servers.hook.port)
     assert {host: outcome for host, outcome in outcomes.items() if outcome not in REFUSED} == {}
     assert outcomes["localhost"] == "egress"
     assert (public.stopped(), servers.hook.arrivals) == ([], [])
 
 
-async def test_no_policy_allows_an_address_that_cannot_be_a_webhook(wide: GuardedReplica, servers: Servers) -> None:
+async def test_egress_any_still_rejects_unspecified_link_local_and_multicast_endpoints(
+    wide: GuardedReplica, servers: Servers
+) -> None:
     outcomes = await outcomes_of_hosts(wide, ALWAYS_BLOCKED, servers.hook.port)
     assert set(outcomes.values()) == {"refused when saved"}
     assert (wide.stopped(), servers.hook.arrivals) == ([], [])
 
 
-async def test_a_name_that_has_become_private_since_it_was_saved_is_refused(
+async def test_endpoint_host_that_later_resolves_to_a_private_address_is_blocked(
     public: GuardedReplica, servers: Servers
 ) -> None:
     await assert_rebinding_is_refused(public, servers, "2000::1", [*PRIVATE, *NO_WEBHOOK])
 
 
-async def test_no_policy_allows_a_name_that_has_moved_to_a_metadata_address(
+async def test_egress_any_blocks_a_host_that_later_resolves_to_a_metadata_address(
     wide: GuardedReplica, servers: Servers
 ) -> None:
     await assert_rebinding_is_refused(wide, servers, "127.0.0.1", NO_WEBHOOK)
 
 
-async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: GuardedReplica, servers: Servers) -> None:
+async def test_endpoint_host_is_checked_again_when_its_dns_changes_after_a_delivery(
+    wide: GuardedReplica, servers: Servers
+) -> None:
     async def slowly_and_close(_arrival: Arrival) -> web.StreamResponse:
-        # The replica keeps a name's addresses for some seconds, which need not be filled with requests.
+        # The replica caches DNS results for several seconds. Respond slowly, so that few requests are sent meanwhile.
         await asyncio.sleep(0.5)
         response = web.Response(status=204)
         response.force_close()
@@ -189,7 +195,7 @@ async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: Guarded
     assert (outcome, wide.stopped()) == ({"moving": "egress"}, [])
 
 
-async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(
+async def test_endpoint_saved_under_a_looser_egress_policy_is_blocked_at_delivery(
     public: GuardedReplica, servers: Servers
 ) -> None:
     name, credentials = "ep." + "0" * 20, Credentials(servers.hook.url(), (), (SigningSecret(SECRET),))
@@ -201,7 +207,7 @@ async def test_an_address_that_was_saved_under_a_wider_policy_is_refused(
     assert servers.hook.arrivals == []
 
 
-async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(
+async def test_endpoint_does_not_inherit_the_proxy_or_headers_from_defaults(
     wide: GuardedReplica, servers: Servers
 ) -> None:
     await wide.add("direct", servers.hook.url())
@@ -211,7 +217,7 @@ async def test_an_endpoint_gets_neither_the_proxy_nor_the_headers_of_defaults(
     assert servers.other.arrivals == []
 
 
-async def test_an_endpoint_is_not_shown_the_client_certificate_of_defaults(
+async def test_endpoint_does_not_inherit_the_client_certificate_from_defaults(
     wide: GuardedReplica, servers: Servers
 ) -> None:
     await wide.add("secure", f"https://localhost:{servers.tls_port}/hook")
@@ -220,7 +226,7 @@ async def test_an_endpoint_is_not_shown_the_client_certificate_of_defaults(
 
 
 @pytest.mark.parametrize("code", [301, 302, 303, 307, 308])
-async def test_a_redirect_is_not_followed(wide: GuardedReplica, servers: Servers, code: int) -> None:
+async def test_redirect_from_an_endpoint_is_not_followed(wide: GuardedReplica, servers: Servers, code: int) -> None:
     servers.hook.answer = status(code, Location=servers.other.url())
     await wide.add(str(code), servers.hook.url())
     assert await wide.send(str(code)) != {str(code): "done"}

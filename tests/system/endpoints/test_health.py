@@ -1,4 +1,4 @@
-"""An endpoint that fails gets probes that charge nothing, and is disabled in the end. It pages nobody."""
+"""A failing endpoint gets probes that use no attempts, and is eventually disabled. It triggers no operator alert."""
 
 import json
 
@@ -17,7 +17,7 @@ PROBING = "SELECT probing FROM outbox.endpoint"
 
 
 @pytest.mark.parametrize("answer", [500, 404])
-async def test_an_outage_longer_than_the_retry_budget_loses_no_job(installation, connection, receiver, answer):
+async def test_endpoint_outage_longer_than_the_retry_schedule_loses_no_job(installation, connection, receiver, answer):
     await enable(installation, {"probe_cap_s": 0.05, "retry": {"base_s": 0.01, "factor": 1, "cap_s": 0.01}})
     await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
@@ -32,7 +32,9 @@ async def test_an_outage_longer_than_the_retry_budget_loses_no_job(installation,
     await until(connection, "SELECT NOT probing AND failing_since IS NULL FROM outbox.endpoint")
 
 
-async def test_a_job_that_is_refused_dies_and_the_next_of_its_entity_follows(installation, connection, receiver):
+async def test_rejected_endpoint_job_becomes_dead_and_the_entitys_next_job_is_delivered(
+    installation, connection, receiver
+):
     await enable(installation, {"retry": {"max_attempts": 12, "base_s": 0.01, "factor": 1, "cap_s": 0.01}})
     await connection.execute(SUBSCRIBE)
     await add(connection, "acme", receiver.url())
@@ -46,7 +48,7 @@ async def test_a_job_that_is_refused_dies_and_the_next_of_its_entity_follows(ins
     assert await rows(connection, EVENTS) == []
 
 
-async def test_a_retry_after_binds_every_replica_and_outlasts_a_restart(installation, connection, receiver):
+async def test_endpoint_retry_after_is_still_honored_after_a_replica_restart(installation, connection, receiver):
     await enable(installation)
     await add(connection, "acme", receiver.url("/busy"))
     await add(connection, "globex", receiver.url("/free"))
@@ -64,7 +66,9 @@ async def test_a_retry_after_binds_every_replica_and_outlasts_a_restart(installa
     assert sum(each.path == "/busy" for each in receiver.arrivals) == 1
 
 
-async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_order(installation, connection, receiver):
+async def test_410_disables_the_endpoint_and_reenabling_it_sends_the_kept_jobs_in_order(
+    installation, connection, receiver
+):
     await enable(installation)
     name = await add(connection, "acme", receiver.url())
     for number in range(3):
@@ -84,7 +88,7 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     assert await value(connection, "SELECT count(*) FROM outbox.destination") == 0
 
 
-async def test_the_job_that_got_the_410_keeps_no_long_backoff(installation, connection, receiver):
+async def test_job_that_got_a_410_is_not_delayed_by_the_retry_backoff(installation, connection, receiver):
     await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme", 0, "order-1")
@@ -94,7 +98,7 @@ async def test_the_job_that_got_the_410_keeps_no_long_backoff(installation, conn
     assert await value(connection, "SELECT run_at < now() + interval '10 s' FROM outbox.job WHERE status = 'pending'")
 
 
-async def test_an_endpoint_that_collects_misses_nothing_after_a_410(installation, connection, receiver):
+async def test_endpoint_with_collect_disabled_s_misses_no_jobs_after_a_410(installation, connection, receiver):
     await enable(installation, {"collect_disabled_s": 3600})
     await connection.execute(SUBSCRIBE)
     name = await add(connection, "acme", receiver.url())
@@ -115,7 +119,7 @@ async def test_an_endpoint_that_collects_misses_nothing_after_a_410(installation
     assert await rows(connection, "SELECT missed_from, collects_until FROM outbox.endpoint") == [(None, None)]
 
 
-async def test_the_application_hears_of_failure_disabling_and_recovery(installation, connection, receiver):
+async def test_application_receives_endpoint_failing_disabled_and_recovered_events(installation, connection, receiver):
     await enable(installation, {"failing_after_s": 0.1, "disable_after_s": 0.6, "probe_cap_s": 0.05})
     await connection.execute(SUBSCRIBE)
     name = await add(connection, "acme", receiver.url())
@@ -135,7 +139,7 @@ async def test_the_application_hears_of_failure_disabling_and_recovery(installat
     assert [each for each in replica.events if each["level"] != "info" and name in json.dumps(each)] == []
 
 
-async def test_an_outage_of_the_relay_does_not_count_towards_disabling(installation, connection, receiver):
+async def test_relay_downtime_does_not_count_toward_disabling_an_endpoint(installation, connection, receiver):
     await enable(installation, {"probe_cap_s": 0.05})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme")
@@ -154,7 +158,7 @@ async def test_an_outage_of_the_relay_does_not_count_towards_disabling(installat
     assert await rows(connection, "SELECT state, failed_for_s < 3600 FROM outbox.endpoint") == [("active", True)]
 
 
-async def test_a_failing_endpoint_without_due_jobs_plans_no_probe_until_it_has_one(installation, connection, receiver):
+async def test_failing_endpoint_schedules_no_probe_until_it_has_a_due_job(installation, connection, receiver):
     await enable(installation)
     await installation.start()
     await add(connection, "acme", receiver.url())
@@ -170,7 +174,7 @@ async def test_a_failing_endpoint_without_due_jobs_plans_no_probe_until_it_has_o
     assert await counts(connection) == {"done": 1}
 
 
-async def test_the_status_has_the_attempts_and_the_failing_endpoint(installation, connection, receiver):
+async def test_status_and_endpoint_list_report_a_failing_endpoint(installation, connection, receiver):
     await enable(installation)
     await add(connection, "acme", receiver.url("/broken"))
     await add(connection, "globex", receiver.url())

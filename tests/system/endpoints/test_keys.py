@@ -1,4 +1,4 @@
-"""Signing secrets and encryption keys change while jobs flow, and a missing key costs no job."""
+"""Rotating signing secrets and encryption keys during delivery. A missing encryption key loses no job."""
 
 import base64
 from collections.abc import AsyncIterator
@@ -24,15 +24,15 @@ from tests.system.endpoints.traffic import Traffic, run_traffic
 OLD, NEW = {"env": "ENDPOINT_KEY"}, {"env": "OTHER_KEY"}
 OLD_KEYRING = Keyring([base64.b64decode(KEY)])
 MORE = 20
-# The last endpoint is in the second transaction of a rekey, which has to wait for the test's lock.
-STUMBLE = f"""
+# Blocks `relay endpoint rekey` on the test's advisory lock at the last endpoint, which is in its second transaction.
+BLOCK_REKEY = f"""
 CREATE FUNCTION stumble() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
     AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
 CREATE TRIGGER stumble AFTER UPDATE OF key_id ON outbox.endpoint
     FOR EACH ROW WHEN (NEW.tenant = '{BATCH_SIZE + MORE - 1}') EXECUTE FUNCTION stumble();
 SELECT pg_advisory_lock(1);
 """
-STUMBLED = "SELECT pid FROM pg_stat_activity WHERE datname = current_catalog AND wait_event = 'advisory'"
+BLOCKED_BACKEND = "SELECT pid FROM pg_stat_activity WHERE datname = current_catalog AND wait_event = 'advisory'"
 WITH_KEY = "SELECT count(*) FROM outbox.endpoint WHERE key_id = %s"
 
 
@@ -42,7 +42,7 @@ async def rotate(installation: Installation, name: str) -> str:
     return done.output.strip()
 
 
-async def test_no_verification_fails_while_the_secret_is_rotated(
+async def test_all_signatures_verify_while_an_endpoint_secret_is_rotated(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     await enable(installation)
@@ -53,14 +53,14 @@ async def test_no_verification_fails_while_the_secret_is_rotated(
             await traffic.passes(20)
             secret = await rotate(installation, name)
             assert secret != traffic.secret
-            # The customer needs some time to deploy it.
+            # The customer keeps using the old secret until it has deployed the new one.
             await traffic.passes(20)
             traffic.secret = secret
         await traffic.passes(20)
     assert traffic.unverified == []
 
 
-async def test_the_former_secret_stops_signing_after_the_overlap(
+async def test_old_endpoint_secret_stops_signing_after_rotation_overlap_s(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     await enable(installation, {"rotation_overlap_s": 0.5})
@@ -78,14 +78,14 @@ async def test_the_former_secret_stops_signing_after_the_overlap(
 
 @pytest.fixture
 async def own(sandbox: Sandbox, postgres: Postgres, template: str, tmp_path: Path) -> AsyncIterator[Installation]:
-    """An installation with a database in which a test may create a trigger."""
+    """An installation with a dedicated database, in which a test may create a trigger."""
     installation = Installation(sandbox, tmp_path, postgres.create_database("endpoint_rekey", template=template))
     yield installation
     await installation.close()
 
 
 async def seed(connection: Connection, receiver: Receiver, number: int) -> list[str]:
-    """Adds endpoints under the old key, whose names are in the order of their tenants. Returns these."""
+    """Adds endpoints encrypted with the old key, and returns their tenants, in the order of the endpoint names."""
     credentials = Credentials(receiver.url(), (), (SigningSecret(SECRET),))
     columns = "name, tenant, slot, topics, origin, key_id, sealed"
     async with connection.cursor().copy(f"COPY outbox.endpoint ({columns}) FROM STDIN") as copy:
@@ -95,24 +95,24 @@ async def seed(connection: Connection, receiver: Receiver, number: int) -> list[
     return [str(each) for each in range(number)]
 
 
-async def test_a_rekey_that_is_killed_and_run_again_disturbs_no_delivery(
+async def test_killing_and_rerunning_endpoint_rekey_causes_no_failed_or_duplicate_delivery(
     own: Installation, receiver: Receiver, tmp_path: Path
 ) -> None:
     await enable(own, {"keys": [NEW, OLD]})
     traffic, [old_key] = Traffic(receiver), OLD_KEYRING.ids
     async with await AsyncConnection.connect(own.dsn, autocommit=True) as connection:
         tenants = await seed(connection, receiver, BATCH_SIZE + MORE)
-        # Every other job is for an endpoint of the second transaction.
+        # Every second job goes to an endpoint that the second rekey transaction updates.
         mixed = [
             tenant for number in range(BATCH_SIZE) for tenant in (tenants[number], tenants[BATCH_SIZE + number % MORE])
         ]
-        await connection.execute(STUMBLE)
+        await connection.execute(BLOCK_REKEY)
         replica = await own.start()
         async with run_traffic(own.dsn, traffic, mixed):
             await traffic.passes(10)
             rekey = await start_relay(("endpoint", "rekey"), own.environment, tmp_path)
-            await until(connection, f"SELECT EXISTS ({STUMBLED})")
-            backend = await value(connection, STUMBLED)
+            await until(connection, f"SELECT EXISTS ({BLOCKED_BACKEND})")
+            backend = await value(connection, BLOCKED_BACKEND)
             await traffic.passes(10)
             rekey.process.kill()
             assert (await rekey.ended())[0] != 0
@@ -133,7 +133,7 @@ async def test_a_rekey_that_is_killed_and_run_again_disturbs_no_delivery(
         assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 0
 
 
-async def test_a_replica_that_lacks_a_key_sends_nothing_charges_nothing_and_says_so(
+async def test_missing_encryption_key_is_reported_and_the_job_waits_without_using_attempts(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     await enable(installation, {"keys": [NEW], "disable_after_s": 0.001, "failing_after_s": 0.001})

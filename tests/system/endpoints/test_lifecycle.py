@@ -1,4 +1,4 @@
-"""An endpoint's life through the API and the commands, with a customer who uses the Standard Webhooks library."""
+"""An endpoint's lifecycle through the API and CLI, with signatures verified by the Standard Webhooks library."""
 
 import asyncio
 import json
@@ -22,7 +22,7 @@ def verified(secret, arrival):
 
 
 async def started(installation):
-    """Starts a replica; a client for the tenant `a/cme`."""
+    """Starts a replica, and returns an API client for the tenant `a/cme`."""
     port = free_port()
     installation.environment["TOKEN"] = TOKEN
     await enable(installation, web={"port": port, "endpoints_token": {"env": "TOKEN"}})
@@ -47,7 +47,7 @@ async def command(installation, *arguments):
     return json.loads(done.output)
 
 
-async def test_an_endpoint_from_its_first_delivery_to_the_erasure_of_its_tenant(installation, connection, receiver):
+async def test_endpoint_lifecycle_from_first_delivery_to_tenant_erasure(installation, connection, receiver):
     async with await started(installation) as api:
         fields = {"url": receiver.url("/old"), "filter": {"path": "$.n", "gte": 1}}
         new = (await api.post("endpoints", json=fields)).json()

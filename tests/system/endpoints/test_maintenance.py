@@ -1,4 +1,4 @@
-"""Nothing grows for ever because a customer has left."""
+"""Background cleanup keeps the jobs of deleted or abandoned endpoints from accumulating."""
 
 import psycopg
 
@@ -13,7 +13,7 @@ NO_CHORE = "SELECT NOT EXISTS (SELECT FROM outbox.endpoint_chore)"
 
 
 async def blocked_by_a_dead_job(installation, connection, receiver) -> tuple[str, int]:
-    """An endpoint, and the last of two jobs that wait behind a dead one."""
+    """Creates an endpoint with two jobs blocked by a dead letter. Returns the endpoint's name and the last job's id."""
     await enable(installation, {"retry": {"max_attempts": 1}}, retention=OFTEN)
     name = await add(connection, "acme", receiver.url(), on_dead="block")
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
@@ -47,7 +47,7 @@ async def test_changing_on_dead_to_skip_unblocks_the_entity(installation, connec
     await until(connection, NO_CHORE)
 
 
-async def test_a_copy_that_is_committed_after_the_deletion_is_discarded(installation, database, connection, receiver):
+async def test_job_committed_after_its_endpoint_was_deleted_is_discarded(installation, database, connection, receiver):
     await enable(installation)
     name = await add(connection, "acme", receiver.url())
     await installation.start()
@@ -60,7 +60,7 @@ async def test_a_copy_that_is_committed_after_the_deletion_is_discarded(installa
     assert receiver.arrivals == []
 
 
-async def test_only_the_old_jobs_of_endpoints_expire(installation, connection, receiver):
+async def test_endpoint_jobs_expire_after_30_days_but_destination_jobs_do_not(installation, connection, receiver):
     await enable(installation, retention=OFTEN)
     name = await add(connection, "acme", receiver.url())
     await set_state(connection, "acme", name, "paused")
@@ -75,7 +75,7 @@ async def test_only_the_old_jobs_of_endpoints_expire(installation, connection, r
     assert await counts(connection) == {"pending": 2, "discarded": 2}
 
 
-async def test_a_long_pause_disables_the_endpoint_and_a_short_one_does_not(installation, connection, receiver):
+async def test_endpoint_is_disabled_after_a_long_pause_but_not_a_short_one(installation, connection, receiver):
     await enable(installation, retention=OFTEN)
     for tenant in ("long", "short"):
         await set_state(connection, tenant, await add(connection, tenant, receiver.url()), "paused")

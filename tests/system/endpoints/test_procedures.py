@@ -1,4 +1,4 @@
-"""The procedures of docs/operate/endpoints.md, beside a replica that is never restarted."""
+"""The procedures in docs/operate/endpoints.md work without restarting the replica."""
 
 from relay.config.endpoints.section import EndpointsSection
 from tests.support.endpoints.installation import SECTION, enable
@@ -21,7 +21,7 @@ async def sync(installation, **changed):
     await run(installation, "relay sync")
 
 
-async def test_a_sync_alone_changes_the_limit_of_endpoints(installation, connection, receiver):
+async def test_sync_applies_a_new_max_per_tenant_without_a_restart(installation, connection, receiver):
     await enable(installation, {"max_per_tenant": 1})
     await installation.start()
     await add(connection, "acme", receiver.url("/first"))
@@ -34,7 +34,7 @@ async def test_a_sync_alone_changes_the_limit_of_endpoints(installation, connect
     assert {each.path for each in await receiver.wait_for(2)} == {"/first", "/second"}
 
 
-async def test_the_page_asks_for_a_sync_of_exactly_the_stored_settings(connection):
+async def test_docs_require_relay_sync_for_exactly_the_settings_stored_in_the_database(connection):
     changes = table(PAGE, "Setting in `endpoints`")
     synced = {key for keys, steps in changes if "relay sync" in steps for key in inline_code(keys)}
     stored = await connection.execute("SELECT * FROM outbox.endpoint_setting")
@@ -42,7 +42,9 @@ async def test_the_page_asks_for_a_sync_of_exactly_the_stored_settings(connectio
     assert synced == (columns & set(EndpointsSection.model_fields)) | {"topics"}
 
 
-async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installation, connection, receiver):
+async def test_job_discarded_for_a_removed_topic_can_be_resent_once_the_topic_is_restored(
+    installation, connection, receiver
+):
     await enable(installation)
     await add(connection, "acme", receiver.url())
     job = await insert(connection, "acme", 7)
@@ -57,7 +59,7 @@ async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installat
     assert numbers(await receiver.wait_for(1)) == [7]
 
 
-async def test_turning_endpoints_off_leaves_no_job(installation, connection, receiver):
+async def test_documented_steps_to_turn_off_endpoints_leave_no_unfinished_job(installation, connection, receiver):
     await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     name = await add(connection, "acme", receiver.url())
     receiver.answer = status(400)

@@ -1,4 +1,4 @@
-"""Replicas, the portal and the commands with `endpoints.proxy`."""
+"""How replicas, the portal and the commands use `endpoints.proxy`."""
 
 import json
 import re
@@ -15,7 +15,7 @@ from tests.support.receiver import Receiver
 from tests.system.endpoints.events import EVENTS, SUBSCRIBE
 
 TOKEN = "the-token-of-the-application"
-# One charged attempt would kill a job, and two would report and disable its endpoint.
+# With these settings, one counted failure would make a job dead, and two would report and disable its endpoint.
 STRICT = {"retry": {"max_attempts": 1}, "failing_after_s": 0.001, "disable_after_s": 0.001}
 
 
@@ -35,14 +35,16 @@ async def section():
 
 
 async def checked(installation):
-    """The level and the sentence that `relay check` has for the proxy."""
+    """Returns the level and message of the `relay check` result for the proxy."""
     lines = map(json.loads, (await installation.command("check", "--json")).output.splitlines())
     [found] = [(each["level"], each["sentence"]) for each in lines if each["subject"] == "proxy"]
     return found
 
 
 @pytest.mark.parametrize("outage", ["refused", "drops"])
-async def test_an_outage_costs_no_customer_anything(installation, connection, receiver, proxy, section, outage):
+async def test_proxy_outage_uses_no_attempts_and_marks_no_endpoint_as_failing(
+    installation, connection, receiver, proxy, section, outage
+):
     await enable(installation, section | STRICT, log={"level": "debug"})
     await connection.execute(SUBSCRIBE)
     await add(connection, "acme", receiver.url())
@@ -64,7 +66,7 @@ async def test_an_outage_costs_no_customer_anything(installation, connection, re
 
 
 @pytest.mark.long
-async def test_a_replica_reports_a_wrong_password_and_claims_nothing(
+async def test_proxy_407_is_reported_and_stops_claims_until_the_proxy_works_again(
     installation, connection, receiver, proxy, section
 ):
     port = free_port()
@@ -91,7 +93,9 @@ async def test_a_replica_reports_a_wrong_password_and_claims_nothing(
     assert (await checked(installation))[0] == "ok"
 
 
-async def test_a_dead_host_is_charged_and_its_job_is_resent_through_the_proxy(installation, connection, proxy, section):
+async def test_unreachable_host_behind_the_proxy_counts_as_an_endpoint_failure(
+    installation, connection, proxy, section
+):
     port = free_port()
     await enable(installation, section | {"retry": {"max_attempts": 1}})
     await add(connection, "acme", f"http://127.0.0.1:{port}/")
@@ -107,7 +111,9 @@ async def test_a_dead_host_is_charged_and_its_job_is_resent_through_the_proxy(in
     assert (proxy.asked.count(f"127.0.0.1:{port}"), replica.logged("proxy_down")) == (2, [])
 
 
-async def test_tests_go_through_the_proxy_from_every_entrance(installation, connection, receiver, proxy, section):
+async def test_test_deliveries_from_the_api_portal_and_cli_all_use_the_proxy(
+    installation, connection, receiver, proxy, section
+):
     api, pages = free_port(), free_port()
     origin = f"http://127.0.0.1:{pages}"
     shown = {"url": origin, "sending_addresses": ["203.0.113.7", "2001:db8::/32"]}

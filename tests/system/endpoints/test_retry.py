@@ -1,4 +1,4 @@
-"""A repaired receiver waits out neither a backoff nor a Retry-After."""
+"""A manual retry or a URL change ends an endpoint's retry backoff and Retry-After delay."""
 
 import asyncio
 
@@ -13,15 +13,17 @@ from tests.support.receiver import accept, status
 SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}, "probe_cap_s": 3_600}
 WAITS = "SELECT status = 'pending' AND run_at > now() + interval '50 min' FROM outbox.job WHERE id = %s"
 CHANGE_URL = "SELECT outbox.change_endpoint('acme', %s, url => %s)"
-GO_AWAY = status(429, Retry_After="99999999")
+HUGE_RETRY_AFTER = status(429, Retry_After="99999999")
 
 
 @pytest.mark.parametrize("how", ["endpoint", "job", "sql"])
-async def test_a_retry_after_of_years_ends_and_the_jobs_arrive_in_order(installation, connection, receiver, how):
+async def test_endpoint_retry_or_url_change_ends_a_huge_retry_after_and_keeps_job_order(
+    installation, connection, receiver, how
+):
     await enable(installation, SLOW)
     name = await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
-    receiver.answer = GO_AWAY
+    receiver.answer = HUGE_RETRY_AFTER
     await installation.start()
     await until(connection, WAITS, jobs[0])
     receiver.answer = accept
@@ -36,7 +38,9 @@ async def test_a_retry_after_of_years_ends_and_the_jobs_arrive_in_order(installa
     assert numbers(receiver.arrivals) == [0, 0, 1, 2]
 
 
-async def test_a_late_retry_after_of_the_former_url_holds_back_no_other_job(installation, connection, receiver):
+async def test_late_retry_after_from_the_old_url_does_not_delay_jobs_for_the_new_url(
+    installation, connection, receiver
+):
     await enable(installation, SLOW)
     name, may_answer = await add(connection, "acme", receiver.url("/old")), asyncio.Event()
 
@@ -44,7 +48,7 @@ async def test_a_late_retry_after_of_the_former_url_holds_back_no_other_job(inst
         if arrival.path == "/new":
             return await accept(arrival)
         await may_answer.wait()
-        return await GO_AWAY(arrival)
+        return await HUGE_RETRY_AFTER(arrival)
 
     receiver.answer = answer
     await installation.start()
@@ -58,15 +62,17 @@ async def test_a_late_retry_after_of_the_former_url_holds_back_no_other_job(inst
     await wait_for_status(connection, await insert(connection, "acme"), "done")
 
 
-async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(installation, connection, receiver):
-    """An open request keeps the replica's queue, and a locked row keeps the Retry-After out of the database."""
+async def test_endpoint_retry_ends_a_retry_after_that_exists_only_in_the_replicas_memory(
+    installation, connection, receiver
+):
+    """An in-flight request keeps the replica's queue alive, and a row lock keeps the Retry-After from being stored."""
     await enable(installation, SLOW)
     name, may_answer = await add(connection, "acme", receiver.url()), [asyncio.Event(), asyncio.Event()]
 
     async def answer(arrival):
         [number] = numbers([arrival])
         await may_answer[number].wait()
-        return await (accept if number else GO_AWAY)(arrival)
+        return await (accept if number else HUGE_RETRY_AFTER)(arrival)
 
     receiver.answer = answer
     refused, _ = [await insert(connection, "acme", number) for number in range(2)]
@@ -86,11 +92,11 @@ async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(insta
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
 
 
-async def test_an_operators_retry_of_jobs_ends_a_retry_after(installation, connection, receiver):
+async def test_job_retry_command_ends_an_endpoints_retry_after(installation, connection, receiver):
     await enable(installation, SLOW)
     await add(connection, "acme", receiver.url())
     refused = await insert(connection, "acme")
-    receiver.answer = GO_AWAY
+    receiver.answer = HUGE_RETRY_AFTER
     await installation.start()
     await until(connection, WAITS, refused)
     later = await insert(connection, "acme", 1)

@@ -1,4 +1,4 @@
-"""An endpoint's secret, header values and URL path are written nowhere, even if its receiver repeats them."""
+"""An endpoint's secret, header values and URL path are never stored in plain text or logged, even if echoed back."""
 
 import asyncio
 import json
@@ -33,7 +33,7 @@ ATTEMPTS = "SELECT concat(detail, ' ', convert_from(response, 'UTF8')) FROM outb
 
 
 def credentials(way: str) -> dict[str, str]:
-    """The credentials of the endpoints that are added in this way."""
+    """Returns the credentials of the endpoints that are added through `way`, which is `sql` or `cli`."""
     return {
         "path": f"path-by-{way}-0123456789",
         "query": f"query-by-{way}-0123456789",
@@ -43,7 +43,7 @@ def credentials(way: str) -> dict[str, str]:
 
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
-    """Says the request back in several forms, together with the secret that the receiver knows."""
+    """Echoes the request and the receiver's signing secret in several encodings."""
     way = arrival.headers["X-Way"]
     said = [arrival.target, arrival.path, arrival.headers["Authorization"], *credentials(way).values()]
     text = "\n".join(form for each in said for form in secret_encodings(each))
@@ -54,7 +54,7 @@ async def repeat(arrival: Arrival) -> web.StreamResponse:
 
 @dataclass(frozen=True)
 class Written:
-    """The text of each place, and every credential by its way and its name."""
+    """The results of one run: the text of each output (log, dump and so on), and each credential by (way, name)."""
 
     places: dict[str, str]
     credentials: dict[tuple[str, str], str]
@@ -68,7 +68,10 @@ class Written:
 
 
 async def add_endpoints(installation: Installation, connection: Connection, bases: list[str]) -> dict[str, str]:
-    """Adds an endpoint in each way at each base URL, and rotates a secret. Returns those that the relay has made."""
+    """Adds an endpoint at each base URL through both SQL and the CLI, and rotates one secret.
+
+    Returns the secrets that the relay generated.
+    """
     for way in WAYS:
         own = credentials(way)
         headers = {"Authorization": f"Bearer {own['header']}", "X-Way": way}
@@ -80,7 +83,7 @@ async def add_endpoints(installation: Installation, connection: Connection, base
                 options = [f"--header={name}={text}" for name, text in headers.items()]
                 done = await installation.command("endpoint", "add", way, url, *options, "--secret=env:IMPORTED")
                 assert done.code == 0, done.error
-    # Only a replica finds the faults of this one: a line break in the header, and a host that is no name.
+    # Only a replica detects this endpoint's errors: a line break in the header, and an invalid host name.
     own = credentials("sql")
     faulty = ("faulty", f"https://a..b/{own['path']}", json.dumps({"X": own["header"] + "\n"}), None)
     await connection.execute(ADD, faulty)
@@ -97,7 +100,7 @@ async def add_endpoints(installation: Installation, connection: Connection, base
 async def written(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Written:
-    """One run in which every endpoint fails: with an echo, a redirect, a refused connection, or in TLS."""
+    """One run in which every endpoint fails, with an echo, a redirect, a refused connection or a TLS error."""
     dsn, port = postgres.create_database("endpoint_secrets", template=template), free_port()
     installation = Installation(sandbox, tmp_path_factory.mktemp("secrets"), dsn)
     async with (
@@ -140,7 +143,7 @@ async def written(
     return Written(places, given | {(way, "made"): text for way, text in made.items()})
 
 
-def test_the_receiver_has_got_the_credentials(written: Written) -> None:
+def test_receiver_gets_the_path_query_and_header_credentials(written: Written) -> None:
     assert written.found_in("requests") == {(way, name) for way in WAYS for name in ("path", "query", "header")}
 
 
@@ -154,13 +157,15 @@ def test_the_receiver_has_got_the_credentials(written: Written) -> None:
         ("attempts", "[withheld]"),
     ],
 )
-def test_no_credential_is_written(written: Written, place: str, sign: str) -> None:
+def test_no_endpoint_credential_appears_in_dump_log_metrics_spans_or_attempts(
+    written: Written, place: str, sign: str
+) -> None:
     assert sign in written.places[place]
     assert written.found_in(place) == set()
 
 
-def test_no_credential_reaches_postgresql_from_the_command_line_or_a_replica(written: Written) -> None:
-    """The application's own connection, which has passed the others in clear, is not logged."""
+def test_cli_and_replica_send_no_plaintext_credential_to_postgresql(written: Written) -> None:
+    """The application's own connection does pass credentials in plain text, but its statements are not logged."""
     assert "outbox.add_endpoint" in written.places["statements"]
     assert "Parameters: $1 = " in written.places["statements"].replace("parameters:", "Parameters:")
     assert written.found_in("statements") == set()

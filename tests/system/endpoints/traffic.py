@@ -1,4 +1,4 @@
-"""A steady flow of jobs, whose receiver verifies each request with the official library of Standard Webhooks."""
+"""A steady stream of jobs to a receiver that verifies each request with the official Standard Webhooks library."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ _IN_FLIGHT = 8
 
 @dataclass
 class Traffic:
-    """`secret` is the only one that the receiver knows. `unverified` has the jobs whose signature it has refused."""
+    """The state of a job stream. The receiver verifies with `secret`, and adds jobs that fail to `unverified`."""
 
     receiver: Receiver
     secret: str = SECRET
@@ -35,14 +35,14 @@ class Traffic:
         return web.Response(status=204)
 
     async def passes(self, more: int = 0) -> None:
-        """Waits until all jobs so far, and so many more, have arrived."""
+        """Waits until all jobs inserted so far, plus `more` additional jobs, have arrived."""
         wanted = set(range(self.inserted + more))
         await self.receiver.wait_until(lambda arrivals: wanted <= set(numbers(arrivals)), WAIT_TIMEOUT_S)
 
 
 @contextlib.asynccontextmanager
 async def run_traffic(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIterator[None]:
-    """Inserts jobs for the tenants in turn, as fast as they arrive. At the end all have arrived."""
+    """Inserts jobs for the tenants round-robin, as fast as they are delivered. On exit, waits for all to arrive."""
     receiver, stopping = traffic.receiver, False
     receiver.answer = traffic.verify
 

@@ -1,4 +1,4 @@
-"""An installation with a dashboard, in databases of the test's own."""
+"""Fixtures for an installation with a dashboard, which uses dedicated test databases."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.system.findings.harness import FindingsHarness
 
 @pytest.fixture
 def mode():
-    """A test that is parametrized by `mode` replaces it."""
+    """The default mode. Parametrizing a test with `mode` overrides this fixture."""
     return "single"
 
 

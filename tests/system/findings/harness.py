@@ -1,4 +1,4 @@
-"""An installation, and every surface on which an operator looks for findings."""
+"""A test installation that reads findings from every interface: the CLI, the dashboard and the API."""
 
 import asyncio
 import contextlib
@@ -17,17 +17,21 @@ from tests.support.queries import until
 from tests.support.waiting import eventually
 from tests.support.web.server import client, local_origin
 
-#: With `sleeping`, there are several databases too, since only their list must do without a connection.
+#: The `sleeping` mode also uses several databases, because only the database list must show findings without connecting
+#: to the database.
 MODES = ("single", "several", "sleeping")
 TOKEN = "the-token-of-the-operator"
-#: A failed job stays failed until the test acts.
+#: With this backoff, a failed job is not retried until the test triggers the retry.
 SLOW_RETRY = {"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES}
 _CONFIRMED = ("job retry", "job cancel", "dead redrive", "dead discard", "timer cancel", "replay")
 _SHOWN = re.compile(r'data-finding="(\w+)"')
 
 
 class FindingsHarness:
-    """The destination `shop` gets `order.*`. The tests break the database `dsn`; a second one stays healthy."""
+    """An installation in which the destination `shop` subscribes to `order.*`.
+
+    Tests cause problems in the database `dsn`. In the multi-database modes, a second database stays healthy.
+    """
 
     def __init__(self, installation, receiver, mode, several):
         self.installation, self.receiver, self.mode, self.several = installation, receiver, mode, several
@@ -37,7 +41,7 @@ class FindingsHarness:
         self.listed = None
         self.replica = None
         self.file = Path(installation.environment["RELAY_CONFIG"])
-        #: Ends what a test has opened.
+        #: Closes the resources that a test has opened.
         self.stack = contextlib.AsyncExitStack()
         self._port = free_port()
         self._within = f"/databases/{self.name}" if self.name else ""
@@ -50,7 +54,7 @@ class FindingsHarness:
             yield
 
     def configure(self, shop=None, others=None, **groups):
-        """Writes the configuration, and a copy for the commands, as on an operator's machine."""
+        """Writes the replica's configuration, and a separate copy for CLI commands, as on an operator's machine."""
         sleep = {"sleep_after_s": 0.2, "visit_s": 0.5} if self.mode == "sleeping" else {}
         usual = database_settings(self.dsns, self.listed, **sleep) | {
             "web": {"port": self._port, "admin_token": {"env": "TOKEN"}}
@@ -88,7 +92,10 @@ class FindingsHarness:
         assert done.code == 0, (arguments, done.output, done.error)
 
     async def apply(self, finding, *verbs):
-        """Types the commands of a remedy that begin with these verbs, in its order. Each verb must be there."""
+        """Runs the commands in a finding's remedy that start with one of `verbs`, in the remedy's order.
+
+        Asserts that the remedy has a command for each of `verbs`.
+        """
         printed = re.findall(r"`relay ([^`]+)`", finding["remedy"])
         assert all(any(each.startswith(verb) for each in printed) for verb in verbs), finding["remedy"]
         for each in printed:
@@ -103,21 +110,21 @@ class FindingsHarness:
             await until(connection, query)
 
     async def insert(self, jobs=1, **columns):
-        """Inserts jobs; a column's value is SQL."""
+        """Inserts jobs. Each keyword argument is a column, and its value is an SQL expression."""
         columns = {"topic": "'order.paid'", "payload": "'{}'", **columns}
         values = ", ".join(columns.values())
         await self.sql(f"INSERT INTO outbox.job ({', '.join(columns)}) SELECT {values} FROM generate_series(1, {jobs})")  # noqa: S608
 
     async def beat(self):
-        """Makes the replicas report now, and not within 5 s."""
+        """Makes the replicas send a heartbeat immediately, instead of within 5 s."""
         await self.sql("NOTIFY outbox, 'resume now'")
 
-    # The surfaces
+    # Reading findings from the dashboard, the API and the CLI
 
     async def shows(self, *codes, of_one=True):
-        """Waits until every surface has exactly these codes. Returns the first one's finding.
+        """Waits until every interface reports exactly these finding codes, and returns the first code's finding.
 
-        Without `of_one`, only the surfaces that read all databases are asked.
+        With `of_one=False`, the per-database overview page and status API are skipped.
         """
         wanted, found, findings = set(codes), {}, []
 
@@ -125,7 +132,7 @@ class FindingsHarness:
             nonlocal found, findings
             await self.beat()
             found = await self._pages(of_one=of_one) if self.replica else {}
-            # The commands cost much more than the pages.
+            # Run the commands only once the pages agree, because the commands are much slower.
             if all(each == wanted for each in found.values()):
                 findings, of_commands = await self._commands()
                 found |= of_commands
@@ -181,6 +188,6 @@ def _codes(holders):
 
 
 def _shown(page):
-    """A page without a finding must also say so."""
+    """Returns the finding codes on a page. "Nothing needs attention" must appear exactly if there are none."""
     codes = set(_SHOWN.findall(page))
     return codes if bool(codes) != ("Nothing needs attention" in page) else {"a heading that does not fit", *codes}

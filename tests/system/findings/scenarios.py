@@ -1,6 +1,7 @@
-"""The table: every way in which a job does not arrive.
+"""Scenarios for every reason why a job may not be delivered.
 
-Each row breaks an installation, receives the finding at its `yield`, and then applies the remedy.
+Each scenario is an async generator that breaks an installation, receives the resulting finding from its `yield`, and
+then applies the finding's remedy.
 """
 
 # ruff: noqa: S608 - the statements are made of constants
@@ -32,15 +33,19 @@ NO_REMINDER = "ALTER TABLE outbox.job ADD CONSTRAINT no_reminder CHECK (topic <>
 
 
 class Scenario(NamedTuple):
-    """The jobs wait in `state`, or do not exist if that is None. The first of `codes` has the remedy."""
+    """One cause of undelivered jobs, and the finding codes that it must produce.
+
+    `state` is the status of the affected jobs, or None if there are no such jobs. The scenario applies the remedy of
+    the first of `codes`.
+    """
 
     steps: Callable
     state: str | None
     codes: tuple[str, ...]
     modes: tuple[str, ...]
-    #: The modes in which the overview of a single one of several databases has it.
+    #: The modes in which the per-database overview page also shows the finding.
     of_one: tuple[str, ...]
-    #: The exit code of `relay check`, which these faults have always had.
+    #: The expected exit code of `relay check`.
     checked: int
 
 
@@ -55,7 +60,7 @@ def scenario(state, *codes, modes=MODES, of_one=MODES, checked=0):
 
 
 def refusing(key, number):
-    """A receiver that answers one job with this status."""
+    """Returns a handler that responds with status `number` to the job with this idempotency key, and otherwise 204."""
 
     async def answer(arrival):
         return web.Response(status=number if arrival.key == key else 204)
@@ -116,7 +121,8 @@ async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
     await it.until("SELECT count(*) = 1 FROM outbox.last_delivery WHERE destination = 'shop'")
     await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
     it.receiver.answer = status(422)
-    # Each new replica knows of the delivery only from the database, and has reported its attempts when it stops.
+    # Restart after each round. A stopping replica reports its attempts, and the new replica can learn about the earlier
+    # successful delivery only from the database.
     for attempts in (4, 6):
         await it.sql("UPDATE outbox.job SET run_at = now() WHERE status = 'pending'")
         await it.until(f"SELECT count(*) = {attempts} FROM outbox.attempt")
@@ -242,8 +248,8 @@ async def rate_limit_is_too_low(it):
     it.installation.heartbeat_s = 0.5
     await it.start({"rate_per_s": 0.001})
     await it.insert(5, created_at=LONG_AGO)
-    # The jobs are late at once. But the remedy names the limit only after the first job has used the one token, and a
-    # heartbeat has reported that or the database has fallen asleep again.
+    # The jobs are overdue immediately. However, the remedy mentions the rate limit only after the first job has used
+    # the only token, and either a heartbeat has reported that or the database has gone back to sleep.
     await it.until("SELECT bool_or(status = 'done') FROM outbox.job")
     if it.mode != "sleeping":
         await it.until("""SELECT bool_or(state @? '$.*.limit') FROM outbox.replica""")
@@ -340,7 +346,7 @@ async def topic_is_added_without_a_sync(it):
 async def another_service_syncs_a_destination_of_the_same_name(it):
     await it.start()
     await it.sql(f"UPDATE outbox.destination SET topics = '{{invoice.*}}', generation = 7, registered_at = {LONG_AGO}")
-    it.configure({"deadline_s": 9})  # a reload compares now, and not within a minute
+    it.configure({"deadline_s": 9})  # a reload checks the registry immediately, instead of within a minute
     finding = yield
     assert ("order.*" in finding["cause"], "at least 7" in finding["remedy"]) == (True, True)
     it.configure(registry={"generation": 7})
@@ -430,7 +436,7 @@ async def changed_configuration_is_invalid(it):
 @scenario("pending", "tables_unusable", modes=AWAKE, checked=1)
 async def rule_rewrites_the_statements_of_the_relay(it):
     await it.start()
-    # A replica would not begin to serve the database after this.
+    # Wait until the database is served. A replica would not start serving it once the rule exists.
     await it.shows()
     await it.sql("CREATE RULE keep AS ON DELETE TO outbox.attempt DO INSTEAD NOTHING")
     await it.sql((yield)["remedy"])
@@ -451,7 +457,7 @@ async def transaction_is_forgotten(it):
     await it.start()
     other = await it.stack.enter_async_context(connected(it.dsn))
     await other.execute("BEGIN; SELECT pg_current_xact_id()")
-    # No transaction keeps autovacuum from removing rows that were rolled back.
+    # Disable autovacuum, because an open transaction does not stop it from removing rolled-back rows.
     await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
     await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
     await it.sql((yield)["remedy"].partition("run ")[2])
@@ -496,7 +502,7 @@ async def another_service_replaces_the_topic_catalog(it):
     other = it.file.with_name("other.yaml")
     other.write_text(it.file.read_text().replace("invoice.sent", "parcel.sent"))
     await it.succeeds("--config", str(other), "sync")
-    it.configure({"deadline_s": 9}, endpoints=SECTION)  # a reload compares immediately
+    it.configure({"deadline_s": 9}, endpoints=SECTION)  # a reload checks the topic catalog immediately
     await it.shows()
     await it.sql(f"UPDATE outbox.operation SET at = {LONG_AGO}")
     finding = yield
@@ -554,7 +560,7 @@ async def with_list(it):
     return control
 
 
-# A database that sleeps records a fault of the list only after five minutes.
+# A sleeping database records an error in the database list only after 5 minutes.
 @scenario(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE, checked=7)
 async def list_cannot_be_read(it):
     control = await with_list(it)
@@ -598,7 +604,7 @@ async def copy_is_listed_whose_jobs_have_random_keys(it):
     copy, server = f"{dbname(it.dsn)}_copy", it.dsns["south"]
     await run(server, f'CREATE DATABASE "{copy}" TEMPLATE "{dbname(it.dsn)}"')
     it.stack.push_async_callback(run, server, f'DROP DATABASE "{copy}" WITH (FORCE)')
-    # Neither the newest nor the oldest jobs are still the same.
+    # Make both the newest and the oldest jobs differ between the original and the copy.
     await it.insert(50)
     await it.sql("DELETE FROM outbox.job WHERE id <= 20")
     control = await with_list(it)

@@ -1,4 +1,4 @@
-"""Real replicas make jobs late for each reason, and `relay job show` must name the one that the test has caused."""
+"""Delays jobs on real replicas for each possible reason, and checks that `relay job show` reports that reason."""
 
 import json
 import random
@@ -19,7 +19,7 @@ _NAMES = ("failing", "paused", "scheduled", "dying", "redriven", "replayed", "un
 
 
 @pytest.mark.slow
-async def test_each_reason_is_told_as_it_was_caused(installation, receiver, connection, seed):
+async def test_job_show_reports_the_actual_reason_for_each_delay(installation, receiver, connection, seed):
     dice = random.Random(seed)
     failures = {"/failing": dice.randint(1, 3), "/dying": 1}
     refusal, answers, seen = dice.choice([400, 404, 422, 500]), {}, Counter()
@@ -60,7 +60,7 @@ async def test_each_reason_is_told_as_it_was_caused(installation, receiver, conn
         story = json.loads(await installation.succeed("job", "show", str(job_id), "--json"))["job"]["story"]
         assert [(each["attempt"], each["status"]) for each in story["requests"]] == answers[job_id], name
         assert sum(each["duration_s"] for each in story["waits"]) <= story["took_s"] + 1e-5, name
-        # No replica ran at first, and any job may also wait for a busy machine.
+        # Ignore `unknown` waits: no replica ran at first, and a busy machine can delay any job.
         told[name] = [(each["reason"], each["job_id"]) for each in story["waits"] if each["reason"] != "unknown"]
         if name == "unserved":
             assert [each["text"] for each in story["waits"]] == ["waited to be sent"]

@@ -1,4 +1,4 @@
-"""What is normal needs no attention on any surface."""
+"""Normal operation produces no findings in the CLI, the dashboard or the API."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.system.findings.scenarios import ALL_DONE, FAILED, insert_for_tenants
 pytestmark = pytest.mark.parametrize("mode", long_except(MODES, "sleeping"))
 
 
-async def test_one_retry_among_deliveries_and_a_scheduled_job_with_one_behind_it(it):
+async def test_single_retry_and_jobs_waiting_on_a_scheduled_job_cause_no_finding(it):
     it.receiver.answer = refusing("unlucky", 500)
     await it.start()
     await it.insert(5)
@@ -27,7 +27,7 @@ async def test_one_retry_among_deliveries_and_a_scheduled_job_with_one_behind_it
 
 
 @pytest.mark.long
-async def test_a_rollout_that_adds_one_destination_and_retires_another(it):
+async def test_rollout_that_adds_one_destination_and_retires_another_causes_no_finding(it):
     hook = {"url": it.receiver.url(), "topics": ["audit.*"]}
     await it.start(others={"old": hook})
     await it.sql("UPDATE outbox.destination SET registered_at = now() - interval '1 d'")
@@ -41,7 +41,7 @@ async def test_a_rollout_that_adds_one_destination_and_retires_another(it):
 
 
 @pytest.mark.long
-async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
+async def test_canceling_the_only_failed_job_clears_the_finding_despite_a_scheduled_job(it):
     it.receiver.answer = status(500)
     await it.start()
     await it.insert()
@@ -52,7 +52,7 @@ async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
 
 
 @pytest.mark.long
-async def test_one_customers_outage(it):
+async def test_outage_of_a_single_endpoint_causes_no_finding(it):
     it.receiver.answer = status(500)
     await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES})
     await insert_for_tenants(it)

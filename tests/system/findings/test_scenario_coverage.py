@@ -1,4 +1,4 @@
-"""The table of ways is complete: it covers the states and the codes, and so do the pages."""
+"""The finding scenarios cover every finding code and job status, and the docs list every code and event."""
 
 import re
 
@@ -10,24 +10,24 @@ from tests.system.findings.scenarios import SCENARIOS
 RUNBOOK = "docs/operate/runbook.md"
 
 
-def test_each_code_has_a_way():
+def test_every_finding_code_has_a_scenario():
     assert {way.codes[0] for way in SCENARIOS.values()} == set(LEVELS)
 
 
-def test_each_state_but_done_has_a_way():
+def test_every_job_status_except_done_has_a_scenario():
     states = {state for _, to, *_ in table("ARCHITECTURE.md", "from") for state in inline_code(to)}
     assert {way.state for way in SCENARIOS.values()} - {None} == states - {"done"}
 
 
-def test_the_runbook_has_each_code():
+def test_runbook_has_a_section_for_every_finding_code():
     section = text(RUNBOOK).partition("\n## Findings\n")[2]
     assert re.findall(r"^### (.+)", section, re.MULTILINE) == list(LEVELS)
 
 
-def test_the_critical_findings_come_before_the_warnings():
+def test_critical_finding_codes_are_listed_before_warnings():
     critical = list(LEVELS).index("destination_paused")
     assert list(LEVELS.values()) == ["critical"] * critical + ["warning"] * (len(LEVELS) - critical)
 
 
-def test_the_check_of_filters_knows_each_event():
+def test_event_topics_constant_matches_the_documented_events():
     assert tuple(re.findall(r"^### (relay\.\S+)", text("docs/operate/events.md"), re.MULTILINE)) == EVENT_TOPICS

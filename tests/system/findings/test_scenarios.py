@@ -1,10 +1,11 @@
-"""Each way in which a job does not arrive has its finding on every surface, until its remedy is applied."""
+"""Each cause of undelivered jobs produces a finding in every interface, until its remedy is applied."""
 
 import pytest
 
 from tests.system.findings.scenarios import SCENARIOS
 
-# The gate has one way to each of these findings: the commonest, one of each feature, and one with sleep.
+# CI runs one scenario for each of these codes (the most common findings, and one per feature), plus one scenario with
+# sleeping databases. All other cases are marked `long`.
 QUICK = {"destination_failing", "jobs_failing", "dead_letters", "destination_paused", "jobs_overdue", "jobs_unrouted",
          "no_replica", "capture_broken", "endpoints_failing", "database_unavailable"}  # fmt: skip
 
@@ -21,7 +22,7 @@ def cases():
 
 
 @pytest.mark.parametrize(("name", "mode"), cases())
-async def test_a_finding_lasts_until_its_remedy(it, name):
+async def test_finding_is_reported_everywhere_until_its_remedy_is_applied(it, name):
     way = SCENARIOS[name]
     steps = way.steps(it)
     await anext(steps)

@@ -1,4 +1,4 @@
-"""A new installation with a wrong secret, as its log and its overview tell it."""
+"""What the log and the dashboard show for a new installation whose receiver returns 401 because of a wrong secret."""
 
 import re
 
@@ -6,7 +6,7 @@ from tests.support.receiver import accept, status
 from tests.system.findings.scenarios import ALL_DONE
 
 
-async def test_the_log_has_one_line_at_the_first_failure_and_one_at_the_recovery(it):
+async def test_failing_destination_logs_one_event_at_first_failure_and_one_at_recovery(it):
     it.receiver.answer = status(401)
     await it.start()
     await it.insert()
@@ -29,7 +29,7 @@ async def test_the_log_has_one_line_at_the_first_failure_and_one_at_the_recovery
     assert told == ["destination_failing", "destination_recovered"]
 
 
-async def test_the_error_outlasts_the_replica_that_saw_it(it):
+async def test_dashboard_and_status_still_show_the_last_error_after_a_replica_restart(it):
     it.receiver.answer = status(401)
     await it.start()
     await it.insert(23)

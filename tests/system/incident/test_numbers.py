@@ -1,4 +1,4 @@
-"""Every surface has the numbers of plain SQL, in a history that exceeds each cap."""
+"""The counts that the relay shows match plain SQL queries, even if the data exceeds every counting limit."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from tests.support.installation import Installation
 
 
 @pytest.mark.long
-async def test_every_number_is_true_before_and_during_a_drain(installation: Installation) -> None:
+async def test_reported_counts_are_correct_before_and_while_a_backlog_drains(installation: Installation) -> None:
     await asyncio.to_thread(fill, installation.dsn, SMALL)
     async with incident(installation, max_in_flight=4, patience_s=100) as it:
         await it.check_every_number()

@@ -1,4 +1,4 @@
-"""A replica with several databases, which may sleep, and a second PostgreSQL."""
+"""Fixtures for a replica with several databases, which may sleep, and for a second PostgreSQL server."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 
 @pytest.fixture(scope="module")
 async def own(template):
-    """A server of 100 connections that no other test uses. It also has a database with the name `template`."""
+    """A dedicated server with `max_connections = 100`, and a migrated database named like the `template` fixture."""
     options = {**OPTIONS, "max_connections": "100", "superuser_reserved_connections": "0"}
     with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:
         await migrate(postgres.create_database(template))

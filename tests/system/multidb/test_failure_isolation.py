@@ -1,4 +1,4 @@
-"""The failing jobs of one database hold back no other. A receiver that is down gets only probes."""
+"""Failing jobs in one database do not delay other databases. A receiver that is down gets only probes."""
 
 import math
 import time
@@ -13,31 +13,34 @@ from tests.system.sleep.sleepers import NO_SLEEP
 
 FAILURES_TO_OPEN = 10
 ALWAYS = 1_000_000
-#: With one slot, no request is on its way when the breaker opens. So each later one is a probe.
+#: With one slot, no request is in flight when the circuit breaker opens, so every later request is a probe.
 SHOP = {"max_in_flight": 1, "retry": {"base_s": 0.05, "cap_s": 0.05, "max_attempts": 1_000}}
 LONG = pytest.mark.long
 
 
 @pytest.fixture(params=[NO_SLEEP, {}], ids=["awake", "sleeping"])
 def mode(request):
-    """The group `database`."""
+    """The `database` settings, with sleep disabled and enabled."""
     return request.param
 
 
-def most_probes(since_s):
-    """How many probes can have come since then, after pauses of 1, 2, 4 … s. A slow machine only raises this."""
+def max_probes(since_s):
+    """Returns the maximum number of probes since `since_s`, at intervals of 1, 2, 4, … seconds.
+
+    A slow machine can only increase this bound.
+    """
     return int(math.log2(1 + time.monotonic() - since_s))
 
 
 async def open_breaker(sleepers):
-    """Starts a replica whose breaker the database `broken` opens, and returns the jobs of that database."""
+    """Starts a replica, waits until the jobs of the database `broken` open the circuit breaker, and returns them."""
     jobs = [await sleepers.insert("broken", failures=ALWAYS) for _ in range(20)]
     await (await sleepers.start()).event("breaker_opened")
     return jobs
 
 
 @pytest.mark.long
-async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fail(sleepers, several, mode):
+async def test_healthy_database_delivers_while_failing_databases_get_limited_retries(sleepers, several, mode):
     broken = [f"broken{number}" for number in range(4)]
     await sleepers.configure(
         several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None
@@ -48,12 +51,12 @@ async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fa
     for _ in range(5):
         await sleepers.deliver("healthy")
 
-    # Each success lets ten retries through, and each second of a slow machine at most one probe.
+    # Each success allows 10 more retries, and each elapsed second allows at most one probe.
     began_s = sleepers.receiver.arrivals[0].started
     assert sum(len(job.arrivals) for job in jobs) <= 6 * FAILURES_TO_OPEN + time.monotonic() - began_s
 
 
-async def test_the_log_names_a_database_that_goes_on_failing_beside_a_healthy_one(sleepers, several, mode):
+async def test_per_database_circuit_breaker_logs_when_it_opens_and_closes(sleepers, several, mode):
     await sleepers.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
     jobs = await open_breaker(sleepers)
     await sleepers.deliver("healthy")
@@ -65,7 +68,7 @@ async def test_the_log_names_a_database_that_goes_on_failing_beside_a_healthy_on
     await sleepers.replicas["one"].event("database_breaker_closed", database="broken", destination="shop")
 
 
-async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succeeds(sleepers, several, mode):
+async def test_failing_database_delivers_its_backlog_once_a_probe_succeeds(sleepers, several, mode):
     await sleepers.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
     jobs = await open_breaker(sleepers)
     await sleepers.deliver("healthy")
@@ -87,10 +90,10 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
         pytest.param(429, NO_SLEEP, id="429-awake", marks=LONG),
     ],
 )
-async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_there_are(
+async def test_unavailable_receiver_gets_only_probes_regardless_of_the_number_of_databases(
     sleepers, several, fault, mode
 ):
-    # More than it takes to open the breaker, so that some have not failed by then.
+    # Use more databases than it takes failures to open the breaker, so that some have not failed when it opens.
     dsns = several(*(f"shop{number}" for number in range(FAILURES_TO_OPEN + 4)))
     if fault == "refused":
         shop = {**SHOP, "url": f"http://127.0.0.1:{free_port()}/"}
@@ -109,4 +112,4 @@ async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_t
     await sleepers.start()
     failed = await eventually(failures_with_two_probes, every_s=0.2)
 
-    assert failed <= FAILURES_TO_OPEN + most_probes(began_s)
+    assert failed <= FAILURES_TO_OPEN + max_probes(began_s)

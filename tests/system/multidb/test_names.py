@@ -1,4 +1,4 @@
-"""Which database a name stands for is judged again: after its address has moved, and after a renaming."""
+"""The relay re-checks which database a name refers to after the address changes or the database is renamed."""
 
 import signal
 
@@ -15,7 +15,7 @@ from tests.system.sleep.sleepers import NEVER_S, TOKEN
 
 LOOKED = "relay_database_looked_age_seconds"
 LATER = "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', now() + interval '1 day')"
-#: The group `database`, by what brings the replica to a database.
+#: The `database` settings, by what makes the replica connect: staying awake, a periodic visit or a wake request.
 MODES = {
     "awake": {},
     "visit": {"sleep_after_s": 0.2, "visit_s": 0.5},
@@ -30,7 +30,7 @@ def shop(receiver):
 
 @pytest.fixture
 async def address(postgres):
-    """An address that leads to the tests' server, until its `to` is changed."""
+    """A TCP proxy that forwards to the shared test server, until a test changes its `to` port."""
     async with CountingProxy(postgres.port) as address:
         yield address
 
@@ -48,7 +48,7 @@ async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
 
 @pytest.mark.long
 @pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
-async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_its_own(
+async def test_duplicate_database_is_served_once_its_address_points_to_another_server(
     sleepers, shop, several, address, own, template, mode
 ):
     dsn = several("acme")["acme"]
@@ -63,7 +63,7 @@ async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_
 
 
 @pytest.mark.long
-async def test_a_duplicate_whose_address_has_moved_to_a_database_that_is_not_served_counts_as_unread(
+async def test_duplicate_that_moves_to_an_unmigrated_database_is_reported_as_not_polled(
     sleepers, shop, several, address, own
 ):
     dsn = several("acme")["acme"]
@@ -78,7 +78,7 @@ async def test_a_duplicate_whose_address_has_moved_to_a_database_that_is_not_ser
 
 @pytest.mark.parametrize("mode", ["awake", "request"], ids=["awake", "sleeping"])
 @pytest.mark.parametrize("where", ["file", "list"])
-async def test_a_renamed_database_is_not_reported_as_abandoned(installation, shop, several, control, where, mode):
+async def test_renamed_database_is_not_reported_as_abandoned(installation, shop, several, control, where, mode):
     dsn, web = several("acme")["acme"], ReplicaClient(free_port())
     await control.add("old", dsn)
 

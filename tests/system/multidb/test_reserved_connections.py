@@ -1,4 +1,4 @@
-"""A replica leaves a server's last connections to the application: by default 10 of the 100 here."""
+"""A replica leaves some of a server's connections free for the application: by default, 10 of the 100 here."""
 
 import contextlib
 
@@ -27,15 +27,15 @@ def three(twelve):
 
 @pytest.fixture
 async def application():
-    """Its connections, which `leave_free` opens."""
+    """Holds the simulated application's connections, which `leave_free` opens."""
     async with contextlib.AsyncExitStack() as connections:
         yield connections
 
 
 async def leave_free(application, own, free):
-    """Takes all connections of the server but so many. Returns one of them."""
+    """Opens connections until only `free` of the server's 100 remain, and returns the first connection."""
     first = await application.enter_async_context(connected(own.dsn()))
-    # The sessions of the previous test end a moment after their replica.
+    # The previous test's sessions end shortly after its replica exits.
     await until(first, "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'")
     for _ in range(100 - free - 1):
         await application.enter_async_context(connected(own.dsn()))
@@ -55,8 +55,8 @@ def configure(installation, receiver, dsns, *, notify=True, **database):
     )
 
 
-async def judged(installation, receiver, dsns, **settings):
-    """Starts a replica, and waits until it has served or refused each database."""
+async def start_and_wait_for_databases(installation, receiver, dsns, **settings):
+    """Starts a replica, and waits until it has logged each database as served or unserved."""
     configure(installation, receiver, dsns, **settings)
     replica = await installation.start()
     await eventually(
@@ -67,14 +67,15 @@ async def judged(installation, receiver, dsns, **settings):
 
 
 @pytest.mark.long
-async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
+async def test_replica_serves_no_database_that_would_use_reserved_connections(
     installation, receiver, own, twelve, application
 ):
     connection = await leave_free(application, own, 24)
 
-    replica = await judged(installation, receiver, twelve)
+    replica = await start_and_wait_for_databases(installation, receiver, twelve)
 
-    # Seven fit. One that is being opened may count twice for a moment, so that another waits for its next try.
+    # Seven databases fit. A database that is being opened can briefly count twice, which makes another database wait
+    # for its next try.
     await eventually(lambda: len(names(replica, "database_served")) >= 6, "those that fit are served")
     assert {each["state"] for each in replica.logged("database_unserved")} == {"no_room"}
     assert len(names(replica, "database_served")) <= 7
@@ -82,16 +83,16 @@ async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
 
 
 @pytest.mark.parametrize("mode", long_except(["awake", "sleeping", "until idle"], "awake"))
-async def test_three_databases_are_served_beside_an_application_that_holds_82_connections(
+async def test_three_databases_are_served_while_the_application_holds_82_connections(
     installation, receiver, own, three, application, mode
 ):
     configure(installation, receiver, three, **({"sleep_after_s": 60} if mode == "sleeping" else {}))
     await installation.succeed("sync")
     for dsn in three.values():
         await insert(dsn)
-    # A usual server keeps three more for superusers, and this one keeps none.
+    # Also take the 3 connections that a server normally reserves for superusers. This server reserves none.
     await leave_free(application, own, 100 - 82 - 3)
-    # The receiver answers once all three have sent, so that none makes room for another.
+    # Respond only once all three databases have sent a request, so that none can free connections for another.
 
     async def answer(arrival):
         await receiver.wait_arrived(3)
@@ -109,19 +110,21 @@ async def test_three_databases_are_served_beside_an_application_that_holds_82_co
 
 
 @pytest.mark.parametrize(("reserve", "served"), [({}, 3), ({"connection_reserve": 10}, 1)])
-async def test_a_reserve_spares_three_databases_by_default_and_one_if_it_is_set_to_the_same_number(
+async def test_default_connection_reserve_exempts_three_databases_and_an_explicit_one_only_one(
     installation, receiver, own, twelve, application, reserve, served
 ):
     await leave_free(application, own, 13)
 
-    replica = await judged(installation, receiver, dict(list(twelve.items())[:4]), **reserve)
+    replica = await start_and_wait_for_databases(installation, receiver, dict(list(twelve.items())[:4]), **reserve)
 
     assert len(names(replica, "database_served")) == served
     assert {each["state"] for each in replica.logged("database_unserved")} == {"no_room"}
 
 
-async def test_a_database_that_does_not_fit_is_reported_with_the_remedy(installation, receiver, several):
-    replica = await judged(installation, receiver, several("north", "south"), connection_reserve=MORE_THAN_ALL)
+async def test_database_without_free_connections_is_logged_as_no_room_with_advice(installation, receiver, several):
+    replica = await start_and_wait_for_databases(
+        installation, receiver, several("north", "south"), connection_reserve=MORE_THAN_ALL
+    )
 
     refusal = await replica.event("database_unserved", state="no_room")
 
@@ -129,11 +132,11 @@ async def test_a_database_that_does_not_fit_is_reported_with_the_remedy(installa
     assert "database.sleep_after_s" in refusal["why"]
 
 
-async def test_a_database_that_did_not_fit_is_served_once_there_is_room(
+async def test_no_room_database_is_served_once_connections_become_free(
     installation, receiver, own, twelve, application
 ):
     await leave_free(application, own, 16)
-    replica = await judged(installation, receiver, twelve)
+    replica = await start_and_wait_for_databases(installation, receiver, twelve)
     waiting = min(names(replica, "database_unserved", state="no_room") - names(replica, "database_served"))
 
     await application.aclose()
@@ -143,31 +146,31 @@ async def test_a_database_that_did_not_fit_is_served_once_there_is_room(
     assert waiting in database_headers(await receiver.wait_for(1))
 
 
-async def test_the_first_database_of_each_server_is_served_whatever_the_reserve(
+async def test_first_database_of_each_server_is_served_regardless_of_connection_reserve(
     installation, receiver, several, twelve
 ):
     here, there = several("north", "south"), {name: twelve[name] for name in ("shop0", "shop1")}
 
-    replica = await judged(installation, receiver, here | there, connection_reserve=MORE_THAN_ALL)
+    replica = await start_and_wait_for_databases(installation, receiver, here | there, connection_reserve=MORE_THAN_ALL)
 
     served = names(replica, "database_served")
     assert [len(served & set(dsns)) for dsns in (here, there)] == [1, 1]
 
 
-async def test_a_reserve_of_zero_lets_a_replica_take_the_last_connections(
+async def test_connection_reserve_of_zero_lets_a_replica_use_the_last_connections(
     installation, receiver, own, twelve, application
 ):
     await leave_free(application, own, 15)
     four = dict(list(twelve.items())[:4])
 
-    replica = await judged(installation, receiver, four, connection_reserve=0, pool_size=2)
+    replica = await start_and_wait_for_databases(installation, receiver, four, connection_reserve=0, pool_size=2)
 
     assert names(replica, "database_served") == set(four)
 
 
-async def test_without_a_listener_a_database_counts_as_one_connection(installation, receiver, own, twelve, application):
+async def test_more_databases_fit_without_a_listen_connection_each(installation, receiver, own, twelve, application):
     await leave_free(application, own, 24)
 
-    replica = await judged(installation, receiver, twelve, notify=False)
+    replica = await start_and_wait_for_databases(installation, receiver, twelve, notify=False)
 
     await eventually(lambda: len(names(replica, "database_served")) > 7, "more are served than with a listener")

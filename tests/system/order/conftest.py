@@ -1,4 +1,4 @@
-"""Stores on the tests' database."""
+"""Job store fixtures that use the test database."""
 
 from tests.support.engine.fixtures import _roles, jobs, open_database, other, replica, role, store
 

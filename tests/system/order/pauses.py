@@ -32,21 +32,21 @@ FOR EACH ROW WHEN (OLD.id = {id}) EXECUTE FUNCTION public.late({key})
 
 @dataclass(frozen=True)
 class PausePoints:
-    """The two points at which the transaction named `name` is paused."""
+    """Controls the two points at which the transaction of the connection named `name` is paused."""
 
     connection: Connection
     name: str
 
     async def reached(self) -> None:
-        """Waits until it is paused at the next point."""
+        """Waits until the transaction has reached its next pause point."""
         await Gate(self.connection).stopped(self.name)
 
     async def let_change(self) -> None:
-        """Lets it change the job."""
+        """Lets the transaction change the job."""
         await self.connection.execute("SELECT pg_advisory_unlock(%s)", [_CHANGES])
 
     async def let_commit(self) -> None:
-        """Lets it commit."""
+        """Lets the transaction commit."""
         await self.connection.execute("SELECT pg_advisory_unlock(%s)", [_COMMITS])
 
 
@@ -61,6 +61,6 @@ async def pause_points(connection: Connection, job_id: int, name: str) -> AsyncI
         yield PausePoints(connection, name)
     finally:
         await connection.execute("SELECT pg_advisory_unlock_all()")
-        # An open transaction of another session would let the test hang here.
+        # Without a lock timeout, another session's open transaction would make the test hang here.
         await connection.execute("SET lock_timeout = '10s'")
         await connection.execute("DROP FUNCTION IF EXISTS public.late() CASCADE")

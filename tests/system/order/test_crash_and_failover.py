@@ -1,4 +1,4 @@
-"""A crash of PostgreSQL loses nothing of a job whose request is still open, but a failover can."""
+"""A PostgreSQL crash preserves in-flight jobs and their claims, but a failover can lose them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -23,14 +23,14 @@ pytestmark = [
 ]
 
 TOKEN = "SELECT locked_by, claims FROM outbox.job WHERE id = %s"
-# What a standby has that took over before the claim reached it.
+# Resets a job to its state on a standby that was promoted before the claim was replicated.
 LOSE_CLAIM = """
 UPDATE outbox.job SET status = 'pending', attempts = 0, claims = 0, locked_by = NULL, locked_until = NULL WHERE id = %s
 """
 
 
 class Held:
-    """A receiver that holds its first requests until they are released, and answers them with `statuses`."""
+    """A handler that holds the first requests until they are released, and then responds with `statuses`."""
 
     def __init__(self) -> None:
         self.statuses = [204]
@@ -38,7 +38,7 @@ class Held:
         self._requests = 0
 
     def release(self, request: int) -> None:
-        """Answers this request now: 0 or 1."""
+        """Responds to the held request with this index (0 or 1)."""
         self._released[request].set()
 
     async def __call__(self, _arrival: Arrival) -> web.StreamResponse:
@@ -58,7 +58,7 @@ def server() -> Iterator[Postgres]:
 
 @pytest.fixture(scope="module")
 async def migrated(server: Postgres) -> str:
-    """A migrated database of that server."""
+    """A migrated database on the server that crashes."""
     dsn = server.create_database("crashing")
     await migrate(dsn)
     return dsn
@@ -74,10 +74,11 @@ async def crashing(database: str) -> CrashingDatabase:
 async def replica(
     sandbox: Sandbox, tmp_path: Path, crashing: CrashingDatabase, receiver: Receiver, held: Held
 ) -> AsyncIterator[Replica]:
-    """A replica process that no longer writes anything unless there are jobs."""
+    """A running replica that has finished its startup writes, and writes nothing more unless there are jobs."""
     del held
     installation = Installation(sandbox, tmp_path, crashing.dsn)
-    # A heartbeat's commit would write the claim to the disk too. Polls find the jobs once the idle flag is lost.
+    # Disable heartbeats, whose commits would also flush the claim to disk. A crash loses the idle flag that enables
+    # NOTIFY, so poll for jobs frequently.
     installation.heartbeat_s = 3600
     installation.configure({"shop": {"url": receiver.url()}}, replica={"idle_poll_s": 0.5}, retention={"sweep_s": 3600})
     replica = await installation.start()
@@ -90,13 +91,13 @@ async def replica(
 
 @pytest.fixture
 def held(receiver: Receiver) -> Held:
-    """The behaviour of the receiver."""
+    """The receiver's handler, which holds requests until the test releases them."""
     receiver.answer = held = Held()
     return held
 
 
-async def claimed_anew(connection: Connection, job: int, before: tuple[str, int]) -> tuple[str, int]:
-    """Loses a job's claim, and waits until it runs again. Returns its fencing token."""
+async def lose_claim_and_wait(connection: Connection, job: int, before: tuple[str, int]) -> tuple[str, int]:
+    """Simulates the loss of a job's claim, waits until the job is claimed again, and returns the new fencing token."""
     await connection.execute(LOSE_CLAIM, [job])
     await until(connection, "SELECT status = 'running' FROM outbox.job WHERE id = %s", job)
     [after] = await rows(connection, TOKEN, job)
@@ -104,18 +105,21 @@ async def claimed_anew(connection: Connection, job: int, before: tuple[str, int]
     return after
 
 
-async def pass_by(connection: Connection) -> int:
-    """Delivers one more job. By then every job that was claimed earlier has been started, unless it has to wait."""
+async def deliver_marker_job(connection: Connection) -> int:
+    """Delivers one additional job, and returns its id.
+
+    By then, every job claimed earlier has been started, unless it has to wait.
+    """
     quiet = await Jobs(connection).add(destination="shop")
     await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", quiet)
     return quiet
 
 
 @pytest.mark.parametrize("jobs", [1, 40], ids=["claim_fast", "claim"])
-async def test_a_crash_loses_no_event_that_a_receiver_has_seen(
+async def test_postgres_crash_loses_no_job_that_was_already_sent_to_the_receiver(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, jobs: int
 ) -> None:
-    """The producer's commit does not wait for the disk, and the jobs have no entity key."""
+    """The producer commits with `synchronous_commit = off`, and the jobs have no entity key."""
     del replica
     crashed = asyncio.Event()
 
@@ -138,16 +142,16 @@ async def test_a_crash_loses_no_event_that_a_receiver_has_seen(
     assert len(receiver.arrivals) == jobs
 
 
-async def test_a_job_with_a_lost_claim_is_not_sent_twice_at_once(
+async def test_job_whose_claim_was_lost_is_not_resent_while_its_request_is_in_flight(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
-    """The 2xx of the open request settles the newer claim."""
+    """The 2xx response to the original request settles the newer claim."""
     async with crashing.connect() as connection:
         job = await Jobs(connection).add(destination="shop")
         await receiver.wait_arrived(1)
         [before] = await rows(connection, TOKEN, job)
-        after = await claimed_anew(connection, job, before)
-        quiet = await pass_by(connection)
+        after = await lose_claim_and_wait(connection, job, before)
+        quiet = await deliver_marker_job(connection)
         assert [arrival.sequence for arrival in receiver.arrivals] == [job, quiet]
         held.release(0)
         await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", job)
@@ -157,7 +161,7 @@ async def test_a_job_with_a_lost_claim_is_not_sent_twice_at_once(
     assert replica.logged("lease_lost") == []
 
 
-async def test_the_outcome_of_a_lost_claim_does_not_settle_a_newer_one(
+async def test_failure_from_a_lost_claim_does_not_settle_the_newer_claim(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
     held.statuses = [500, 204]
@@ -165,11 +169,11 @@ async def test_the_outcome_of_a_lost_claim_does_not_settle_a_newer_one(
         job = await Jobs(connection).add(destination="shop")
         await receiver.wait_arrived(1)
         [before] = await rows(connection, TOKEN, job)
-        await claimed_anew(connection, job, before)
+        await lose_claim_and_wait(connection, job, before)
         held.release(0)
         await receiver.wait_arrived(2)
         # By now the failure has been written or rejected.
-        await pass_by(connection)
+        await deliver_marker_job(connection)
         held.release(1)
         await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", job)
         assert await rows(connection, "SELECT attempts, claims FROM outbox.job WHERE id = %s", job) == [(1, 1)]
@@ -177,7 +181,7 @@ async def test_the_outcome_of_a_lost_claim_does_not_settle_a_newer_one(
     assert len(replica.logged("lease_lost", job=job, noticed_by="settle")) == 1
 
 
-async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
+async def test_after_a_postgres_crash_the_entitys_next_job_waits_for_the_in_flight_request(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
     del replica
@@ -188,7 +192,7 @@ async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
         [before] = await rows(connection, TOKEN, head)
     await crashing.crash()
     async with crashing.connect() as connection:
-        quiet = await pass_by(connection)
+        quiet = await deliver_marker_job(connection)
         assert [arrival.sequence for arrival in receiver.arrivals] == [head, quiet]
         assert await rows(connection, TOKEN, head) == [before]
         held.release(0)
@@ -197,10 +201,10 @@ async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
     assert [arrival.sequence for arrival in receiver.arrivals] == [head, quiet, second]
 
 
-async def test_a_reused_id_after_a_failover_is_another_job(
+async def test_job_id_reused_after_a_failover_is_treated_as_a_different_job(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
-    """The response to a job that the database lost must not settle the next job with its id, which was never sent."""
+    """The response for a job lost in the failover must not settle a new, unsent job that reuses its id."""
     del replica
     held.statuses = [204, 204]
     async with crashing.connect() as connection:

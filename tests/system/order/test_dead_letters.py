@@ -1,4 +1,4 @@
-"""A lane that a dead job blocks, and what operators can do about it."""
+"""How a dead letter blocks its lane (the jobs of one entity), and how operators can unblock the lane."""
 
 import asyncio
 import time
@@ -24,13 +24,13 @@ Open = Callable[..., Awaitable[Database]]
 
 
 async def lane_with_a_dead_head(store: Store, jobs: Jobs, *, blocks: bool, count: int = 3) -> list[int]:
-    """Inserts jobs of one entity, and lets the first one fail for good. Returns their ids."""
+    """Inserts jobs for one entity, makes the first job a dead letter, and returns all their ids."""
     ids = await jobs.add_many(count, "e")
     await store.settle([dead((await claim(store))[0], blocks=blocks)])
     return ids
 
 
-async def test_a_dead_job_blocks_its_lane_under_block(store: Store, jobs: Jobs, open_database: Open) -> None:
+async def test_dead_job_blocks_its_lane_with_on_dead_block(store: Store, jobs: Jobs, open_database: Open) -> None:
     ids = await lane_with_a_dead_head(store, jobs, blocks=True)
     other_lane = await jobs.add("other")
     assert await deliver(store) == [other_lane]
@@ -40,21 +40,21 @@ async def test_a_dead_job_blocks_its_lane_under_block(store: Store, jobs: Jobs, 
     assert [(lane.holder, lane.why, lane.behind) for lane in status.lanes] == [(ids[0], "dead", 2)]
 
 
-async def test_the_lane_advances_past_a_dead_job_under_skip(store: Store, jobs: Jobs) -> None:
+async def test_lane_advances_past_a_dead_job_with_on_dead_skip(store: Store, jobs: Jobs) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=False)
     assert await jobs.statuses(head, *followers) == ["dead", "pending", "blocked"]
     assert await deliver(store) == followers
     assert await jobs.statuses(head) == ["dead"]
 
 
-async def test_a_blocked_lane_advances_after_a_change_to_skip(store: Store, jobs: Jobs) -> None:
+async def test_blocked_lane_advances_after_on_dead_changes_to_skip(store: Store, jobs: Jobs) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
     assert await skip_dead_holders(store.database, ["a"], limit=10) == 1
     assert await deliver(store) == followers
     assert await jobs.statuses(head) == ["dead"]
 
 
-async def test_a_redriven_job_keeps_its_key_and_its_turn_in_the_lane(
+async def test_redriven_job_keeps_its_idempotency_key_and_its_position_in_the_lane(
     store: Store, jobs: Jobs, open_database: Open
 ) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
@@ -69,7 +69,7 @@ async def test_a_redriven_job_keeps_its_key_and_its_turn_in_the_lane(
     assert [second.id, *await deliver(store)] == followers
 
 
-async def test_a_redrive_of_an_overtaken_job_needs_force_and_is_marked(
+async def test_redrive_of_an_overtaken_job_needs_force_and_sets_the_relay_redrive_header(
     store: Store, jobs: Jobs, open_database: Open
 ) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=False)
@@ -84,7 +84,9 @@ async def test_a_redrive_of_an_overtaken_job_needs_force_and_is_marked(
     assert ("Relay-Redrive", "true") in build_headers(again, webhook(), 0)
 
 
-async def test_a_redrive_checks_the_job_again_under_the_lock(store: Store, jobs: Jobs, open_database: Open) -> None:
+async def test_redrive_rechecks_under_lock_and_skips_a_job_that_no_longer_blocks_its_lane(
+    store: Store, jobs: Jobs, open_database: Open
+) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
     async with (await open_database("letting go")).transaction() as transaction:
         await transaction.fetch("skip_dead_holders", {"ids": [head]})
@@ -97,7 +99,9 @@ async def test_a_redrive_checks_the_job_again_under_the_lock(store: Store, jobs:
     assert await deliver(store) == followers
 
 
-async def test_a_bulk_redrive_keeps_the_order_of_ids(store: Store, jobs: Jobs, open_database: Open) -> None:
+async def test_bulk_redrive_needs_force_for_overtaken_jobs_and_keeps_id_order(
+    store: Store, jobs: Jobs, open_database: Open
+) -> None:
     standing = [await jobs.add(f"e{n}") for n in range(3)]
     await store.settle([dead(job, blocks=True) for job in await claim(store)])
     overtaken = await jobs.add_many(3, "e")
@@ -114,21 +118,21 @@ async def test_a_bulk_redrive_keeps_the_order_of_ids(store: Store, jobs: Jobs, o
     assert await deliver(store) == overtaken
 
 
-async def test_a_bulk_redrive_respects_its_rate_limit(store: Store, jobs: Jobs, open_database: Open) -> None:
-    """A batch has at most a tenth of the jobs that may become due in a second."""
+async def test_bulk_redrive_respects_its_rate_limit(store: Store, jobs: Jobs, open_database: Open) -> None:
+    """Each batch contains at most `rate_per_s / 10` jobs."""
     await jobs.add_many(30)
     await store.settle([dead(job, blocks=False) for job in await claim(store)])
     letters = DeadLetters(await open_database(), actor="ada")
     since_s = time.monotonic()
     report = await letters.redrive(Selection(destination="a"), rate_per_s=100.0)
-    # The last batch of ten may not start before the time for the first 20 has passed.
+    # The third batch of 10 must wait for the first 20 jobs, which take 0.2 s at 100 jobs per second.
     assert time.monotonic() - since_s >= 20 / 100
     assert report.changed == 30
     assert await jobs.value("SELECT max(count) FROM (SELECT count(*) FROM outbox.job GROUP BY run_at) batch") == 10
 
 
 @pytest.mark.parametrize("state", ["pending", "scheduled", "dead"])
-async def test_a_cancellation_unblocks_the_lane_in_its_transaction(
+async def test_canceling_a_job_unblocks_its_lane_in_the_same_transaction(
     store: Store, jobs: Jobs, open_database: Open, state: str
 ) -> None:
     head, *followers = await jobs.add_many(3, "e")
@@ -146,8 +150,8 @@ async def test_a_cancellation_unblocks_the_lane_in_its_transaction(
     assert await deliver(store) == followers
 
 
-async def test_a_running_job_cannot_be_cancelled(store: Store, jobs: Jobs, open_database: Open) -> None:
-    """Its request may have reached the receiver already."""
+async def test_running_job_cannot_be_canceled(store: Store, jobs: Jobs, open_database: Open) -> None:
+    """The job's request may already have reached the receiver."""
     head, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
     with pytest.raises(RelayError, match=f"job {head} is running"):

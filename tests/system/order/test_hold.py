@@ -1,4 +1,4 @@
-"""A destination that gets no requests for a while."""
+"""A destination gets no requests while it is paused, its circuit breaker is open, or a Retry-After applies."""
 
 from aiohttp import web
 
@@ -15,13 +15,13 @@ SPENT = "SELECT destination, sum(attempts), count(*) FILTER (WHERE attempts > 0)
 
 
 async def answer(arrival: Arrival) -> web.StreamResponse:
-    """Answers according to the path."""
+    """Returns 429 with Retry-After for /busy, 500 for /broken, and otherwise 204."""
     if arrival.path == "/busy":
         return web.Response(status=429, headers={"Retry-After": "600"})
     return web.Response(status=500 if arrival.path == "/broken" else 204)
 
 
-async def test_pauses_open_breakers_and_retry_after_hold_jobs_back(
+async def test_pause_open_breaker_and_retry_after_stop_deliveries_without_using_attempts(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = answer
@@ -50,11 +50,11 @@ async def test_pauses_open_breakers_and_retry_after_hold_jobs_back(
     assert await replica.stop() == 0
     spent = {name: (total, charged) for name, total, charged in await rows(connection, SPENT)}
     sent = {name: sum(arrival.path == f"/{name}" for arrival in receiver.arrivals) for name in spent}
-    # Each request is charged once, and nothing else is.
+    # Each request uses exactly one attempt, and jobs that were not sent use none.
     assert spent == {name: (number, number) for name, number in sent.items()}
     assert (sent["paused"], sent["busy"], sent["fine"]) == (0, 1, JOBS)
-    # Ten failures in a row open the breaker. A few more requests may be in flight.
-    # Probes and extra requests follow for as long as the replica runs, so only one more second counts.
+    # Ten consecutive failures open the breaker, and a few more requests may already be in flight. Probes and trial
+    # requests continue while the replica runs, so count requests only up to 1 s after the tenth.
     started_s = [arrival.started for arrival in receiver.arrivals if arrival.path == "/broken"]
     assert len(started_s) >= 10
     assert sum(each < started_s[9] + 1 for each in started_s) < JOBS

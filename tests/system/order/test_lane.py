@@ -1,4 +1,4 @@
-"""Which job of a lane may run."""
+"""Which job of a lane (the jobs with the same destination and entity key) may run next."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -16,41 +16,43 @@ from tests.support.queries import Connection
 
 @pytest.fixture
 async def gate(connection: Connection) -> AsyncIterator[Gate]:
-    """A gate that is removed after the test."""
+    """A barrier that pauses SQL statements. It is removed after the test."""
     gate = Gate(connection)
     yield gate
     await gate.remove()
 
 
-async def test_two_replicas_never_start_jobs_of_one_lane(store: Store, other: Store, jobs: Jobs, gate: Gate) -> None:
-    """A claim skips a holder that another claim has locked."""
+async def test_two_replicas_never_start_jobs_of_the_same_lane_concurrently(
+    store: Store, other: Store, jobs: Jobs, gate: Gate
+) -> None:
+    """A claim skips a lane whose head job is locked by another claim."""
     head, second = await jobs.add_many(2, "e")
     quiet = await jobs.add_many(3)
     await gate.close("running", "AFTER")
     first = asyncio.create_task(claim_ids(store, free=1, width=1))
     await gate.stopped("first")
     smaller = asyncio.create_task(claim_ids(other))
-    # It has chosen its jobs while the first claim still has the lane locked.
+    # The second claim has selected its jobs while the first claim still has the lane locked.
     await gate.stopped("second")
     await gate.open()
     assert (await first, await smaller) == ([head], quiet)
     assert await jobs.statuses(head, second) == ["running", "pending"]
 
 
-async def test_jobs_behind_a_retry_are_blocked(store: Store, jobs: Jobs) -> None:
+async def test_jobs_behind_a_retrying_job_are_blocked(store: Store, jobs: Jobs) -> None:
     head, *followers = await jobs.add_many(3, "e")
     [running] = await claim(store)
     await store.settle([retry(running)])
     followers.append(await jobs.add("e"))
     assert await claim(store) == []
     assert await jobs.statuses(head, *followers) == ["pending", "blocked", "blocked", "blocked"]
-    # A claim no longer scans them.
+    # Claims no longer scan the blocked jobs.
     assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
     await jobs.change(head, "run_at = now()")
     assert await deliver(store) == [head, *followers]
 
 
-async def test_the_next_job_starts_in_the_transaction_of_the_settle(store: Store, jobs: Jobs) -> None:
+async def test_settling_a_job_starts_the_lanes_next_job_in_the_same_transaction(store: Store, jobs: Jobs) -> None:
     head, second, third = await jobs.add_many(3, "e")
     settled = await store.settle([done((await claim(store))[0], chain=True)])
     assert [(job.id, job.attempts) for job in settled.started] == [(second, 1)]
@@ -60,7 +62,7 @@ async def test_the_next_job_starts_in_the_transaction_of_the_settle(store: Store
 
 
 @pytest.mark.parametrize("outcome", [lambda job: retry(job, 0.0, chain=True), release], ids=["failed", "given back"])
-async def test_an_unfinished_job_is_the_next_of_its_lane_again(
+async def test_failed_or_released_job_stays_first_in_its_lane(
     store: Store, other: Store, jobs: Jobs, outcome: Callable[[Job], Settlement]
 ) -> None:
     ids = await jobs.add_many(3, "e")
@@ -87,12 +89,12 @@ async def test_priority_orders_lanes_but_not_the_jobs_within_one(store: Store, j
     await jobs.add("e", priority=0)
     urgent = await jobs.add("urgent", priority=0)
     order = [await claim_ids(store, free=1) for _ in range(3)]
-    # The urgent second job of `e` makes its lane urgent, but still waits for the first.
+    # The priority-0 second job of `e` raises the priority of its lane, but still waits for the first job.
     assert order == [[head], [urgent], [later]]
 
 
 async def test_jobs_of_one_transaction_are_delivered_in_id_order(store: Store, jobs: Jobs, database: str) -> None:
-    """All of them have the same due time."""
+    """All jobs of one transaction have the same `run_at`, so only the id orders them."""
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{t}'), ('b', '{t}')")
     async with await AsyncConnection.connect(database) as producer:
         await producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('t', 'e', '1')")
@@ -121,7 +123,7 @@ async def test_jobs_without_an_entity_key_are_independent(store: Store, jobs: Jo
     assert await claim_ids(store) == [later]
 
 
-async def test_copies_for_different_destinations_are_separate_lanes(store: Store, jobs: Jobs) -> None:
+async def test_same_entity_has_a_separate_lane_for_each_destination(store: Store, jobs: Jobs) -> None:
     names = ["a", "b", "c"]
     for name in names:
         await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{t}')", [name])
@@ -131,7 +133,7 @@ async def test_copies_for_different_destinations_are_separate_lanes(store: Store
         for name in names
     }
     assert [len(ids) for ids in lanes.values()] == [2, 2, 2]
-    # One is in flight and one is dead. Neither affects the third.
+    # The job for `a` is in flight and the job for `b` is dead. Neither affects the lane of `c`.
     assert await claim_ids(store, "a") == lanes["a"][:1]
     await store.settle([dead((await claim(store, "b"))[0], blocks=True)])
     assert await deliver(store, "c") == lanes["c"]

@@ -1,4 +1,4 @@
-"""Ids that are committed in another order than they were drawn, or never."""
+"""Jobs that commit out of id order, or that are rolled back and leave gaps in the ids."""
 
 import pytest
 from psycopg import AsyncConnection
@@ -11,13 +11,15 @@ INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUE
 
 
 async def insert(producer: AsyncConnection) -> int:
-    """Inserts a job of the one entity in the producer's transaction. Returns its id."""
+    """Inserts a job for the entity `e` in the producer's transaction, and returns its id."""
     row = await (await producer.execute(INSERT)).fetchone()
     assert row is not None
     return int(row[0])
 
 
-async def test_a_lower_id_that_commits_after_a_delivery_is_delivered(store: Store, jobs: Jobs, database: str) -> None:
+async def test_lower_job_id_committed_after_a_higher_id_was_delivered_is_still_delivered(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     async with await AsyncConnection.connect(database) as slow:
         late = await insert(slow)
         earlier = await insert(jobs.connection)
@@ -28,7 +30,7 @@ async def test_a_lower_id_that_commits_after_a_delivery_is_delivered(store: Stor
 
 
 @pytest.mark.parametrize("chain", [True, False])
-async def test_a_lower_id_that_commits_during_a_delivery_is_next(
+async def test_lower_job_id_committed_while_a_higher_id_is_running_is_delivered_next(
     store: Store, jobs: Jobs, database: str, *, chain: bool
 ) -> None:
     async with await AsyncConnection.connect(database) as slow:
@@ -44,7 +46,9 @@ async def test_a_lower_id_that_commits_during_a_delivery_is_next(
     assert await deliver(store) == [last]
 
 
-async def test_a_lane_does_not_wait_for_rolled_back_ids(store: Store, jobs: Jobs, database: str) -> None:
+async def test_lane_does_not_wait_for_uncommitted_or_rolled_back_job_ids(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     async with await AsyncConnection.connect(database) as rolled_back, await AsyncConnection.connect(database) as open_:
         gaps = [await insert(rolled_back)]
         ids = [await insert(jobs.connection)]

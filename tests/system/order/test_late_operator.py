@@ -1,9 +1,9 @@
-"""A late lower id that starts and ends while an operator changes the holder of its lane.
+"""A race between an operation on a lane's head job (the holder) and a late-committing job with a lower id.
 
-Each operation is paused when it has locked the lane but not changed the job, and again before its commit. In between, a
-lower id is committed, claimed and delivered. The operation then finds the lower id running and unblocks nothing, and
-the settle of the lower id still sees the old holder and unblocks nothing either. Only the operation's second
-transaction can unblock the job behind them.
+Each operation is paused after it has locked the lane but before it changes the holder, and again before it commits.
+Meanwhile, a job with a lower id is committed, claimed and delivered. The operation sees that job running and unblocks
+nothing. Settling that job still sees the old holder, and unblocks nothing either. Only the operation's second
+transaction can unblock the job behind both.
 """
 
 import asyncio
@@ -30,7 +30,10 @@ Open = Callable[..., Awaitable[Database]]
 
 @dataclass(frozen=True)
 class Verb:
-    """An operation on the holder, which is dead or in backoff, and the statuses that are left."""
+    """An operation on a lane's head job. `holder` is that job's status before, and `left` its status afterward.
+
+    `left` is empty if the operation deletes the job.
+    """
 
     holder: str
     act: Callable[[Database, int], Coroutine[Any, Any, object]]
@@ -53,12 +56,12 @@ async def discard(database: Database, holder: int) -> object:
 
 
 async def retain(database: Database, _: int) -> object:
-    """Retention of dead letters."""
+    """Deletes dead letters, as retention does."""
     return await prune_dead(database, 0.0, limit=10)
 
 
 async def release(database: Database, _: int) -> object:
-    """The sweep after a change of policy to `skip`."""
+    """Runs the sweep that unblocks lanes after `on_dead` changes to `skip`."""
     return await skip_dead_holders(database, ["a"], limit=10)
 
 
@@ -73,7 +76,7 @@ VERBS = {
 
 
 async def blocked_behind(store: Store, jobs: Jobs) -> int:
-    """Inserts a job that a claim then blocks behind the holder. Returns its id."""
+    """Inserts a job, runs a claim that blocks the job behind the lane's head, and returns the job's id."""
     id_ = await jobs.add("e")
     assert await claim(store) == []
     assert await jobs.statuses(id_) == ["blocked"]
@@ -82,7 +85,7 @@ async def blocked_behind(store: Store, jobs: Jobs) -> int:
 
 @pytest.mark.parametrize("behind", ["before", "meanwhile"])
 @pytest.mark.parametrize("name", VERBS)
-async def test_a_late_lower_id_during_an_operation_strands_no_lane(
+async def test_lower_id_committed_during_an_operator_action_leaves_no_lane_stuck(
     store: Store, jobs: Jobs, open_database: Open, name: str, behind: str
 ) -> None:
     """Without the second transaction of lanes.locked, nothing would unblock the last job."""

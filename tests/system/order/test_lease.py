@@ -1,4 +1,4 @@
-"""A result or a request that comes too late."""
+"""Results and requests that arrive after a job's lease has expired."""
 
 from collections.abc import Awaitable, Callable
 
@@ -15,7 +15,7 @@ from tests.support.receiver import Receiver
 
 
 @pytest.mark.parametrize("itself", [False, True], ids=["another claims it", "the same claims it"])
-async def test_a_result_after_its_lease_expired_changes_nothing(
+async def test_result_settled_after_the_lease_expired_changes_nothing(
     store: Store, other: Store, jobs: Jobs, *, itself: bool
 ) -> None:
     next_one = store if itself else other
@@ -23,21 +23,21 @@ async def test_a_result_after_its_lease_expired_changes_nothing(
     [old] = await claim(store)
     await jobs.change(head, EXPIRED)
     assert [job.status for job in await reclaim(other)] == ["pending"]
-    # The job has no lease now, but still the same number of claims.
+    # The job no longer has a lease, but its claim count is unchanged.
     assert settled_ids(await store.settle([done(old)])) == set()
     [again] = await claim(next_one)
     assert (again.id, again.idempotency_key, again.attempts) == (head, old.idempotency_key, 2)
     before = await jobs.row(head)
     for late in (done(old, chain=True), retry(old, 0.0, chain=True), dead(old, blocks=False, chain=True)):
         settled = await store.settle([late])
-        # A replica counts a missing id as a lost lease.
+        # A replica treats an id that is missing from the settle result as a lost lease.
         assert (settled_ids(settled), settled.started, settled.due) == (set(), [], [])
     assert await jobs.row(head) == before
     assert await jobs.statuses(second) == ["blocked"]
     assert [job.id for job in (await next_one.settle([done(again, chain=True)])).started] == [second]
 
 
-async def test_a_receiver_can_recognise_late_and_redriven_requests(
+async def test_request_headers_let_a_receiver_recognize_late_and_redriven_requests(
     store: Store, other: Store, jobs: Jobs, receiver: Receiver, open_database: Callable[..., Awaitable[Database]]
 ) -> None:
     destination = Destination("a", receiver.url())

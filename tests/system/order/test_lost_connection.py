@@ -1,4 +1,4 @@
-"""A connection that is lost during a COMMIT, so that the client does not know the result."""
+"""Connections that are lost during COMMIT, so that the client does not know whether the transaction committed."""
 
 from collections.abc import AsyncIterator, Sequence
 from typing import get_args
@@ -28,7 +28,7 @@ async def proxy(database: str) -> AsyncIterator[DroppingProxy]:
 
 @pytest.fixture
 async def store(database: str, proxy: DroppingProxy, _roles: None) -> AsyncIterator[Store]:
-    """A store whose connections can be lost."""
+    """A store that connects through the proxy, which can drop its connections."""
     dsn = make_conninfo(database, user="relay_plain", port=proxy.port)
     async with Database(dsn, name="first", pool_size=2) as connections:
         yield Store(connections, locked_by="first", lease_s=LEASE_S)
@@ -47,7 +47,7 @@ class RecordingSettler:
         self.started += [job.id for job in settled.started]
 
     async def write(self, settlement: Settlement) -> None:
-        """Settles one outcome: the first try fails, the second succeeds."""
+        """Settles one outcome, and asserts that the first try fails and the second succeeds."""
         self.settler.put(settlement)
         with pytest.raises(UNAVAILABLE_ERRORS):
             await self.settler.step()
@@ -57,7 +57,7 @@ class RecordingSettler:
 
 
 @either
-async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
+async def test_settle_is_retried_after_the_connection_is_lost_at_commit(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     head, second = await jobs.add_many(2, "e")
@@ -66,7 +66,7 @@ async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
     settler = RecordingSettler(store)
     await settler.write(done(running, chain=True))
     assert (proxy.lost, settler.ids, settler.started) == ((1, [head], [second]) if lost == "commit" else (1, [], []))
-    # Started once, by the settle that reached the database, whether or not the reply arrived.
+    # The second job was started once, by the settle that committed, whether or not its reply arrived.
     assert await jobs.statuses(head, second) == ["done", "running"]
     assert (await jobs.row(second))["claims"] == 1
     assert await claim(other) == []
@@ -75,7 +75,7 @@ async def test_a_settle_is_repeated_after_a_connection_lost_at_commit(
     assert await deliver(other) == [second]
 
 
-async def test_a_repeated_settle_does_not_end_a_newer_claim(
+async def test_retried_settle_does_not_overwrite_a_newer_claim(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy
 ) -> None:
     head, second = await jobs.add_many(2, "e")
@@ -93,7 +93,7 @@ async def test_a_repeated_settle_does_not_end_a_newer_claim(
 
 
 @either
-async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
+async def test_job_is_still_delivered_after_the_connection_is_lost_while_committing_its_claim(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     ids = await jobs.add_many(2, "e")
@@ -110,13 +110,13 @@ async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
 
 
 @either
-async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
+async def test_reclaim_can_be_safely_retried_after_a_lost_connection(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     ids = await jobs.add_many(2, "e", attempts=1, claims=1)
     await claim(other)
     await jobs.change(ids[0], EXPIRED)
-    # The budget is exceeded, so the reclaim itself advances the lane.
+    # The job has exceeded `max_attempts`, so the reclaim makes it dead and advances the lane.
     skipping = [webhook(on_dead="skip", max_attempts=1)]
     seen, _ = await other.expired_leases(skipping, limit=10)
     proxy.lose = lost
@@ -130,14 +130,14 @@ async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
 
 
 @either
-async def test_a_redrive_can_be_repeated_after_a_lost_connection(
+async def test_redrive_can_be_safely_retried_after_a_lost_connection(
     other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss, database: str
 ) -> None:
     ids = await jobs.add_many(2, "e")
     [running] = await claim(other)
     await other.settle([dead(running, blocks=True)])
     async with Database(make_conninfo(database, port=proxy.port), name="operator", pool_size=2) as operator:
-        # Two earlier transactions read the database's time and the jobs.
+        # Let the first two commits through. Those transactions only read the database's time and the jobs.
         proxy.lose, proxy.spared = lost, 2
         with pytest.raises(UNAVAILABLE_ERRORS):
             await redrive(operator, ids[0])
@@ -148,13 +148,13 @@ async def test_a_redrive_can_be_repeated_after_a_lost_connection(
 
 
 async def expire(jobs: Jobs, id_: int, other: Store) -> list[str]:
-    """Lets the lease expire and reclaims the job, which has a budget of one attempt. Returns its status."""
+    """Expires the job's lease, reclaims it with `max_attempts=1`, and returns the statuses of the reclaimed jobs."""
     await jobs.change(id_, EXPIRED)
     return [job.status for job in await reclaim(other, webhook(max_attempts=1))]
 
 
 @pytest.mark.parametrize("lost", ["reply", "reply_with_error"])
-async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
+async def test_job_whose_claim_reply_was_lost_does_not_become_a_dead_letter(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy, lost: Loss
 ) -> None:
     id_ = await jobs.add("e")
@@ -165,7 +165,7 @@ async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
     assert await deliver(other) == [id_]
 
 
-async def test_a_job_that_was_chained_but_never_sent_does_not_die(
+async def test_next_job_started_by_a_settle_with_a_lost_reply_does_not_become_a_dead_letter(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy
 ) -> None:
     _, second = await jobs.add_many(2, "e")
@@ -177,7 +177,9 @@ async def test_a_job_that_was_chained_but_never_sent_does_not_die(
     assert await deliver(other) == [second]
 
 
-async def test_a_second_expired_lease_beyond_the_budget_is_final(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_second_lease_expiry_after_max_attempts_makes_the_job_dead(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     id_ = await jobs.add("e")
     await claim(store)
     assert await expire(jobs, id_, other) == ["pending"]

@@ -1,4 +1,4 @@
-"""A replica that is stopped, killed or frozen."""
+"""What happens to in-flight jobs when a replica is stopped, killed or frozen."""
 
 import signal
 
@@ -14,10 +14,10 @@ from tests.support.responders import ResponseBarrier, first_attempt_of, never_re
 pytestmark = pytest.mark.slow
 
 
-async def test_a_job_that_kills_its_replica_is_dead_after_its_budget(
+async def test_job_that_keeps_crashing_its_replica_eventually_becomes_a_dead_letter(
     installation: Installation, jobs: Jobs, receiver: Receiver
 ) -> None:
-    """The budget is two attempts. The expired lease of the last one gives an extra attempt."""
+    """`max_attempts` is 2. The job gets a third attempt because the lease of its last attempt expired."""
     installation.configure({"shop": {"url": receiver.url(), "retry": {"max_attempts": 2}}})
     receiver.answer = never_respond
     killer, second = await jobs.add_many(2, "e", destination="shop")
@@ -36,7 +36,7 @@ async def test_a_job_that_kills_its_replica_is_dead_after_its_budget(
     assert await jobs.statuses(killer, second) == ["dead", "blocked"]
 
 
-async def test_a_graceful_stop_finishes_or_releases_open_requests(
+async def test_shutdown_settles_finished_requests_and_releases_aborted_ones(
     installation: Installation, jobs: Jobs, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}})
@@ -50,7 +50,7 @@ async def test_a_graceful_stop_finishes_or_releases_open_requests(
     await until(jobs.connection, "SELECT EXISTS (SELECT FROM outbox.replica)")
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
-    # It leaves the fleet after its last claim, which could otherwise take the lane's next job.
+    # The replica deletes its row after its last claim. Wait for that, or a claim could take the lane's next job.
     await until(jobs.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
     quick.release()
     await until(jobs.connection, "SELECT status = 'done' FROM outbox.job WHERE id = %s", finished[0])
@@ -60,12 +60,12 @@ async def test_a_graceful_stop_finishes_or_releases_open_requests(
     assert await rows(jobs.connection, "SELECT sum(attempts), sum(claims) FROM outbox.job") == [(1, 2)]
 
 
-async def test_the_late_result_of_a_frozen_replica_is_a_lost_lease(
+async def test_frozen_replica_logs_lease_lost_and_its_late_result_changes_nothing(
     installation: Installation, jobs: Jobs, receiver: Receiver
 ) -> None:
     shop = {"shop": {"url": receiver.url()}}
     receiver.answer = hold = ResponseBarrier(first_attempt_of(1))
-    # Frozen during a sweep, it would keep a lock on its own job.
+    # Disable the retention sweep: a replica frozen during a sweep would keep a lock on its own job.
     installation.configure(shop, retention={"sweep_s": 3600})
     sleeper = await installation.start("sleeper")
     installation.configure(shop)

@@ -1,4 +1,4 @@
-"""Replicas with different configurations or versions at the same time."""
+"""Rolling deployments, in which replicas with different configurations or versions run at the same time."""
 
 from collections.abc import Awaitable, Callable, Iterator
 from itertools import count
@@ -26,11 +26,11 @@ NEWER = "INSERT INTO outbox.migration VALUES (99, '0099_newer', '', %s)"
 
 @pytest.fixture(scope="session")
 def numbers() -> Iterator[int]:
-    """Numbers for the names of databases."""
+    """A counter for unique database names."""
     return count(1)
 
 
-async def test_a_replica_leaves_unknown_destinations_alone(
+async def test_replica_does_not_modify_jobs_of_destinations_missing_from_its_config(
     store: Store, other: Store, jobs: Jobs, open_database: Open
 ) -> None:
     expired, _ = await jobs.add_many(2, "e", destination="new")
@@ -51,7 +51,7 @@ async def test_a_replica_leaves_unknown_destinations_alone(
     assert (shown.registered, shown.due, shown.running, shown.blocked) == (False, 2, 1, 1)
 
 
-async def test_sync_retires_only_destinations_that_are_named(jobs: Jobs, open_database: Open) -> None:
+async def test_sync_retires_only_destinations_listed_for_retirement(jobs: Jobs, open_database: Open) -> None:
     registry = Destinations(await open_database())
     await registry.sync([webhook("a"), webhook("b")], generation=1, retire=[])
     waiting = await jobs.add_many(2, "e", destination="b")
@@ -65,7 +65,7 @@ async def test_sync_retires_only_destinations_that_are_named(jobs: Jobs, open_da
     assert (shown.retired, shown.due) == (True, 2)
 
 
-async def test_an_older_replica_does_not_overwrite_the_registry(
+async def test_older_config_generation_does_not_overwrite_the_destination_registry(
     installation: Installation, jobs: Jobs, open_database: Open
 ) -> None:
     registry = Destinations(await open_database())
@@ -86,7 +86,7 @@ async def test_an_older_replica_does_not_overwrite_the_registry(
 
 
 @pytest.mark.parametrize("may_run", [True, False], ids=["additive", "incompatible"])
-async def test_an_old_version_runs_only_if_the_new_schema_allows_it(
+async def test_old_relay_version_runs_only_if_the_newer_migration_is_compatible(
     installation: Installation,
     receiver: Receiver,
     postgres: Postgres,

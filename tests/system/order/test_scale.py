@@ -1,4 +1,4 @@
-"""Very long lanes, and very many lanes."""
+"""The cost of claiming and settling with very long lanes, and with very many lanes."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -18,10 +18,10 @@ pytestmark = pytest.mark.slow
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 CLAIM: Parameters = {**claim_parameters(ranges(), single_row=False), **LEASE, "payload_bytes": 1 << 28}
-GO_ON: Parameters = {**lane_parameters({("a", "hot"): True}), **LEASE}
-# The indexes of the larger table have one or two more levels, for each of the few lookups.
-DEEPER = 20
-# With `claims` above zero the constraints on input do not apply.
+SETTLE_LANES: Parameters = {**lane_parameters({("a", "hot"): True}), **LEASE}
+# Additional pages allowed for the large table, whose indexes are one or two levels deeper for each of the few lookups.
+EXTRA_INDEX_PAGES = 20
+# The constraints that validate new jobs are skipped when `claims` is greater than zero.
 FILL = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, claims, status, run_at)
 SELECT 'a', 't', {key}, '{{}}', 1, '{status}', now() + {due} FROM generate_series(1, {count}) n
@@ -30,13 +30,13 @@ SELECT 'a', 't', {key}, '{{}}', 1, '{status}', now() + {due} FROM generate_serie
 
 @pytest.fixture
 def planner(database: str) -> Iterator[Planner]:
-    """Explains statements."""
+    """Runs EXPLAIN on the relay's statements."""
     with closing(Planner(database)) as planner:
         yield planner
 
 
 def cost(planner: Planner, name: str, parameters: Parameters) -> int:
-    """Returns the pages that one execution touches, and rolls it back."""
+    """Returns the number of pages that one execution of a statement touches. The execution is rolled back."""
     for _ in range(2):
         with planner.use_statistics("never analysed"):
             touched = buffers(planner.explain(name, parameters, "generic", analyze=True))
@@ -44,26 +44,26 @@ def cost(planner: Planner, name: str, parameters: Parameters) -> int:
 
 
 async def fill(jobs: Jobs, **values: object) -> None:
-    """Inserts many jobs at once."""
+    """Bulk-inserts jobs with triggers disabled."""
     await jobs.connection.execute("SET session_replication_role = replica")
     await jobs.connection.execute(FILL.format(**values).encode())
     await jobs.connection.execute("SET session_replication_role = origin")
 
 
-async def test_a_lane_with_100000_jobs_costs_no_more_than_a_short_one(
+async def test_lane_with_100000_jobs_needs_about_as_many_page_reads_as_a_short_lane(
     store: Store, jobs: Jobs, planner: Planner
 ) -> None:
     head = await jobs.add("hot")
     await store.settle([retry((await claim(store))[0])])
     quiet = [await jobs.add(f"quiet {lane}") for lane in range(10)]
-    # A due job of the lane, so that a claim looks up the holder.
+    # Add a due job to the lane, so that a claim has to look up the lane's head job.
     await jobs.add("hot")
     costs: dict[int, tuple[int, int]] = {}
     for size in (FEW, MANY):
         await fill(jobs, key="'hot'", status="blocked", due="interval '0'", count=size)
-        costs[size] = cost(planner, "claim", CLAIM), cost(planner, "settle_lanes", GO_ON)
-    assert all(many <= 1.5 * few + DEEPER for few, many in zip(costs[FEW], costs[MANY], strict=True)), costs
-    # The other lanes are not affected, and this one starts one job at a time.
+        costs[size] = cost(planner, "claim", CLAIM), cost(planner, "settle_lanes", SETTLE_LANES)
+    assert all(many <= 1.5 * few + EXTRA_INDEX_PAGES for few, many in zip(costs[FEW], costs[MANY], strict=True)), costs
+    # The other lanes are not affected, and the long lane starts one job at a time.
     assert await claim_ids(store) == quiet
     await jobs.change(head, "run_at = now()")
     [running] = await claim(store)
@@ -72,11 +72,13 @@ async def test_a_lane_with_100000_jobs_costs_no_more_than_a_short_one(
     assert started.entity_key == "hot"
 
 
-async def test_a_claim_is_not_slowed_by_100000_lanes_in_backoff(store: Store, jobs: Jobs, planner: Planner) -> None:
+async def test_claim_page_reads_barely_grow_with_100000_lanes_in_backoff(
+    store: Store, jobs: Jobs, planner: Planner
+) -> None:
     quiet = await jobs.add("quiet")
     costs: dict[int, int] = {}
     for size in (FEW, MANY):
         await fill(jobs, key=f"'e{size} ' || n", status="pending", due="interval '1 day'", count=size)
         costs[size] = cost(planner, "claim", CLAIM)
-    assert costs[MANY] <= 1.5 * costs[FEW] + DEEPER, costs
+    assert costs[MANY] <= 1.5 * costs[FEW] + EXTRA_INDEX_PAGES, costs
     assert await deliver(store) == [quiet]

@@ -1,4 +1,4 @@
-"""Certificates and settings of the destinations with TLS."""
+"""Certificates and destination settings for the TLS tests."""
 
 import datetime as dt
 import ssl
@@ -11,7 +11,7 @@ from tests.system.receivers.hostile import SHORT_CONNECT, HostileSettings
 
 
 def revoked(authority: CertificateAuthority) -> tuple[ssl.SSLContext, str]:
-    """Returns a server with a revoked certificate, and a file with its authority and the revocation list."""
+    """Returns a server context with a revoked certificate, and a PEM file with the CA and its revocation list."""
     certificate = authority.ca.issue_cert("localhost")
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     certificate.configure_cert(server)

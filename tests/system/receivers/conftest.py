@@ -1,4 +1,4 @@
-"""One relay process with its own database, shared by all tests of a test process."""
+"""Fixtures for one relay process with its own database, shared by all receiver tests in a pytest worker."""
 
 import contextlib
 import json
@@ -42,13 +42,13 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> CertificateAuthority:
 
 @pytest.fixture(scope="session")
 def revoked(authority: CertificateAuthority) -> tuple[ssl.SSLContext, str]:
-    """A server with a revoked certificate, and a file with its authority and the revocation list."""
+    """A server context with a revoked certificate, and a PEM file with the CA and its revocation list."""
     return certificates.revoked(authority)
 
 
 @pytest.fixture(scope="session")
 def listeners() -> Iterator[dict[str, list[socket.socket]]]:
-    """Listening sockets for the destinations that are not just on 127.0.0.1."""
+    """Listening sockets for the destinations that need more than a plain listener on 127.0.0.1."""
     six = ["::1"] if has_ipv6() else []
     built = {
         "moving": listen_on_same_port("127.0.0.1", "127.0.0.2"),
@@ -65,7 +65,7 @@ def listeners() -> Iterator[dict[str, list[socket.socket]]]:
 def destinations(
     authority: CertificateAuthority, revoked: tuple[ssl.SSLContext, str], listeners: dict[str, list[socket.socket]]
 ) -> Iterator[HostileSettings]:
-    """The settings of every hostile destination."""
+    """The settings of every destination with a misbehaving receiver."""
     ports = {name: port_of(sockets[0]) for name, sockets in listeners.items()}
     with drop_connections(listeners["filtered"][0]):
         yield {
@@ -89,7 +89,7 @@ async def shared(
     tmp_path_factory: pytest.TempPathFactory,
     destinations: HostileSettings,
 ) -> AsyncIterator[Receivers]:
-    """The relay process with the good destination and the hostile ones."""
+    """A running relay with one healthy destination, `good`, and all the misbehaving destinations."""
     dsn, folder = postgres.create_database("receivers", template=template), tmp_path_factory.mktemp("receivers")
     built = {name: HostileDestination(name) for name in destinations}
     async with contextlib.AsyncExitStack() as stack:
@@ -122,6 +122,6 @@ def _settings(own: Mapping[str, object], port: int) -> dict[str, object]:
 
 @pytest.fixture(name="receivers")
 async def _street(shared: Receivers) -> AsyncIterator[Receivers]:
-    """The receivers; checks after each test that the relay is healthy."""
+    """The shared relay and its receivers. After each test, asserts that the relay is still healthy."""
     yield shared
     await shared.assert_healthy()

@@ -1,9 +1,9 @@
-"""Ways to write a host that an egress policy must refuse."""
+"""Host notations that an egress policy must reject."""
 
-# Notations of the loopback address, or of one that embeds it. The operating system's own connect understands the
-# first ones, so each of them could be used to reach it.
-LOOPBACK_V4 = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1", "127.1",
-           "127.0.1", "127.255.255.254"]  # fmt: skip
+# Notations of the loopback address, or of addresses that embed it. The operating system accepts those in LOOPBACK_V4
+# and LOOPBACK_V6, so each could be used to reach loopback.
+LOOPBACK_V4 = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1",
+               "127.1", "127.0.1", "127.255.255.254"]  # fmt: skip
 LOOPBACK_V6 = ["::1", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1", "::ffff:7f00:1"]
 UNSPECIFIED = ["0", "0.0.0.0", "0x0", "00", "0.0", "000.000.000.000"]
 UNSPECIFIED_6 = ["::", "::ffff:0.0.0.0", "::ffff:0:0"]

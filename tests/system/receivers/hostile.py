@@ -1,4 +1,4 @@
-"""One long-lived relay process with a good destination and many hostile ones, to show that these delay nobody else."""
+"""A long-lived relay with one healthy and many misbehaving receivers, to show that those delay no other receiver."""
 
 import asyncio
 import base64
@@ -13,15 +13,15 @@ from tests.support.queries import Connection as Database
 from tests.support.queries import rows, until, value
 from tests.support.receiver import Connection, Handler, Receiver
 
-GROWTH_KIB = 30 * 1024  # most memory that all receivers together may add to the relay's peak
-GOOD_JOBS = 3  # jobs for the good destination with each job for a hostile one
+GROWTH_KIB = 30 * 1024  # maximum growth of the relay's peak memory, over all tests
+GOOD_JOBS = 3  # jobs for the healthy destination that accompany each insert for a misbehaving one
 BUGS = ("attempt_crashed", "loop_crashed", "lane_healed", "outcomes_not_written")
 BASE_SETTINGS: dict[str, object] = {
     "deadline_s": 60,
     "connect_timeout_s": 50,
     "retry": {"base_s": 0.02, "factor": 1, "cap_s": 0.05},
 }
-# Only for attempts that must time out: on a busy machine, any other might too.
+# Use these only for attempts that must time out. On a busy machine, other attempts could exceed them too.
 SHORT_DEADLINE, SHORT_CONNECT = {"deadline_s": 0.5}, {"connect_timeout_s": 0.3}
 
 NEW_SECRET = "whsec_" + base64.b64encode(bytes(range(64))).decode()
@@ -41,7 +41,7 @@ class Row(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Result:
-    """A finished job: its status, the charged attempts, and error class and HTTP status of each failed attempt."""
+    """A finished job: its status, its attempt count, and the error class and HTTP status of each failed attempt."""
 
     job: int
     status: str
@@ -50,7 +50,7 @@ class Result:
 
 
 class HostileDestination:
-    """One hostile destination; `handler` runs for each connection."""
+    """A destination with a misbehaving receiver. `handler` runs for each connection."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -76,7 +76,7 @@ class Receivers:
         self.database = database
         self._destinations = dict(destinations)
         self._started_kib = 0
-        self._seen = 0  # events of the replica that were checked after earlier tests
+        self._seen = 0  # number of the replica's log events already checked after earlier tests
 
     def destination(self, name: str | None = None, *, kind: str = "plain") -> HostileDestination:
         """Returns the destination with this name, or one of this kind that no test has used."""
@@ -87,7 +87,7 @@ class Receivers:
     async def job(
         self, destination: HostileDestination, *, max_attempts: int = 1, count: int = 1, **row: Unpack[Row]
     ) -> list[int]:
-        """Inserts `count` jobs for a destination and GOOD_JOBS for the good one; returns the ids of the former."""
+        """Inserts `count` jobs for `destination` and returns their ids. Also inserts GOOD_JOBS jobs for `good`."""
         payload = row.get("payload", None if "body" in row else "{}")
         found = await rows(
             self.database,
@@ -107,7 +107,7 @@ class Receivers:
         return [number for [number] in found]
 
     async def result(self, job: int) -> Result:
-        """Waits until a job is done or dead and all good jobs are done."""
+        """Waits until the job is done or dead and all jobs for `good` are done, and returns the job's result."""
         await until(self.database, "SELECT status IN ('done', 'dead') FROM outbox.job WHERE id = %s", job)
         await until(
             self.database, "SELECT count(*) = 0 FROM outbox.job WHERE destination = 'good' AND status <> 'done'"
@@ -138,7 +138,10 @@ class Receivers:
     async def delays_nobody(
         self, destination: HostileDestination, handler: Handler | None, *, count: int = 1, **row: Unpack[Row]
     ) -> bool:
-        """Whether a later good job is delivered before any attempt of this destination ends. Hangs up afterwards."""
+        """Returns whether a later job for `good` is delivered before any job of `destination` finishes.
+
+        Afterward, aborts the destination's connections.
+        """
         destination.handler = handler
         jobs = await self.job(destination, count=count, **row)
         await until(self.database, "SELECT bool_or(attempts > 0) FROM outbox.job WHERE id = ANY (%s)", jobs)
@@ -150,12 +153,16 @@ class Receivers:
         return ended == 0
 
     async def warm(self) -> None:
-        """Delivers a good job, and measures memory from here on."""
+        """Delivers one job to `good` as a warm-up, and records the baseline for peak memory."""
         await self._good_delivery()
         self._started_kib = self._peak_kib()
 
     async def assert_healthy(self) -> None:
-        """Checks that the replica delivers, has logged no bug, has charged good jobs once, and needs little memory."""
+        """Asserts that the misbehaving receivers have not harmed the replica.
+
+        The replica must still deliver, have logged no internal error, have needed only one attempt per job for `good`,
+        and have stayed within the memory limit.
+        """
         await self._good_delivery()
         assert self.replica.process.poll() is None
         assert self.replica.stray == []
@@ -178,5 +185,5 @@ class Receivers:
 
 
 async def never() -> None:
-    """Waits until the receiver's task is cancelled."""
+    """Waits until the receiver's task is canceled."""
     await asyncio.Event().wait()

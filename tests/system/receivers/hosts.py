@@ -1,4 +1,4 @@
-"""Unresponsive ports, host names that resolve to anything, and destinations that use them."""
+"""Unresponsive ports, fake DNS records, and the destinations that use them."""
 
 import contextlib
 import socket
@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from tests.system.receivers.hostile import HostileSettings
 
-# The addresses that each name resolves to, in turn; the network guard answers with them.
+# The results of successive lookups of each host name. The network guard returns them instead of real DNS results.
 DNS_RECORDS: dict[str, list[list[str]]] = {
     "healing.test": [[], [], ["127.0.0.1"]],
     "dual.test": [["::1", "127.0.0.1"]],
@@ -27,7 +27,7 @@ def has_ipv6() -> bool:
 
 @contextlib.contextmanager
 def drop_connections(listener: socket.socket) -> Iterator[None]:
-    """Fill the socket's queue, so that it ignores connections like a firewall that drops packets."""
+    """Fill the socket's accept queue, so that it ignores new connections like a firewall that drops packets."""
     listener.listen(0)
     with socket.socket(listener.family) as only_guest:
         only_guest.connect(listener.getsockname())
@@ -43,7 +43,7 @@ def closed_port() -> Iterator[int]:
 
 
 def dns_destinations(ports: Mapping[str, int]) -> HostileSettings:
-    """Returns a destination for each kind of name; `ports` are those of the shared listeners."""
+    """Returns the destinations for the DNS tests. `ports` maps each shared listener to its port."""
     return {
         "dual": _at("dual.test", ports["dual"]),
         "private": _at("private.test", egress="public"),

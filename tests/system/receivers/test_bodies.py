@@ -1,4 +1,4 @@
-"""What a replica stores of a response that is too long or malformed, and how much memory it needs for that."""
+"""How a replica handles oversized or malformed responses: what it stores, and how much memory it uses."""
 
 import gzip
 
@@ -15,7 +15,7 @@ NO_BODY = b"Content-Length: 0\r\n\r\n"
 GIGABYTE = 2**30
 
 
-async def test_a_response_body_of_a_gigabyte_is_not_read(receivers: Receivers) -> None:
+async def test_1_gib_response_body_is_not_read_to_the_end(receivers: Receivers) -> None:
     written = 0
 
     async def handler(connection: Connection) -> None:
@@ -31,7 +31,7 @@ async def test_a_response_body_of_a_gigabyte_is_not_read(receivers: Receivers) -
     assert written < 2**25, "more than the kernel's buffers"
 
 
-async def test_only_the_first_4_kib_of_a_gzip_bomb_are_kept(receivers: Receivers) -> None:
+async def test_only_the_first_4_kib_of_a_gzip_bomb_are_stored(receivers: Receivers) -> None:
     bomb = gzip.compress(bytes(2**26))
     head = b"HTTP/1.1 500 X\r\nContent-Encoding: gzip\r\nContent-Length: %d\r\n\r\n" % len(bomb)
     result = await receivers.deliver(receivers.destination(), respond_with(head + bomb))
@@ -40,7 +40,7 @@ async def test_only_the_first_4_kib_of_a_gzip_bomb_are_kept(receivers: Receivers
     assert await value(receivers.database, kept, result.job) == 4096
 
 
-async def test_a_410_with_a_malformed_body_pauses_the_destination(receivers: Receivers) -> None:
+async def test_410_with_a_malformed_body_pauses_the_destination(receivers: Receivers) -> None:
     destination = receivers.destination()
     destination.handler = respond_with(b"HTTP/1.1 410 X\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
     [job] = await receivers.job(destination)
@@ -52,7 +52,7 @@ async def test_a_410_with_a_malformed_body_pauses_the_destination(receivers: Rec
     ]
 
 
-async def test_endless_interim_responses_are_a_protocol_fault(receivers: Receivers) -> None:
+async def test_too_many_1xx_responses_are_a_protocol_error(receivers: Receivers) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(b"HTTP/1.1 102 Processing\r\n\r\n" * 17)
@@ -69,7 +69,7 @@ async def test_invalid_utf_8_in_a_header_does_not_change_the_outcome(receivers: 
     assert result.failed == ([] if status == 200 else [("status", 500)])
 
 
-async def test_a_null_byte_in_the_response_is_kept(receivers: Receivers) -> None:
+async def test_null_byte_in_the_response_body_is_stored(receivers: Receivers) -> None:
     result = await receivers.deliver(
         receivers.destination(), respond_with(b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\na\0\xff")
     )

@@ -8,7 +8,7 @@ from tests.system.receivers.hostile import Receivers, never
 pytestmark = pytest.mark.linux
 
 
-async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers) -> None:
+async def test_receiver_that_never_responds_times_out_and_delays_no_other_destination(receivers: Receivers) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.until_lost()
@@ -21,7 +21,7 @@ async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers
         await connection.lost.wait()
 
 
-async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -> None:
+async def test_receiver_that_never_reads_times_out_and_delays_no_other_destination(receivers: Receivers) -> None:
     async def handler(connection: Connection) -> None:
         connection.writer.transport.pause_reading()  # type: ignore[attr-defined]
         await never()
@@ -35,7 +35,7 @@ async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -
     )
 
 
-async def test_max_in_flight_limits_the_connections(receivers: Receivers) -> None:
+async def test_max_in_flight_limits_concurrent_connections(receivers: Receivers) -> None:
     opened: set[int] = set()
     most = 0
 
@@ -55,7 +55,7 @@ async def test_max_in_flight_limits_the_connections(receivers: Receivers) -> Non
     assert most <= 2
 
 
-async def test_resets_of_surplus_connections_lose_no_job(receivers: Receivers) -> None:
+async def test_receiver_that_resets_excess_connections_still_gets_every_job(receivers: Receivers) -> None:
     opened: set[int] = set()
     refused = 0
 
@@ -81,14 +81,14 @@ async def test_resets_of_surplus_connections_lose_no_job(receivers: Receivers) -
     assert refused > 0
 
 
-async def test_a_filtered_port_is_a_connect_fault_and_delays_nobody(receivers: Receivers) -> None:
+async def test_firewalled_port_is_a_connect_error_and_delays_no_other_destination(receivers: Receivers) -> None:
     [job] = await receivers.job(receivers.destination("filtered-impatient"))
     result = await receivers.result(job)
     assert result.failed == [("connect", None)]
     assert await receivers.delays_nobody(receivers.destination("filtered"), None)
 
 
-async def test_data_before_the_request_is_not_a_response(receivers: Receivers) -> None:
+async def test_smtp_banner_sent_before_the_request_is_a_protocol_or_read_error(receivers: Receivers) -> None:
     async def handler(connection: Connection) -> None:
         await connection.write(b"220 mail.example ESMTP\r\n")
         await connection.until_lost()

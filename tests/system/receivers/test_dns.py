@@ -17,13 +17,13 @@ pytestmark = pytest.mark.linux
 needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
 
 
-async def test_a_job_is_delivered_once_its_name_resolves_again(receivers: Receivers) -> None:
+async def test_job_is_delivered_once_the_host_name_resolves_again(receivers: Receivers) -> None:
     result = await receivers.deliver(receivers.destination("healing"), respond_with(OK), max_attempts=5)
     assert (result.status, result.failed) == ("done", [("dns", None)] * 2)
 
 
 @needs_ipv6
-async def test_an_unresponsive_ipv6_address_costs_no_attempt(
+async def test_unresponsive_ipv6_address_falls_back_to_ipv4_in_the_same_attempt(
     receivers: Receivers, listeners: dict[str, list[socket.socket]]
 ) -> None:
     live, dead = listeners["dual"]
@@ -33,26 +33,26 @@ async def test_an_unresponsive_ipv6_address_costs_no_attempt(
     assert (result.status, result.attempts, result.failed) == ("done", 1, [])
 
 
-async def test_the_public_policy_refuses_a_name_with_private_addresses(receivers: Receivers) -> None:
+async def test_egress_public_blocks_a_host_name_with_only_private_addresses(receivers: Receivers) -> None:
     destination = receivers.destination("private")
     result = await receivers.deliver(destination, respond_with(OK))
     assert result.failed == [("egress", None)]
     assert destination.connections == []
 
 
-async def test_a_name_of_the_metadata_address_is_refused(receivers: Receivers) -> None:
+async def test_host_name_resolving_to_the_cloud_metadata_address_is_blocked(receivers: Receivers) -> None:
     result = await receivers.deliver(receivers.destination("metadata"), respond_with(OK))
     assert result.failed == [("egress", None)]
     assert "169.254.169.254" in await receivers.detail(result.job)
 
 
-async def test_only_an_allowed_address_of_a_name_is_used(receivers: Receivers) -> None:
+async def test_host_name_with_blocked_and_allowed_addresses_uses_the_allowed_one(receivers: Receivers) -> None:
     destination = receivers.destination("mixed")
     result = await receivers.deliver(destination, respond_with(OK))
     assert (result.status, result.failed, len(destination.connections)) == ("done", [], 1)
 
 
-async def test_a_name_may_resolve_differently_each_time(
+async def test_jobs_are_delivered_to_a_host_name_whose_address_changes(
     receivers: Receivers, listeners: dict[str, list[socket.socket]]
 ) -> None:
     async with serve_sockets(respond_with(OK), *listeners["moving"]):
@@ -62,7 +62,7 @@ async def test_a_name_may_resolve_differently_each_time(
 
 
 @needs_ipv6
-async def test_an_ipv6_address_has_brackets_in_the_host_header(
+async def test_ipv6_address_is_bracketed_in_the_host_header(
     receivers: Receivers, listeners: dict[str, list[socket.socket]]
 ) -> None:
     heads: list[bytes] = []
@@ -77,7 +77,7 @@ async def test_an_ipv6_address_has_brackets_in_the_host_header(
     assert b"\r\nHost: [::1]:%d\r\n" % port_of(listeners["literal"][0]) in heads[0]
 
 
-async def test_an_internationalised_name_is_sent_as_punycode(receivers: Receivers) -> None:
+async def test_internationalized_host_name_is_sent_as_punycode(receivers: Receivers) -> None:
     heads: list[bytes] = []
 
     async def handler(connection: Connection) -> None:

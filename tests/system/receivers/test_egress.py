@@ -1,6 +1,6 @@
-"""The sender never connects to a refused address, as the listening sockets show.
+"""The sender never connects to an address that the egress policy blocks, as verified by listening sockets.
 
-These tests use the sender alone. Those in test_names use the whole relay.
+These tests use only the sender. The tests in test_dns.py use a whole relay.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.linux
 
 
 class Listening:
-    """One port on every loopback address; `accepted` has the address of each accepted connection."""
+    """Listeners on one port of several loopback addresses. `accepted` lists the local address of each connection."""
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -49,7 +49,7 @@ class Listening:
 
 @pytest.fixture(scope="module")
 async def shared() -> AsyncIterator[Listening]:
-    """Listeners on 127.0.0.1, 127.0.0.2 and ::1, one port."""
+    """Listeners on the same port of 127.0.0.1, 127.0.0.2 and, if available, ::1."""
     sockets = listen_on_same_port("127.0.0.1", "127.0.0.2", *(["::1"] if has_ipv6() else []))
     built = Listening(port_of(sockets[0]))
     async with serve_sockets(built.serve, *sockets):
@@ -81,8 +81,8 @@ async def refused(sender: Sender, listening: Listening, host: str, egress: str |
 
 
 @pytest.mark.parametrize("host", [*LOOPBACK_V4[:-1], *UNSPECIFIED, *LOOPBACK_V6, *UNSPECIFIED_6[1:]])
-async def test_the_operating_system_would_connect(listening: Listening, host: str) -> None:
-    """Otherwise the other tests could pass only because no program understands a notation."""
+async def test_operating_system_resolves_the_notation_to_loopback(listening: Listening, host: str) -> None:
+    """This is a control: without it, the egress tests could pass merely because a notation reaches nothing."""
     if ":" in host and not has_ipv6():
         pytest.skip("this machine has no ::1")
     await asyncio.to_thread(lambda: socket.create_connection((host, listening.port), 5).close())
@@ -91,7 +91,7 @@ async def test_the_operating_system_would_connect(listening: Listening, host: st
 
 @pytest.mark.parametrize("egress", ["public", ("10.0.0.0/8", "2000::/3"), ("127.0.0.3/32",)], ids=str)
 @pytest.mark.parametrize("host", LOOPBACK)
-async def test_loopback_is_refused_in_every_notation(
+async def test_egress_policy_blocks_loopback_in_every_notation(
     sender: Sender, listening: Listening, host: str, egress: str | tuple[str, ...]
 ) -> None:
     fault = await refused(sender, listening, host, egress)
@@ -100,19 +100,21 @@ async def test_loopback_is_refused_in_every_notation(
 
 @pytest.mark.parametrize("egress", ["any", "public", ("0.0.0.0/0", "::/0")], ids=str)
 @pytest.mark.parametrize("host", ALWAYS_BLOCKED)
-async def test_no_policy_allows_addresses_that_cannot_be_webhooks(
+async def test_every_egress_policy_blocks_unspecified_link_local_and_multicast_addresses(
     sender: Sender, listening: Listening, host: str, egress: str | tuple[str, ...]
 ) -> None:
     assert (await refused(sender, listening, host, egress)).error_class is ErrorClass.EGRESS
 
 
 @pytest.mark.parametrize("host", NOT_AN_ADDRESS)
-async def test_an_invalid_address_is_a_fault(sender: Sender, listening: Listening, host: str) -> None:
+async def test_invalid_address_fails_with_an_egress_or_dns_error(
+    sender: Sender, listening: Listening, host: str
+) -> None:
     assert (await refused(sender, listening, host, "any")).error_class in {ErrorClass.EGRESS, ErrorClass.DNS}
 
 
 class Resolver:
-    """Replaces the operating system's resolver for `victim.test`, whose results take turns."""
+    """Replaces the operating system's resolver for `victim.test`, and cycles through preset results."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.calls = 0
@@ -121,7 +123,7 @@ class Resolver:
         monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
 
     def answer(self, *answers: list[str]) -> None:
-        """Returns these results in turn, without end."""
+        """Makes successive lookups cycle through these results."""
         self._answers = cycle(answers)
 
     def _resolve(self, host: Any, *arguments: Any, **options: Any) -> Any:
@@ -134,7 +136,7 @@ class Resolver:
 
 @pytest.fixture
 def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
-    """The resolver of the test."""
+    """A fake resolver for `victim.test`."""
     return Resolver(monkeypatch)
 
 
@@ -148,7 +150,7 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
     ],
     ids=", ".join,
 )
-async def test_only_the_allowed_address_of_a_name_is_used(
+async def test_sender_connects_only_to_the_allowed_address_of_a_host_name(
     listening: Listening, resolver: Resolver, answers: list[str]
 ) -> None:
     resolver.answer(answers)
@@ -158,7 +160,7 @@ async def test_only_the_allowed_address_of_a_name_is_used(
     assert listening.accepted == ["127.0.0.2"]
 
 
-async def test_a_name_without_an_allowed_address_is_refused(
+async def test_host_name_without_an_allowed_address_is_blocked(
     sender: Sender, listening: Listening, resolver: Resolver
 ) -> None:
     resolver.answer(["127.0.0.1", "127.0.0.2", "::ffff:127.0.0.1", "0.0.0.0", "10.0.0.1"])
@@ -166,7 +168,7 @@ async def test_a_name_without_an_allowed_address_is_refused(
 
 
 @pytest.mark.parametrize("first", ["127.0.0.1", "127.0.0.2"])
-async def test_dns_rebinding_does_not_reach_a_refused_address(
+async def test_dns_rebinding_does_not_reach_a_blocked_address(
     listening: Listening, resolver: Resolver, first: str
 ) -> None:
     """Each new connection looks the name up once, and uses the address that was checked."""

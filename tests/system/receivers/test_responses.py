@@ -1,4 +1,4 @@
-"""What a replica makes of a response, and of one that never ends. tests/unit/http has the forms of responses."""
+"""How a replica handles status codes, redirects and endless responses. tests/unit/http covers response parsing."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ NO_BODY = b"Content-Length: 0\r\n\r\n"
 
 
 @pytest.mark.parametrize("status", [200, 202, 204])
-async def test_any_2xx_status_delivers_the_job(receivers: Receivers, status: int) -> None:
+async def test_2xx_status_marks_the_job_done(receivers: Receivers, status: int) -> None:
     result = await receivers.deliver(
         receivers.destination(), respond_with(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
     )
@@ -21,7 +21,7 @@ async def test_any_2xx_status_delivers_the_job(receivers: Receivers, status: int
 
 
 @pytest.mark.parametrize("status", [304, 404, 408, 425, 500, 599])
-async def test_any_other_status_is_a_failed_attempt(receivers: Receivers, status: int) -> None:
+async def test_non_2xx_status_is_a_failed_attempt(receivers: Receivers, status: int) -> None:
     result = await receivers.deliver(
         receivers.destination(), respond_with(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)
     )
@@ -29,7 +29,7 @@ async def test_any_other_status_is_a_failed_attempt(receivers: Receivers, status
 
 
 @pytest.mark.parametrize("status", [301, 307])
-async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Receivers, status: int) -> None:
+async def test_redirect_is_not_followed_and_its_target_host_is_recorded(receivers: Receivers, status: int) -> None:
     destination, other = receivers.destination(), receivers.destination()
     elsewhere = b"Location: http://localhost:%d/stolen?token=1\r\n" % other.receiver.port
     result = await receivers.deliver(destination, respond_with(b"HTTP/1.1 %d X\r\n%s%s" % (status, elsewhere, NO_BODY)))
@@ -38,14 +38,14 @@ async def test_a_redirect_is_not_followed_and_its_host_is_recorded(receivers: Re
     assert other.connections == []
 
 
-async def test_a_redirect_on_the_same_host_is_recorded_with_what_differs(receivers: Receivers) -> None:
+async def test_same_host_redirect_is_recorded_as_a_changed_path(receivers: Receivers) -> None:
     response = b"HTTP/1.1 308 X\r\nLocation: /moved\r\n%s" % NO_BODY
     result = await receivers.deliver(receivers.destination(), respond_with(response))
     assert "redirect not followed: the new URL has another path" in await receivers.detail(result.job)
 
 
 def dripping(start: bytes) -> Handler:
-    """A handler that sends `start` and then single bytes without end."""
+    """Returns a handler that sends `start`, and then one byte at a time forever."""
 
     async def handler(connection: Connection) -> None:
         await connection.request()
@@ -57,7 +57,7 @@ def dripping(start: bytes) -> Handler:
     return handler
 
 
-async def test_endless_headers_end_at_the_deadline_and_delay_nobody(receivers: Receivers) -> None:
+async def test_endless_response_headers_time_out_and_delay_no_other_destination(receivers: Receivers) -> None:
     handler = dripping(b"HTTP/1.1 200 OK\r\nX: ")
     result = await receivers.deliver(receivers.destination(kind="impatient"), handler)
     assert result.failed == [("deadline", None)]
@@ -65,7 +65,7 @@ async def test_endless_headers_end_at_the_deadline_and_delay_nobody(receivers: R
 
 
 async def test_40_hanging_requests_delay_no_other_destination(receivers: Receivers) -> None:
-    """The requests fill all slots of one destination, and take one of another."""
+    """The hanging requests fill all slots of one destination, and take one slot of a second destination."""
     busy, other = receivers.destination(kind="impatient"), receivers.destination(kind="impatient")
 
     async def hang(connection: Connection) -> None:

@@ -16,12 +16,12 @@ NO_BODY = b"Content-Length: 0\r\n\r\n"
 
 
 def date_in(**time: float) -> Callable[[], str]:
-    """Returns a function for the date, since the suite may run for a while before the test needs it."""
+    """Returns a function that formats the date when it is called, because the test may run long after collection."""
     return lambda: format_datetime(dt.datetime.now(dt.UTC) + dt.timedelta(**time), usegmt=True)
 
 
 def in_turn(*answers: bytes) -> Handler:
-    """A handler that gives these responses in turn, each on its own connection, and then repeats the last one."""
+    """Returns a handler that sends these responses in order, one per connection, and then repeats the last one."""
     left = list(answers)
 
     async def handler(connection: Connection) -> None:
@@ -31,7 +31,7 @@ def in_turn(*answers: bytes) -> Handler:
     return handler
 
 
-FAR = 86_400  # the longest Retry-After that is obeyed
+MAX_RETRY_AFTER_S = 86_400  # the maximum Retry-After that the relay honors, in seconds
 
 
 @pytest.mark.parametrize(
@@ -39,15 +39,15 @@ FAR = 86_400  # the longest Retry-After that is obeyed
     [
         ("3600".__str__, 3_600, 3_600 * 1.25),
         (date_in(hours=2), 6_900, 7_200 * 1.25),
-        (date_in(days=18_262), FAR, FAR * 1.25),
-        ("9999999999".__str__, FAR, FAR * 1.25),
+        (date_in(days=18_262), MAX_RETRY_AFTER_S, MAX_RETRY_AFTER_S * 1.25),
+        ("9999999999".__str__, MAX_RETRY_AFTER_S, MAX_RETRY_AFTER_S * 1.25),
         ("3600.5".__str__, 3_600.5, 3_600.5 * 1.25),
         ("60\r\nRetry-After: 3600\r\nRetry-After: soon".__str__, 3_600, 3_600 * 1.25),
     ],
     ids=["seconds", "date", "a date 50 years away", "300 years of seconds", "half a second", "the longest of three"],
 )
 @pytest.mark.parametrize("status", [429, 503])
-async def test_a_retry_after_of_up_to_a_day_holds_back_all_jobs(
+async def test_retry_after_delays_all_jobs_of_the_destination_and_is_capped_at_a_day(
     receivers: Receivers, status: int, hint: Callable[[], str], at_least_s: float, at_most_s: float
 ) -> None:
     destination = receivers.destination()
@@ -70,13 +70,13 @@ async def test_a_retry_after_of_up_to_a_day_holds_back_all_jobs(
 
 
 @pytest.mark.parametrize("hint", ["-1", "Infinity", "NaN", "1e9", "0x10", "soon", "", "Fri, 31 Dec 1999 00:00:00 GMT"])
-async def test_an_invalid_or_past_retry_after_is_ignored(receivers: Receivers, hint: str) -> None:
+async def test_invalid_or_past_retry_after_is_ignored(receivers: Receivers, hint: str) -> None:
     response = b"HTTP/1.1 429 X\r\nRetry-After: %s\r\n%s" % (hint.encode(), NO_BODY)
     result = await receivers.deliver(receivers.destination(), in_turn(response, OK), max_attempts=2)
     assert (result.status, result.attempts, result.failed) == ("done", 2, [("status", 429)])
 
 
-async def test_a_retry_after_with_a_malformed_body_is_obeyed(receivers: Receivers) -> None:
+async def test_retry_after_is_honored_even_if_the_response_body_is_malformed(receivers: Receivers) -> None:
     destination = receivers.destination()
     destination.handler = respond_with(
         b"HTTP/1.1 429 X\r\nRetry-After: 3600\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"
@@ -86,14 +86,14 @@ async def test_a_retry_after_with_a_malformed_body_is_obeyed(receivers: Receiver
     assert await receivers.failed(job) == [("status", 429)]
 
 
-async def test_an_invalid_retry_after_is_in_the_detail(receivers: Receivers) -> None:
+async def test_invalid_retry_after_is_quoted_in_the_error_detail(receivers: Receivers) -> None:
     result = await receivers.deliver(
         receivers.destination(), respond_with(b"HTTP/1.1 429 X\r\nRetry-After: soon\r\n" + NO_BODY)
     )
     assert (await receivers.detail(result.job)).endswith("Retry-After is neither seconds nor a date: 'soon'")
 
 
-async def test_all_jobs_are_delivered_after_the_breaker_was_open(receivers: Receivers) -> None:
+async def test_all_jobs_are_delivered_after_the_circuit_breaker_closes_again(receivers: Receivers) -> None:
     destination = receivers.destination()
     destination.handler = respond_with(b"HTTP/1.1 503 X\r\n" + NO_BODY)
     failing = await receivers.job(destination, max_attempts=1000, count=20)
@@ -103,11 +103,11 @@ async def test_all_jobs_are_delivered_after_the_breaker_was_open(receivers: Rece
     waiting = await receivers.job(destination, max_attempts=1, count=20)
     for job in [*failing, *waiting]:
         assert (await receivers.result(job)).status == "done"
-    # While the breaker was open, only probes and requests in flight were charged.
+    # While the breaker was open, only probes and requests already in flight used attempts.
     assert sum([len(await receivers.failed(job)) for job in failing]) <= 20 + 10
 
 
-async def test_a_409_is_retried_with_the_same_idempotency_key(receivers: Receivers) -> None:
+async def test_lost_response_and_409_are_retried_with_the_same_idempotency_key(receivers: Receivers) -> None:
     keys: list[bytes] = []
 
     async def handler(connection: Connection) -> None:

@@ -1,4 +1,4 @@
-"""The public libraries for Python and JavaScript verify the requests."""
+"""The Standard Webhooks libraries for Python and JavaScript verify the relay's signatures."""
 
 import base64
 import hashlib
@@ -32,7 +32,7 @@ CONTENT_OF_THE_SPECIFICATION = (
 
 
 def recording(arrived: list[Delivery], *answers: bytes) -> Handler:
-    """A handler that records requests and gives these responses in turn, the last one repeatedly."""
+    """Returns a handler that records requests, sends these responses in order, and then repeats the last one."""
     left = list(answers)
 
     async def handler(connection: Connection) -> None:
@@ -45,20 +45,20 @@ def recording(arrived: list[Delivery], *answers: bytes) -> Handler:
     return handler
 
 
-def known(delivery: Delivery, secret: str = SECRET, *, now_s: float | None = None) -> Delivery:
+def as_seen_with(delivery: Delivery, secret: str = SECRET, *, now_s: float | None = None) -> Delivery:
     """Returns the delivery as seen by a receiver with another secret or clock."""
     return Delivery(secret, delivery.headers, delivery.body, delivery.now_s if now_s is None else now_s)
 
 
 @LIBRARIES
-def test_the_published_example_is_reproduced_and_verifies(verified: Verifier) -> None:
+def test_signature_matches_the_libraries_published_example_and_verifies(verified: Verifier) -> None:
     ours = signature([secret_bytes(SECRET_OF_THE_LIBRARIES)], ID, TIMESTAMP_S, BODY)
     assert ours == SIGNATURE
     headers = {"webhook-id": ID, "webhook-timestamp": str(TIMESTAMP_S), "webhook-signature": ours}
     assert verified([Delivery(SECRET_OF_THE_LIBRARIES, headers, BODY, TIMESTAMP_S)]) == [True]
 
 
-def test_the_specifications_example_has_the_same_signed_content() -> None:
+def test_signed_content_matches_the_standard_webhooks_specification_example() -> None:
     key, timestamp_s, body = CONTENT_OF_THE_SPECIFICATION.split(b".", 2)
     secret = bytes(range(32))
     digest = hmac.digest(secret, CONTENT_OF_THE_SPECIFICATION, hashlib.sha256)
@@ -66,7 +66,9 @@ def test_the_specifications_example_has_the_same_signed_content() -> None:
 
 
 @LIBRARIES
-async def test_each_payload_verifies_and_a_changed_one_does_not(receivers: Receivers, verified: Verifier) -> None:
+async def test_library_verifies_each_json_payload_and_rejects_a_modified_body(
+    receivers: Receivers, verified: Verifier
+) -> None:
     arrived: list[Delivery] = []
     destination = receivers.destination()
     payloads = {**JSON, "spaces only inside a text": '"  "'}
@@ -79,13 +81,13 @@ async def test_each_payload_verifies_and_a_changed_one_does_not(receivers: Recei
 
 
 @LIBRARIES
-async def test_text_bodies_verify(receivers: Receivers, verified: Verifier) -> None:
+async def test_library_verifies_empty_nul_and_unicode_text_bodies(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     destination = receivers.destination()
     for body in (b"", b"\0", "Grüße, 🦄\r\n".encode(), b"\xef\xbb\xbf{}"):
         handler = recording(arrived, OK)
         assert (await receivers.deliver(destination, handler, body=body, content_type="text/plain")).status == "done"
-    # The libraries do not accept bodies that are not UTF-8; the test of promise 5 verifies those itself.
+    # The libraries reject bodies that are not UTF-8, so binary bodies are not tested here.
     assert verified(arrived) == [True] * 4
 
 
@@ -96,11 +98,11 @@ async def test_both_secrets_verify_during_a_rotation(receivers: Receivers, verif
     [delivery] = arrived
     assert delivery.headers["webhook-signature"].count("v1,") == 2
     unknown = "whsec_" + base64.b64encode(b"a secret that no receiver knows").decode()
-    assert verified([known(delivery, secret) for secret in (SECRET, NEW_SECRET, unknown)]) == [True, True, False]
+    assert verified([as_seen_with(delivery, secret) for secret in (SECRET, NEW_SECRET, unknown)]) == [True, True, False]
 
 
 @LIBRARIES
-async def test_each_attempt_is_signed_with_its_own_time(receivers: Receivers, verified: Verifier) -> None:
+async def test_each_attempt_is_signed_with_a_fresh_timestamp(receivers: Receivers, verified: Verifier) -> None:
     arrived: list[Delivery] = []
     handler = recording(arrived, b"HTTP/1.1 500 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n", OK)
     assert (await receivers.deliver(receivers.destination("later"), handler, max_attempts=2)).status == "done"
@@ -110,4 +112,4 @@ async def test_each_attempt_is_signed_with_its_own_time(receivers: Receivers, ve
     assert verified([first, second]) == [True, True]
     # Five minutes after the second attempt, a receiver accepts its signature but not the first one's.
     clock_s = float(second.headers["webhook-timestamp"]) + 300
-    assert verified([known(first, now_s=clock_s), known(second, now_s=clock_s)]) == [False, True]
+    assert verified([as_seen_with(first, now_s=clock_s), as_seen_with(second, now_s=clock_s)]) == [False, True]

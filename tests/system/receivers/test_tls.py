@@ -1,4 +1,4 @@
-"""A replica applies a destination's TLS settings, and stores its faults. tests/unit/http has the kinds of faults."""
+"""A replica applies a destination's TLS settings and records TLS errors. tests/unit/http covers each kind of error."""
 
 import ssl
 
@@ -11,8 +11,8 @@ from tests.system.receivers.hostile import HostileDestination, Receivers
 pytestmark = pytest.mark.linux
 
 
-def speaking(server: ssl.SSLContext) -> Handler:
-    """A handler that begins TLS and then responds to every request."""
+def serve_tls(server: ssl.SSLContext) -> Handler:
+    """Returns a handler that starts TLS and then responds to every request."""
 
     async def handler(connection: Connection) -> None:
         await connection.writer.start_tls(server)
@@ -22,13 +22,13 @@ def speaking(server: ssl.SSLContext) -> Handler:
 
 
 async def refused(receivers: Receivers, destination: HostileDestination, server: ssl.SSLContext) -> str:
-    """Checks that both attempts of a job fail with a TLS fault; returns the detail of the last one."""
-    result = await receivers.deliver(destination, speaking(server), max_attempts=2)
+    """Asserts that both attempts of a job fail with a TLS error, and returns the last error's detail."""
+    result = await receivers.deliver(destination, serve_tls(server), max_attempts=2)
     assert (result.status, result.failed) == ("dead", [("tls", None)] * 2)
     return await receivers.detail(result.job)
 
 
-async def test_the_reason_for_an_untrusted_certificate_is_stored(
+async def test_certificate_hostname_mismatch_is_recorded_in_the_error_detail(
     receivers: Receivers, authority: CertificateAuthority
 ) -> None:
     detail = await refused(receivers, receivers.destination("wrong-host"), authority.server("other.example"))
@@ -36,22 +36,22 @@ async def test_the_reason_for_an_untrusted_certificate_is_stored(
 
 
 @pytest.mark.parametrize("name", ["anonymous", "client"])
-async def test_a_configured_client_certificate_is_presented(
+async def test_mutual_tls_succeeds_only_with_a_configured_client_certificate(
     receivers: Receivers, authority: CertificateAuthority, name: str
 ) -> None:
     server = authority.server("localhost")
     server.maximum_version = (
         ssl.TLSVersion.TLSv1_2
-    )  # with 1.3, the refusal arrives after the client's side of the handshake
+    )  # with TLS 1.3, the rejection arrives after the client has finished its handshake
     server.verify_mode = ssl.CERT_REQUIRED
     authority.ca.configure_trust(server)
     if name == "client":
-        assert (await receivers.deliver(receivers.destination(name), speaking(server))).status == "done"
+        assert (await receivers.deliver(receivers.destination(name), serve_tls(server))).status == "done"
     else:
         await refused(receivers, receivers.destination(name), server)
 
 
-async def test_an_endless_tls_handshake_delays_nobody(receivers: Receivers) -> None:
+async def test_stalled_tls_handshake_times_out_and_delays_no_other_destination(receivers: Receivers) -> None:
     async def handler(connection: Connection) -> None:
         await connection.until_lost()
 
@@ -60,6 +60,8 @@ async def test_an_endless_tls_handshake_delays_nobody(receivers: Receivers) -> N
     assert await receivers.delays_nobody(receivers.destination("silent"), handler)
 
 
-async def test_revocation_lists_are_ignored(receivers: Receivers, revoked: tuple[ssl.SSLContext, str]) -> None:
-    result = await receivers.deliver(receivers.destination("revoked"), speaking(revoked[0]))
+async def test_certificate_revocation_lists_are_ignored(
+    receivers: Receivers, revoked: tuple[ssl.SSLContext, str]
+) -> None:
+    result = await receivers.deliver(receivers.destination("revoked"), serve_tls(revoked[0]))
     assert (result.status, result.failed) == ("done", [])

@@ -1,4 +1,4 @@
-"""docs/produce/mirroring.md with a server of others: nginx's WebDAV follows a captured table."""
+"""Tests docs/produce/mirroring.md against a third-party server: nginx's WebDAV module mirrors a captured table."""
 
 import json
 import random
@@ -26,10 +26,10 @@ FINISHED = "SELECT bool_and(status = 'done') FROM outbox.job"
 
 @pytest.fixture
 async def files(tmp_path, installation, connection):
-    """Sets up what the page describes. Returns a function that reads all that nginx stores, by its path."""
+    """Sets up mirroring as documented. Returns a function that reads all files that nginx stores, by path."""
     root = tmp_path / "root"
     (root / "relay/docs").mkdir(parents=True)
-    # It may write beside the destination's path too, so a request that leaves the path would show.
+    # nginx may also write outside the destination's path, so that a path traversal would be detected.
     async with nginx(tmp_path, f"root {root}; dav_methods PUT DELETE; create_full_put_path on; {NOT_FOUND}") as origin:
         search = yaml.safe_load(snippet(PAGE, "destination"))["destinations"]["search"]
         search["requests"] |= yaml.safe_load(snippet(PAGE, "ping"))["requests"]
@@ -51,7 +51,7 @@ async def table(connection):
     return {f"docs/{slug}": row for slug, row in await rows(connection, "SELECT slug, to_json(p) FROM pages p")}
 
 
-async def test_the_files_equal_the_table_after_random_changes(files, installation, connection):
+async def test_mirrored_files_match_the_table_after_random_changes(files, installation, connection):
     await connection.cursor().executemany(WRITE, [(key, 0) for key in KEYS])
     await installation.start()
     await until(connection, FINISHED)
@@ -75,7 +75,9 @@ async def test_the_files_equal_the_table_after_random_changes(files, installatio
     assert await rows(connection, "SELECT detail FROM outbox.attempt") == []
 
 
-async def test_a_key_that_could_leave_the_path_is_a_dead_letter_and_changes_nothing(files, installation, connection):
+async def test_key_that_could_escape_the_url_path_becomes_a_dead_letter_and_writes_no_file(
+    files, installation, connection
+):
     await connection.execute(WRITE, ["a/b", 0])
     replica = await installation.start()
     await until(connection, FINISHED)
@@ -90,7 +92,7 @@ async def test_a_key_that_could_leave_the_path_is_a_dead_letter_and_changes_noth
     assert replica.logged("breaker_opened") == []
 
 
-async def test_a_document_that_is_gone_already_counts_as_deleted(files, installation, connection):
+async def test_404_for_deleting_a_missing_document_counts_as_success(files, installation, connection):
     async with connection.transaction():
         await connection.execute("SELECT outbox.skip_capture('pages')")
         await connection.execute(WRITE, ["home", 0])
@@ -101,6 +103,6 @@ async def test_a_document_that_is_gone_already_counts_as_deleted(files, installa
     assert files() == {}
 
 
-async def test_a_ping_with_an_entry_writes_only_its_own_document(files, installation):
+async def test_ping_with_its_own_requests_entry_writes_only_the_ping_document(files, installation):
     await installation.succeed("ping", "search")
     assert files() == {"docs/relay-ping": {"type": "relay.ping", "destination": "search"}}

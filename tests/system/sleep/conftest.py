@@ -1,4 +1,4 @@
-"""Real replicas behind a proxy that records their connections."""
+"""Fixtures for real replicas that reach PostgreSQL through a proxy, which records their connections."""
 
 import pytest
 
@@ -8,11 +8,11 @@ from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 
 @pytest.fixture
 def single(several):
-    """A single database of the test's own."""
+    """One dedicated database, for a relay in single-database mode."""
     return {SINGLE: several("single")["single"]}
 
 
 @pytest.fixture(params=["single", "several"])
 def dsns(request, several):
-    """A single database, and then three."""
+    """The test's databases. The test runs once with a single database and once with three."""
     return request.getfixturevalue("single") if request.param == "single" else several("north", "south", "west")

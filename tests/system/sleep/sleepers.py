@@ -1,4 +1,4 @@
-"""Replicas whose databases sleep, as an application and an operator see them."""
+"""A test harness for replicas whose databases sleep, meaning that the replicas disconnect from them while idle."""
 
 import json
 import signal
@@ -23,11 +23,11 @@ from tests.support.telemetry.scrape import Scrape
 from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 TOKEN = "the-token-that-only-wakes"
-#: As `visit_s`, no regular visit falls into a test.
+#: A `visit_s` so long that no periodic visit (a check of a sleeping database for work) happens during a test.
 NEVER_S = 30_000_000
 SLEEP_AFTER_S = 0.2
 RETRY_S = 1.5
-#: As the group `database`, no database sleeps.
+#: The `database` settings that disable sleep.
 NO_SLEEP = {"sleep_after_s": None}
 
 INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run_at, payload)
@@ -36,7 +36,7 @@ INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run
 
 @dataclass
 class Job:
-    """An inserted job. The receiver fails its first `failures` requests, and never answers the first if it `hangs`."""
+    """An inserted job. The receiver fails its first `failures` requests, or never responds to the first if `hangs`."""
 
     database: str
     failures: int = 0
@@ -57,7 +57,7 @@ class Job:
 
 
 class SleepHarness:
-    """Databases that sleep, and their jobs. The replicas reach them through `proxy`, and the test directly."""
+    """Manages sleeping databases and their jobs. Replicas connect through `proxy`, and the test connects directly."""
 
     def __init__(self, installation: Installation, proxy: CountingProxy, receiver: Receiver, client: httpx.AsyncClient):
         self.installation = installation
@@ -78,10 +78,10 @@ class SleepHarness:
         endpoints: Mapping[str, object] | None = {},
         **groups: Mapping[str, object],
     ) -> None:
-        """Writes the configuration, with the destination `shop`, `destinations` and endpoints, and syncs it.
+        """Writes and syncs a configuration with the destination `shop`, any other `destinations`, and endpoints.
 
-        `endpoints=None` leaves those out, which saves building their indexes in each database.
-        The loops of an awake database run often, so that one which outlived the waking would soon show.
+        `endpoints=None` disables endpoints, which saves building their indexes in each database. The background loops
+        run frequently, so a loop that kept running after its database went to sleep would be noticed quickly.
         """
         self.dsns = dict(dsns)
         proxied = {name: self.proxy.dsn(dsn) for name, dsn in dsns.items()}
@@ -106,7 +106,7 @@ class SleepHarness:
         self.proxy.peak = 0
 
     def change(self, destination: str, **settings: object) -> None:
-        """Changes a destination in the file, and lets the replicas reload it."""
+        """Changes a destination in the configuration file, and signals the replicas to reload it."""
         file = Path(self.installation.environment["RELAY_CONFIG"])
         content = json.loads(file.read_text())
         content["destinations"][destination] |= settings
@@ -152,7 +152,7 @@ class SleepHarness:
         assert answer.status_code == 202, answer.text
 
     async def command(self, database: str, *arguments: str) -> None:
-        """Runs a command of the shell on one database."""
+        """Runs a `relay` command for one database, and asserts that it succeeds."""
         await self.installation.succeed(*arguments, *(("--database", database) if database else ()))
 
     async def insert(
@@ -166,7 +166,7 @@ class SleepHarness:
         topic: str = "order.paid",
         **behaviour,
     ) -> Job:
-        """Inserts a job for `shop` or the subscribers of another `topic`, or only for the endpoints of `tenant`."""
+        """Inserts a job for the subscribers of `topic` (by default `shop`), or only for the endpoints of `tenant`."""
         job = Job(database, **behaviour)
         self.jobs.append(job)
         topic = "invoice.sent" if tenant else topic
@@ -180,11 +180,11 @@ class SleepHarness:
         await job.delivered()
 
     def dbnames(self, *databases: str) -> list[str]:
-        """What PostgreSQL calls these databases, or all."""
+        """Returns the PostgreSQL names of these databases, or of all databases if none are given."""
         return [dbname(self.dsns[name]) for name in databases or self.dsns]
 
     async def asleep(self, *databases: str) -> None:
-        """Waits until these databases, or all, have no connection, and each replica that woke them has let go."""
+        """Waits until these databases (by default all) have no connections and are not awake on any replica."""
 
         def sleeps(replica: Replica, name: str) -> bool:
             changes = [
@@ -204,7 +204,7 @@ class SleepHarness:
         )
 
     async def until(self, database: str, query: str) -> None:
-        """Waits until the one value of a query is true in this database."""
+        """Waits until a query that returns a single value returns true in this database."""
         async with connected(self.dsns[database]) as connection:
             await until(connection, query)
 
@@ -230,6 +230,6 @@ async def proxy(postgres):
 
 @pytest.fixture
 async def sleepers(proxy, receiver, installation):
-    """The replicas end before the proxy does, since the fixtures end in reverse order."""
+    """The harness. `installation` comes after `proxy`, so that teardown stops the replicas before the proxy."""
     async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
         yield SleepHarness(installation, proxy, receiver, client)

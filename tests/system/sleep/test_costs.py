@@ -1,4 +1,4 @@
-"""What a waking asks of the server, counted in connections and statements."""
+"""The cost of waking a sleeping database, measured in connections and statements."""
 
 import contextlib
 
@@ -9,28 +9,28 @@ from tests.support.databases import run
 from tests.support.heartbeats import keep_replicas_alive
 from tests.support.waiting import eventually
 
-# Without prepared statements, the proxy sees the text of each.
-LEGIBLE = {"prepared_statements": False}
-NOT_TIRED_S = 600
+# Without prepared statements, the proxy sees the SQL text of every execution.
+UNPREPARED = {"prepared_statements": False}
+STAY_AWAKE_S = 600
 
 
 @pytest.mark.timed
-async def test_a_waking_opens_no_connection_that_it_does_not_use(sleepers, single):
-    """A statement that has waited 2 s for the first connection asks for a second one, and may not need it after all."""
+async def test_waking_a_database_opens_no_unused_connection(sleepers, single):
+    """This depends on timing: a statement that waits 2 s for the first connection opens a second, maybe unused, one."""
     await sleepers.configure(single, replica={"notify": False})
     await sleepers.start_asleep()
     assert min(link.round_trips for link in sleepers.proxy.links) > 0
 
 
 @pytest.mark.parametrize("statement", ["prune_jobs", "sample_write"])
-async def test_a_short_stay_does_its_maintenance_once(sleepers, single, statement):
-    await sleepers.configure(single, database=LEGIBLE, retention={"sweep_s": 3_600})
+async def test_briefly_awake_database_runs_each_maintenance_statement_once(sleepers, single, statement):
+    await sleepers.configure(single, database=UNPREPARED, retention={"sweep_s": 3_600})
     await sleepers.start_asleep()
     assert sleepers.proxy.count(statement) == 1
 
 
-async def test_a_database_that_stays_awake_gets_a_listener(sleepers, single):
-    await sleepers.configure(single, database={"sleep_after_s": NOT_TIRED_S})
+async def test_database_that_stays_awake_gets_a_listen_connection(sleepers, single):
+    await sleepers.configure(single, database={"sleep_after_s": STAY_AWAKE_S})
     await sleepers.start()
     await sleepers.deliver(SINGLE)
     await eventually(
@@ -38,8 +38,8 @@ async def test_a_database_that_stays_awake_gets_a_listener(sleepers, single):
     )
 
 
-async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(sleepers, several):
-    await sleepers.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": NOT_TIRED_S})
+async def test_wake_request_waiting_for_a_max_awake_slot_opens_no_separate_visit_connection(sleepers, several):
+    await sleepers.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": STAY_AWAKE_S})
     await sleepers.start()
     await sleepers.deliver("south")
     await sleepers.deliver("north")
@@ -48,7 +48,7 @@ async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(
     assert {link.is_visit for link in sleepers.proxy.links[before:]} == {False}
 
 
-async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_connection(sleepers, single):
+async def test_visit_that_detects_a_change_runs_the_work_query_on_the_same_connection(sleepers, single):
     await sleepers.configure(single, database={"visit_s": 0.3})
     await sleepers.start()
     await eventually(lambda: any(link.is_short_visit for link in sleepers.proxy.links), "a short visit has come")
@@ -59,8 +59,11 @@ async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_conne
 
 
 @contextlib.asynccontextmanager
-async def untidy_beside(sleepers, destination):
-    """Leaves a job that no sample has counted, and the row of a live replica that has this destination."""
+async def pending_maintenance_with_other_replica(sleepers, destination):
+    """Simulates pending maintenance and another live replica that serves `destination`.
+
+    Maintenance is pending because no gauge sample has counted the inserted job yet.
+    """
     await sleepers.insert(SINGLE, after_s=3_600)
     other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
                VALUES ('other', '1', now(), now(), %s)"""
@@ -70,38 +73,38 @@ async def untidy_beside(sleepers, destination):
 
 
 @pytest.mark.parametrize(("destination", "wakes"), [("shop", False), ("elsewhere", True)])
-async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destinations(
+async def test_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destinations(
     sleepers, single, destination, wakes
 ):
     await sleepers.configure(single)
-    async with untidy_beside(sleepers, destination):
+    async with pending_maintenance_with_other_replica(sleepers, destination):
         replica = await sleepers.start()
         await replica.event("database_asleep")
     assert any(each["event"] == "database_awake" for each in replica.events) == wakes
 
 
 @pytest.mark.long
-async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(sleepers, single):
+async def test_maintenance_left_to_a_replica_that_then_dies_runs_without_a_periodic_visit(sleepers, single):
     await sleepers.configure(single)
-    async with untidy_beside(sleepers, "shop"):
+    async with pending_maintenance_with_other_replica(sleepers, "shop"):
         await sleepers.start()
         await eventually(lambda: any(link.is_visit for link in sleepers.proxy.links), "the first visit has ended")
     await run(single[SINGLE], "UPDATE outbox.replica SET seen_at = now() WHERE name = 'other'")
     await eventually(lambda: sleepers.proxy.count("sample_write"), "a sample is written")
 
 
-async def test_a_due_job_is_not_left_to_another_replica(sleepers, single):
+async def test_due_job_wakes_the_database_even_if_another_replica_is_awake(sleepers, single):
     await sleepers.configure(single)
-    async with untidy_beside(sleepers, "shop"):
+    async with pending_maintenance_with_other_replica(sleepers, "shop"):
         job = await sleepers.insert(SINGLE)
         await sleepers.start()
         await job.delivered()
 
 
 @pytest.mark.long
-async def test_a_replica_that_has_just_woken_computes_no_fingerprint(sleepers, single):
-    await sleepers.configure(single, database={"sleep_after_s": NOT_TIRED_S})
-    async with untidy_beside(sleepers, "shop"):
+async def test_newly_woken_replica_publishes_no_config_fingerprint(sleepers, single):
+    await sleepers.configure(single, database={"sleep_after_s": STAY_AWAKE_S})
+    async with pending_maintenance_with_other_replica(sleepers, "shop"):
         await sleepers.start()
         await sleepers.deliver(SINGLE)
         after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"

@@ -1,6 +1,7 @@
-"""A destination that cannot send keeps no database awake, and takes no turn from one that can.
+"""A destination that cannot send keeps no database awake, and does not delay databases that can send.
 
-The destination `mail` is held back, and `shop` is healthy. No regular visit falls into a test.
+The destination `mail` is held back (failing, throttled or saturated), and `shop` is healthy. No periodic visit happens
+during a test.
 """
 
 import asyncio
@@ -21,7 +22,7 @@ SLOW_S = 3
 
 
 class Mail:
-    """The destination that is held back in one of the `WAYS`, and its receiver."""
+    """The destination `mail` and its receiver. Its deliveries are held back in one of the `WAYS`."""
 
     def __init__(self, sleepers, receiver):
         self.sleepers = sleepers
@@ -62,7 +63,10 @@ class Mail:
             await self.receiver.wait_arrived(1)
 
     async def start_with_a_job_in(self, databases):
-        """Starts a replica, and waits until it is held back and has been to each database."""
+        """Inserts a job into each database, starts a replica, and waits until `mail` is held back.
+
+        Also waits until the replica has connected to each database.
+        """
         await self.insert(*databases)
         await self.sleepers.start()
         await self.held_back()
@@ -81,7 +85,7 @@ class Mail:
             self.sleepers.change("mail", rate_per_s=1_000)
 
     async def delivered(self, jobs):
-        """Waits for so many deliveries, and counts them by database."""
+        """Waits until `jobs` jobs are delivered, and returns the number of deliveries per database."""
 
         def accepted():
             return [each for each in self.receiver.arrivals if each.status == 204]
@@ -106,7 +110,7 @@ async def mail(sleepers):
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
-async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_back(sleepers, mail, several, way):
+async def test_healthy_job_does_not_queue_behind_databases_with_only_held_back_jobs(sleepers, mail, several, way):
     await mail.configure(several("first", *HELD, "healthy"), way)
     await mail.insert("first", jobs=10)
     replica = await sleepers.start()
@@ -125,13 +129,14 @@ async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_ba
 
     await eventually(lambda: ("database_awake", "healthy") in events(), "the waking is logged")
     earlier = events()[: events().index(("database_awake", "healthy"))]
-    # Those that wake beside the healthy one take no turn from it. A probe, or a slot that becomes free, may take one.
+    # Databases that are awake together with the healthy one do not delay it. A probe or a freed slot may let one more
+    # database go first.
     assert len([name for event, name in earlier if event == "database_asleep" and name in HELD]) <= MAX_AWAKE, earlier
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker"))
-async def test_databases_whose_jobs_are_held_back_have_no_connection(sleepers, mail, several, way):
+async def test_databases_with_only_held_back_jobs_have_no_open_connection(sleepers, mail, several, way):
     await mail.configure(several(*HELD), way)
     await mail.start_with_a_job_in(HELD)
 
@@ -140,11 +145,13 @@ async def test_databases_whose_jobs_are_held_back_have_no_connection(sleepers, m
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS, "breaker"))
-async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(sleepers, mail, several, way):
+async def test_held_back_jobs_are_delivered_after_recovery_without_a_wake_request_or_visit(
+    sleepers, mail, several, way
+):
     await mail.configure(several(*HELD), way, retry_after_s=3)
     await mail.start_with_a_job_in(HELD)
-    # One has the open request. A slow receiver ends attempts, so another's job is claimed ahead for the slot, and
-    # that of a third, which has just woken, may pass it.
+    # One database stays awake for the in-flight request. A slow receiver does finish requests, so a second database has
+    # a job claimed in advance for the slot, and the job of a third that has just woken may overtake that job.
     most_awake = 3 if way == "slow" else 1
     await eventually(
         lambda: sum(bool(sleepers.proxy.open(each)) for each in sleepers.dbnames()) <= most_awake, "they sleep"
@@ -156,7 +163,7 @@ async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(slee
 
 
 @pytest.mark.long
-async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(sleepers, mail, several):
+async def test_rate_limited_jobs_of_all_sleeping_databases_are_eventually_delivered(sleepers, mail, several):
     limited = {"url": mail.receiver.url(), "topics": ["mail.*"], "rate_per_s": 2}
     await sleepers.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE}, endpoints=None)
     await mail.insert(*HELD)
@@ -164,7 +171,7 @@ async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(sl
     assert await mail.delivered(len(HELD)) == dict.fromkeys(HELD, 1)
 
 
-async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(sleepers, mail, several):
+async def test_database_asleep_with_rate_limited_jobs_wakes_for_another_destinations_job(sleepers, mail, several):
     await mail.configure(several("north"), "rate")
     await mail.insert("north")
     await mail.start_with_a_job_in(["north"])
@@ -176,7 +183,7 @@ async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(sleep
 
 
 @pytest.mark.long
-async def test_a_database_with_an_open_request_keeps_its_place_while_others_take_turns(sleepers, mail, several):
+async def test_database_with_an_in_flight_request_stays_awake_while_others_take_turns(sleepers, mail, several):
     others = [f"other{number}" for number in range(MAX_AWAKE + 1)]
     await mail.configure(several("sending", *others), "hanging")
     await mail.start_with_a_job_in(["sending"])
@@ -194,7 +201,7 @@ async def test_a_database_with_an_open_request_keeps_its_place_while_others_take
     assert await run(sleepers.dsns["sending"], "SELECT status, attempts FROM outbox.job") == [("done", 1)]
 
 
-async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destinations(sleepers, mail, several):
+async def test_hanging_receiver_leaves_one_max_awake_slot_for_other_destinations(sleepers, mail, several):
     sending = HELD[:MAX_AWAKE]
     await mail.configure(several(*sending, "healthy"), "hanging", max_in_flight=64)
     await mail.start_with_a_job_in(sending)
@@ -209,9 +216,7 @@ async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destin
 
 @pytest.mark.timed
 @pytest.mark.timeout(300)
-async def test_a_healthy_job_arrives_within_two_seconds_beside_a_hundred_databases_that_are_held_back(
-    sleepers, mail, several
-):
+async def test_healthy_job_arrives_within_2_seconds_despite_100_databases_with_held_back_jobs(sleepers, mail, several):
     held = [f"held{number}" for number in range(100)]
     await mail.configure(several(*held, "healthy"), "breaker")
     await sleepers.start()

@@ -1,4 +1,4 @@
-"""The findings that visits leave in a sleeping database: that its jobs are held back, and none that has ended."""
+"""The findings stored in a sleeping database: held-back jobs are reported, and resolved problems are not."""
 
 import json
 
@@ -12,17 +12,20 @@ from tests.support.waiting import eventually
 
 @pytest.fixture
 async def held(sleepers, several):
-    """Only `north` has met the Retry-After. `south` sleeps on a job, and `west` has none."""
+    """Sets up three sleeping databases, and returns the job in `south` that a Retry-After holds back.
+
+    Only a job of `north` received the Retry-After response. `west` has no pending job.
+    """
     await sleepers.configure(several("north", "south", "west"), endpoints=None)
     await sleepers.start_asleep()
-    await meet_a_retry_after(sleepers, "north")
+    await receive_retry_after(sleepers, "north")
     job = await sleepers.insert("south")
     for name in ("south", "west"):
         await visit(sleepers, name)
     return job
 
 
-async def meet_a_retry_after(sleepers, name):
+async def receive_retry_after(sleepers, name):
     usual, sleepers.receiver.answer = sleepers.receiver.answer, status(503, Retry_After="3600")
     await sleepers.insert(name)
     await sleepers.wake(name)
@@ -49,7 +52,7 @@ async def findings(sleepers, database):
     ]
 
 
-async def test_a_sleeping_database_has_a_finding_for_as_long_as_its_job_is_held_back(sleepers, held):
+async def test_sleeping_database_has_a_finding_until_its_held_back_job_is_delivered(sleepers, held):
     assert await findings(sleepers, "south") == [("destination_failing", "shop")]
 
     await sleepers.command("south", "resume", "--now", "shop")
@@ -62,29 +65,30 @@ async def test_a_sleeping_database_has_a_finding_for_as_long_as_its_job_is_held_
 
 @pytest.mark.long
 @pytest.mark.usefixtures("held")
-async def test_a_resume_ends_the_finding_before_a_replica_has_read_it(sleepers):
+async def test_resume_now_clears_the_finding_before_any_replica_wakes(sleepers):
     await sleepers.command("south", "resume", "--now", "shop")
 
     assert await findings(sleepers, "south") == []
 
 
 @pytest.mark.usefixtures("held")
-async def test_only_the_database_with_a_waiting_job_names_the_retry_after(sleepers):
+async def test_retry_after_is_reported_only_in_a_database_with_a_waiting_job(sleepers):
     assert "Retry-After" in await printed(sleepers, "south", "job", "show", "2")
     assert "Retry-After" not in await printed(sleepers, "west", "status")
 
 
-async def test_a_database_that_waits_for_its_turn_has_a_finding_for_the_job_that_is_held_back(sleepers, several):
+async def test_database_waiting_for_a_max_awake_slot_has_a_finding_for_its_held_back_job(sleepers, several):
     others = {name: {"url": sleepers.receiver.url(), "topics": [f"{name}.*"]} for name in ("mail", "audit")}
     await sleepers.configure(
         several("north", "south", "west"), others, endpoints=None, database={"max_awake": 1, "visit_s": 1}
     )
     await sleepers.start()
-    await meet_a_retry_after(sleepers, "north")
+    await receive_retry_after(sleepers, "north")
     hanging = await sleepers.insert("west", topic="mail.send", hangs=True)
     await eventually(lambda: hanging.arrivals, "west has the only place")
 
-    # In one statement, so that no visit sees the held job without the one for which the database must wake.
+    # Insert both jobs in one statement, so that no visit sees the held-back job without the job that requires the
+    # database to wake.
     await run(
         sleepers.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '0'), ('audit.log', '0')"
     )
@@ -94,7 +98,7 @@ async def test_a_database_that_waits_for_its_turn_has_a_finding_for_the_job_that
     assert await run(sleepers.dsns["south"], "SELECT max(claims) FROM outbox.job") == [(0,)]
 
 
-async def test_a_short_fault_of_the_list_leaves_no_finding_in_a_database_that_was_visited_meanwhile(sleepers, several):
+async def test_brief_database_list_error_leaves_no_finding_in_a_database_visited_meanwhile(sleepers, several):
     dsns = several("north", "west", "control")
     control = ControlDatabase(dsns["control"])
     await control.create()

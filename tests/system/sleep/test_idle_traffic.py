@@ -1,4 +1,4 @@
-"""What a sleeping database gets: nothing between visits, and one round trip for each."""
+"""Traffic to a sleeping database: none between the periodic visits, and one round trip per visit."""
 
 import asyncio
 import time
@@ -10,11 +10,11 @@ from tests.support.configuration import SINGLE
 from tests.support.waiting import eventually
 
 PATHS = ("/startupz", "/readyz", "/livez", "/metrics")
-# Longer than the pause between heartbeats, and than five seconds, the default of the idle poll and of maintenance.
+# Poll for longer than the heartbeat interval, and longer than 5 s, the default interval of idle polls and maintenance.
 READING_S, PAUSE_S = max(HEARTBEAT_S, 5) + 1, 0.1
 
 
-async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_read(sleepers, dsns):
+async def test_health_and_metrics_requests_cause_no_traffic_to_a_sleeping_database(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start_asleep()
     before = sleepers.proxy.traffic()
@@ -28,7 +28,7 @@ async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_rea
 
 
 @pytest.mark.long
-async def test_a_database_that_wakes_leaves_the_others_asleep(sleepers, several):
+async def test_waking_one_database_causes_no_traffic_to_other_sleeping_databases(sleepers, several):
     await sleepers.configure(several("north", "south", "west"))
     await sleepers.start_asleep()
     others = sleepers.dbnames("south", "west")
@@ -41,17 +41,17 @@ async def test_a_database_that_wakes_leaves_the_others_asleep(sleepers, several)
     assert sleepers.proxy.traffic(*others) == before
 
 
-async def test_an_idle_database_gets_only_visits_of_one_round_trip(sleepers, single):
+async def test_idle_database_gets_only_periodic_visits_of_one_round_trip_each(sleepers, single):
     await sleepers.configure(single, database={"visit_s": 0.3})
     await sleepers.start_asleep()
-    # The first visit after a delivery may wake the database to renew its gauges.
+    # The first visit after a delivery may wake the database to refresh its gauges.
     await eventually(lambda: [link.is_visit for link in sleepers.proxy.links[-2:]] == [True] * 2, "two visits in a row")
     first = len(sleepers.proxy.links)
     await eventually(lambda: len(sleepers.proxy.links) > first + 5, "five more connections have come")
     assert [(link.is_visit, link.round_trips) for link in sleepers.proxy.links[first : first + 5]] == [(True, 1)] * 5
 
 
-async def test_a_database_in_which_nothing_changes_is_not_asked_for_its_work_again(sleepers, single):
+async def test_visits_skip_the_work_query_until_the_database_changes(sleepers, single):
     await sleepers.configure(single, database={"visit_s": 0.3})
     await sleepers.start_asleep()
     assert not sleepers.proxy.links[0].is_short_visit

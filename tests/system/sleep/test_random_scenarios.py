@@ -1,7 +1,7 @@
-"""Seeded histories of two replicas and more databases than they may keep awake.
+"""Seeded random scenarios with two replicas and more databases than they may keep awake.
 
-Each database goes through the stories in an order of its own, one at a time, so that no story wakes it for another.
-A seed decides the choices, but not how the processes interleave.
+Each database runs its scenarios ("stories") in its own random order and one at a time, so that one scenario does not
+wake the database for another. The seed determines the random choices, but not how the processes interleave.
 """
 
 import asyncio
@@ -24,14 +24,17 @@ REPLICAS = ("one", "two")
 VISIT_S = 1.5
 # The shortest lease that this deadline allows.
 DEADLINE_S, LEASE_S = 2, 7.5
-#: Visits that may begin while a job is due. Each replica needs one, and may come again while the database waits for
-#: its turn.
+#: The maximum number of visits that may start while a job is due. Each replica needs one visit, and may visit again
+#: while the database waits for its turn to wake.
 VISITS = 2 * len(REPLICAS)
 FINAL_STATUS = "SELECT status FROM outbox.job WHERE max_attempts = 1 AND status IN ('dead', 'done')"
 
 
 class History:
-    """The stories of one database. `due` has each story's first job, with the time from which nothing held it back."""
+    """The scenarios of one database.
+
+    `due` lists each scenario's name, its first job, and the time at which that job could first be sent.
+    """
 
     def __init__(self, sleepers: SleepHarness, name: str, seed: int, *, min_followers: int = 0) -> None:
         self.sleepers = sleepers
@@ -55,14 +58,14 @@ class History:
                 await eventually(lambda each=each: each.accepted, f"{story.__name__} has ended in {self.name}")
 
     async def insert(self, **first) -> Job:
-        """Inserts a job and up to two that must follow it, and perhaps asks a replica to wake the database."""
+        """Inserts a job and up to two more for the same entity, and sends a wake request half of the time."""
         same = {"entity": "order", "tenant": first.pop("tenant", None)}
         job = await self.sleepers.insert(self.name, **same, **first)
         for _ in range(self.random.randrange(self.min_followers, 3)):
             await self.sleepers.insert(self.name, **same)
         replica = self.random.choice((*REPLICAS, None, None))
         if replica:
-            with contextlib.suppress(httpx.TransportError):  # it has been killed
+            with contextlib.suppress(httpx.TransportError):  # the replica may have been killed
                 await self.sleepers.wake(self.name, replica)
         return job
 
@@ -86,7 +89,8 @@ class History:
     async def redrive(self):
         job = await self.insert(failures=1, max_attempts=1)
         due = None
-        # It dies once, unless the kill of its replica gives it another attempt, or a stall makes it miss a deadline.
+        # The job normally becomes dead once. Killing its replica can give it another attempt instead, and a stalled
+        # machine can make it miss a deadline and become dead again.
         while await self.final_status() == "dead":
             await self.sleepers.asleep(self.name)
             await self.sleepers.command(self.name, "dead", "redrive", "--all", "--yes")
@@ -113,7 +117,7 @@ class History:
         holders = await run(
             self.sleepers.dsns[self.name], "SELECT locked_by FROM outbox.job WHERE id = %s", job.arrivals[0].sequence
         )
-        # After a stall, the request has reached its deadline and the job has no holder.
+        # If the machine stalled, the request has already timed out and no replica holds the job's lease.
         name = (holders[0][0] or "").rpartition("-")[0] or REPLICAS[0]
         killed = self.sleepers.replicas.pop(name)
         killed.signal(signal.SIGKILL)
@@ -124,7 +128,10 @@ class History:
 
 
 def requests(sleepers: SleepHarness) -> list[oracle.Request]:
-    """All jobs have the same entity key. An endpoint is not told a job's id, so the test's own number stands for it."""
+    """Returns all requests, for the ordering check. All jobs have the same entity key.
+
+    Endpoints do not receive job ids, so the test's own job number replaces the id.
+    """
     return [
         oracle.Request(number, (job.database, arrival.path), arrival.started)
         for number, job in enumerate(sleepers.jobs)
@@ -132,8 +139,8 @@ def requests(sleepers: SleepHarness) -> list[oracle.Request]:
     ]
 
 
-async def told(sleepers: SleepHarness, several, seed: int) -> list[History]:
-    """Returns the histories of all databases when they have ended, and all their jobs have arrived."""
+async def run_histories(sleepers: SleepHarness, several, seed: int) -> list[History]:
+    """Runs the scenarios of all databases until every job has arrived, and returns each database's history."""
     await sleepers.configure(
         several(*NAMES),
         database={"visit_s": VISIT_S, "max_awake": 2, "pool_size": 2},
@@ -152,12 +159,12 @@ async def told(sleepers: SleepHarness, several, seed: int) -> list[History]:
 
 
 def pytest_generate_tests(metafunc):
-    """The seed is 1. With `--seed`, there are that seed and the following ones."""
+    """Uses seed 1 by default. With `--seed N`, uses several consecutive seeds that start at N."""
     first, length = metafunc.config.getoption("seed"), Length(metafunc.config.getoption("length"))
     metafunc.parametrize("seed", [1] if first is None else range(first, first + length(3, 20)))
 
 
-async def test_jobs_arrive_in_order_in_a_short_history(sleepers, several, seed):
+async def test_jobs_arrive_in_order_in_a_short_random_scenario_with_sleeping_databases(sleepers, several, seed):
     """The CI version. Two replicas can keep only two of the three databases awake, so the databases must take turns."""
     database = {"visit_s": VISIT_S, "max_awake": 1, "pool_size": 2}
     await sleepers.configure(several(*NAMES[:3]), database=database, endpoints=None)
@@ -171,15 +178,15 @@ async def test_jobs_arrive_in_order_in_a_short_history(sleepers, several, seed):
 
 
 @pytest.mark.long
-async def test_every_job_arrives_in_order(sleepers, several, seed):
-    await told(sleepers, several, seed)
+async def test_jobs_arrive_in_order_in_all_random_scenarios_with_sleeping_databases(sleepers, several, seed):
+    await run_histories(sleepers, several, seed)
     assert oracle.inversions(requests(sleepers)) == []
 
 
 @pytest.mark.timed
-async def test_no_visit_passes_a_job_over(sleepers, several, seed):
-    """Visits come at fixed times, so their number limits how long a waking may take."""
-    histories = await told(sleepers, several, seed)
+async def test_due_job_is_delivered_within_a_bounded_number_of_visits(sleepers, several, seed):
+    """Visits happen at fixed intervals, so bounding their number also bounds how long waking may take."""
+    histories = await run_histories(sleepers, several, seed)
     assert oracle.inversions(requests(sleepers)) == []
     killed_at = histories[0].killed_at
     late = []

@@ -1,4 +1,7 @@
-"""`relay resume --now` ends the waits that began before it, however late a replica reads it, and no other wait."""
+"""`relay resume --now` with sleeping databases.
+
+It ends the delays that began before the command, however late a replica notices it, but not later delays.
+"""
 
 import pytest
 
@@ -7,14 +10,17 @@ from tests.support.configuration import SINGLE
 from tests.support.receiver import status
 from tests.system.sleep.sleepers import NEVER_S
 
-#: Longer than the row of a replica counts as alive.
+#: True once the resume is older than the time for which a replica's heartbeat counts as live.
 SLEPT_THROUGH = (
     f"SELECT resumed_at < now() - interval '{HEARTBEAT_TTL_S + 1} s' FROM outbox.destination WHERE name = 'shop'"  # noqa: S608
 )
 
 
 async def refuse_for_an_hour(sleepers, database):
-    """Answers a new job with a Retry-After, and waits until all databases sleep. Later jobs would be accepted."""
+    """Makes a new job get a 1-hour Retry-After, and waits until all databases sleep.
+
+    Afterward, the receiver accepts jobs again.
+    """
     usual, sleepers.receiver.answer = sleepers.receiver.answer, status(503, Retry_After="3600")
     before = len(sleepers.receiver.arrivals)
     await sleepers.insert(database)
@@ -29,7 +35,7 @@ async def resume_now(sleepers):
 
 
 async def is_held_back(sleepers, database):
-    """Whether a new job of `shop` stays unsent during a stay in which one of `other` is delivered."""
+    """Returns whether a new job for `shop` stays unsent while the database wakes to deliver a job for `other`."""
     job = await sleepers.insert(database)
     other = await sleepers.insert(database, topic="other.sent")
     await sleepers.wake(database)
@@ -44,7 +50,7 @@ def other(receiver):
 
 
 @pytest.mark.parametrize("late", [False, pytest.param(True, marks=pytest.mark.long)], ids=["soon", "late"])
-async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(sleepers, dsns, late):
+async def test_resume_now_during_sleep_ends_a_retry_after_at_the_next_wake_request(sleepers, dsns, late):
     await sleepers.configure(dsns, endpoints=None)
     await sleepers.start_asleep()
     first, last = min(dsns), max(dsns)
@@ -59,7 +65,7 @@ async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(slee
 
 @pytest.mark.long
 @pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
-async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(sleepers, single, other, by, visit_s):
+async def test_resume_now_releases_a_held_back_job_in_a_sleeping_database(sleepers, single, other, by, visit_s):
     await sleepers.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
     await sleepers.start_asleep()
     await refuse_for_an_hour(sleepers, SINGLE)
@@ -73,18 +79,18 @@ async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(s
 
 
 @pytest.mark.long
-async def test_a_resume_ends_no_wait_that_began_after_it(sleepers, several, other):
+async def test_resume_now_does_not_end_a_retry_after_that_began_later(sleepers, several, other):
     await sleepers.configure(several("north", "south"), other, endpoints=None)
     await sleepers.start_asleep()
     await resume_now(sleepers)
 
     await refuse_for_an_hour(sleepers, "north")
 
-    # The replica reads the resume of `south` only now, and that of `north` for the second time.
+    # The replica now reads the resume in `south` for the first time, and the resume in `north` for the second time.
     assert [await is_held_back(sleepers, name) for name in ("south", "north")] == [True, True]
 
 
-async def test_a_reload_to_on_dead_skip_frees_the_entities_of_a_sleeping_database(sleepers, dsns):
+async def test_reload_with_on_dead_skip_unblocks_entities_in_a_sleeping_database(sleepers, dsns):
     await sleepers.configure(dsns, endpoints=None)
     await sleepers.start_asleep()
     database, usual = min(dsns), sleepers.receiver.answer

@@ -1,4 +1,4 @@
-"""What a replica has learned about a destination survives when the database falls asleep. No regular visit helps."""
+"""A destination's outage state is saved when its database goes to sleep. These tests have no periodic visits."""
 
 import asyncio
 
@@ -6,13 +6,13 @@ import pytest
 
 from tests.support.databases import run
 
-#: A request takes long enough to end after whatever a replica writes when it wakes.
+#: Long enough that a request ends after the writes that a replica makes when it wakes a database.
 REQUEST_S = 0.8
 FAILING = "SELECT failing_since IS NOT NULL FROM outbox.destination WHERE name = 'shop'"
 PAUSED = "SELECT paused_at IS NOT NULL FROM outbox.destination WHERE name = 'shop'"
 PAUSED_OR_DONE = """SELECT EXISTS (SELECT FROM outbox.destination WHERE paused_at IS NOT NULL)
                            OR NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done')"""
-#: Lets an hour pass for an outage that the database knows of.
+#: Makes a recorded outage 1 hour older.
 AN_HOUR_PASSES = "UPDATE outbox.destination SET failing_since = failing_since - interval '1 hour'"
 
 
@@ -28,7 +28,7 @@ def _slow_receiver(sleepers):
 
 
 async def fail_once(sleepers, database):
-    """Lets the only attempt of a job fail, and waits until the database sleeps."""
+    """Makes a job fail its only attempt, and waits until the database sleeps."""
     before = len(sleepers.receiver.answered)
     await sleepers.insert(database, failures=1, max_attempts=1)
     await sleepers.wake(database)
@@ -36,7 +36,7 @@ async def fail_once(sleepers, database):
     await sleepers.asleep()
 
 
-async def test_a_failure_just_before_sleep_begins_an_outage(sleepers, dsns):
+async def test_failure_just_before_sleep_is_recorded_as_the_start_of_an_outage(sleepers, dsns):
     await sleepers.configure(dsns, endpoints=None)
     await sleepers.start()
     name = min(dsns)
@@ -46,7 +46,7 @@ async def test_a_failure_just_before_sleep_begins_an_outage(sleepers, dsns):
     assert await run(dsns[name], FAILING) == [(True,)]
 
 
-async def test_a_delivery_just_before_sleep_ends_an_outage(sleepers, dsns):
+async def test_delivery_just_before_sleep_clears_the_recorded_outage(sleepers, dsns):
     await sleepers.configure(dsns, endpoints=None)
     name = min(dsns)
     await run(dsns[name], "UPDATE outbox.destination SET failing_since = now(), failing_why = 'answered 500'")
@@ -59,7 +59,7 @@ async def test_a_delivery_just_before_sleep_ends_an_outage(sleepers, dsns):
 
 
 @pytest.mark.long
-async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_next_one(sleepers, several):
+async def test_finished_outage_does_not_count_toward_pause_after_s_in_the_next_outage(sleepers, several):
     dsns = several("north")
     each_second = {"base_s": 1, "cap_s": 1}
     await sleepers.configure(
@@ -77,7 +77,7 @@ async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_
     await sleepers.asleep()
     await run(dsns[name], AN_HOUR_PASSES)
 
-    # These failures take longer than a replica needs to report them.
+    # Four failures last long enough for the replica to report them.
     await sleepers.insert(name, failures=4)
     await sleepers.wake(name)
     await sleepers.until(name, PAUSED_OR_DONE)

@@ -1,4 +1,7 @@
-"""In a rolling update, the new replica has made its visits before the old one stops. No regular visit helps."""
+"""Rolling updates with sleeping databases.
+
+The new replica has finished its startup visits before the old replica stops, and there are no periodic visits.
+"""
 
 import asyncio
 import signal
@@ -24,7 +27,10 @@ async def old_replica(sleepers, wake_url):
 
 @pytest.fixture
 def begin_stop(sleepers):
-    """Stops "old" while it sends a job of the entity "a". The function returns an event that ends this request."""
+    """Returns a function that sends SIGTERM to the replica "old" while it is delivering a job for the entity "a".
+
+    That function returns an event. Setting the event makes the receiver respond.
+    """
 
     async def begin(name):
         answer, arrived, answering = sleepers.receiver.answer, asyncio.Event(), asyncio.Event()
@@ -46,7 +52,7 @@ def begin_stop(sleepers):
     return begin
 
 
-async def test_a_stopping_replica_passes_on_the_jobs_that_it_leaves(sleepers, single, begin_stop):
+async def test_stopping_replica_wakes_another_replica_for_its_remaining_jobs(sleepers, single, begin_stop):
     await sleepers.configure(single)
     await sleepers.start_asleep()
     old = await old_replica(sleepers, sleepers.address())
@@ -57,7 +63,7 @@ async def test_a_stopping_replica_passes_on_the_jobs_that_it_leaves(sleepers, si
     assert (await old.ended(), sleepers.complaints()) == (0, [])
 
 
-async def test_a_request_to_a_stopping_replica_reaches_another_although_the_address_first_leads_back(
+async def test_stopping_replica_retries_a_forwarded_wake_request_that_is_routed_back_to_it(
     sleepers, several, begin_stop
 ):
     async def balance(arrival):
@@ -76,7 +82,7 @@ async def test_a_request_to_a_stopping_replica_reaches_another_although_the_addr
     assert [(each.path, each.status) for each in (first, second)] == [("/wake/south", 503), ("/wake/south", 202)]
 
 
-async def test_the_last_replica_stops_in_order_although_nobody_takes_its_requests(sleepers, single, begin_stop):
+async def test_last_replica_exits_cleanly_and_logs_wake_failed_if_wake_url_is_unreachable(sleepers, single, begin_stop):
     await sleepers.configure(single)
     old = await old_replica(sleepers, f"http://127.0.0.1:{free_port()}")
     answering = await begin_stop(SINGLE)

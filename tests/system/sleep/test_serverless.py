@@ -1,4 +1,4 @@
-"""A PostgreSQL that is stopped while its database sleeps, and started by the first connection."""
+"""Serverless PostgreSQL: the server is stopped while its database sleeps, and started by the next connection."""
 
 import pytest
 
@@ -35,7 +35,7 @@ async def proxy(own):
     [("request", 0), ("visit", 0), ("request", CONNECT_TIMEOUT_S + 1)],
     ids=["request", "visit", "start-outlasts-connect-timeout"],
 )
-async def test_a_stopped_server_raises_no_alarm_and_costs_no_attempt(sleepers, own, by, delay_s):
+async def test_suspended_server_keeps_the_replica_ready_and_causes_no_warning_or_retry(sleepers, own, by, delay_s):
     dsn = own.create_database(f"{by}_{delay_s}")
     visit_s = 2 if by == "visit" else NEVER_S
     await sleepers.configure({SINGLE: dsn}, database={"visit_s": visit_s, "connect_timeout_s": CONNECT_TIMEOUT_S})

@@ -1,4 +1,4 @@
-"""A database that is silent or locked, while others wait for a place."""
+"""An unresponsive or locked database, while other databases wait for one of the `max_awake` slots."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 LONG_S = 2 * WAIT_TIMEOUT_S
 
 
-async def test_a_request_for_a_silent_database_yields_its_place_and_is_not_lost(sleepers, several):
+async def test_unresponsive_database_gives_up_its_max_awake_slot_and_is_woken_later(sleepers, several):
     await sleepers.configure(several("silent", "healthy"), database={"max_awake": 1, "connect_timeout_s": LONG_S})
     await sleepers.start_asleep()
     [dbname], answers = sleepers.dbnames("silent"), asyncio.Event()
@@ -31,7 +31,7 @@ async def test_a_request_for_a_silent_database_yields_its_place_and_is_not_lost(
 
 
 @pytest.mark.long
-async def test_a_request_for_a_locked_database_yields_its_place_without_a_warning(sleepers, several):
+async def test_locked_database_gives_up_its_max_awake_slot_without_a_warning(sleepers, several):
     await sleepers.configure(several("locked", "healthy"), database={"max_awake": 1})
     await sleepers.start_asleep()
     async with await psycopg.AsyncConnection.connect(sleepers.dsns["locked"]) as locker:
@@ -44,7 +44,7 @@ async def test_a_request_for_a_locked_database_yields_its_place_without_a_warnin
 
 @pytest.mark.long
 @pytest.mark.parametrize("lock", ["SELECT FROM outbox.job FOR UPDATE", "LOCK outbox.job"], ids=["row", "table"])
-async def test_a_database_with_a_locked_outcome_keeps_its_place_and_the_next_one_yields(sleepers, several, lock):
+async def test_database_blocked_from_recording_an_outcome_stays_awake_while_another_yields(sleepers, several, lock):
     await sleepers.configure(several("locked", "busy", "waiting"), database={"max_awake": 2})
     await sleepers.start_asleep()
     answer = sleepers.receiver.answer
@@ -62,7 +62,7 @@ async def test_a_database_with_a_locked_outcome_keeps_its_place_and_the_next_one
         waiting = await sleepers.insert("waiting")
 
         async def ask_again():
-            await sleepers.wake("busy")  # a request counts as work
+            await sleepers.wake("busy")  # a wake request counts as activity
             await sleepers.wake("waiting")
             return waiting.accepted
 

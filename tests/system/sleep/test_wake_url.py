@@ -1,4 +1,4 @@
-"""Commands and `relay portal` wake a database through `web.wake_url`. No regular visit helps."""
+"""Commands and `relay portal` wake a database through `web.wake_url`. These tests have no periodic visits."""
 
 import re
 
@@ -13,7 +13,7 @@ from tests.support.web.server import client, local_origin
 API_TOKEN = "endpoints-token-0123456789"
 
 
-async def test_a_redrive_from_the_shell_wakes_the_database(sleepers, single):
+async def test_dead_redrive_command_wakes_the_database(sleepers, single):
     await sleepers.configure(single)
     job = await sleepers.insert(SINGLE, failures=1, max_attempts=1)
     replica = await sleepers.start()
@@ -25,7 +25,7 @@ async def test_a_redrive_from_the_shell_wakes_the_database(sleepers, single):
 
 
 @pytest.mark.long
-async def test_a_resend_in_the_portal_wakes_the_database(sleepers, several):
+async def test_resend_in_the_portal_wakes_the_database(sleepers, several):
     sleepers.installation.environment["RELAY_WEB_ENDPOINTS_TOKEN"] = API_TOKEN
     await sleepers.configure(several("north"), portal={"url": ORIGIN + BASE})
     await sleepers.command("north", "endpoint", "add", "acme", sleepers.receiver.url())

@@ -1,4 +1,4 @@
-"""What brings a replica back to a database. Unless a test sets `visit_s`, no regular visit helps."""
+"""What makes a replica wake a sleeping database. There are no periodic visits unless a test sets `visit_s`."""
 
 import asyncio
 from collections import Counter
@@ -9,7 +9,7 @@ from tests.support.configuration import SINGLE
 from tests.support.waiting import eventually
 
 TERMINATE = b"X\0\0\0\x04"
-#: Moments of falling asleep, by the client's latest request and by whether the server has replied to it.
+#: The stages of going to sleep, identified by the replica's latest statement and whether the server has replied to it.
 MOMENTS = {
     "before the last look": lambda link, reply: b"outbox.visit" in link.request and not reply,
     "after the last look": lambda link, reply: b"outbox.visit" in link.request and reply,
@@ -18,7 +18,7 @@ MOMENTS = {
 }
 
 
-async def test_a_retry_wakes_the_database(sleepers, dsns):
+async def test_due_retry_wakes_the_database(sleepers, dsns):
     await sleepers.configure(dsns)
     name = next(iter(dsns))
     job = await sleepers.insert(name, failures=1)
@@ -28,7 +28,7 @@ async def test_a_retry_wakes_the_database(sleepers, dsns):
 
 
 @pytest.mark.long
-async def test_a_scheduled_job_wakes_the_database(sleepers, dsns):
+async def test_scheduled_job_wakes_the_database(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start_asleep()
     name = next(iter(dsns))
@@ -39,7 +39,7 @@ async def test_a_scheduled_job_wakes_the_database(sleepers, dsns):
 
 
 @pytest.mark.long
-async def test_the_end_of_a_pause_wakes_the_database(sleepers, single):
+async def test_end_of_a_timed_pause_wakes_the_database(sleepers, single):
     await sleepers.configure(single)
     await sleepers.start_asleep()
     await sleepers.command(SINGLE, "pause", "shop", "--for", "2s")
@@ -50,7 +50,10 @@ async def test_the_end_of_a_pause_wakes_the_database(sleepers, single):
 
 
 async def insert_at(sleepers, name, moment):
-    """Holds the data of this moment back until a job is committed and its wake request is answered."""
+    """Makes the proxy stall traffic at `moment` until a job is committed and its wake request is accepted.
+
+    Returns a future for that job.
+    """
     inserted = asyncio.get_running_loop().create_future()
 
     async def hook(link, reply):
@@ -64,8 +67,8 @@ async def insert_at(sleepers, name, moment):
     return inserted
 
 
-async def test_a_request_while_the_database_falls_asleep_is_not_lost(sleepers, dsns):
-    # Without prepared statements, the proxy sees the text of each.
+async def test_wake_request_while_the_database_is_going_to_sleep_is_not_lost(sleepers, dsns):
+    # Without prepared statements, the proxy sees the SQL text of every execution.
     await sleepers.configure(dsns, database={"prepared_statements": False, "sleep_after_s": 0.5})
     await sleepers.start_asleep()
     name = next(iter(dsns))
@@ -79,7 +82,7 @@ async def test_a_request_while_the_database_falls_asleep_is_not_lost(sleepers, d
         await sleepers.asleep()
 
 
-async def test_a_request_during_a_visit_that_finds_nothing_is_not_lost(sleepers, dsns):
+async def test_wake_request_during_a_visit_that_finds_no_work_is_not_lost(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start()
     name = next(iter(dsns))
@@ -91,7 +94,7 @@ async def test_a_request_during_a_visit_that_finds_nothing_is_not_lost(sleepers,
     await inserted.result().delivered()
 
 
-async def test_a_request_opens_no_connection_for_a_visit(sleepers, dsns):
+async def test_wake_request_opens_no_separate_visit_connection(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start_asleep()
     name, before = next(iter(dsns)), len(sleepers.proxy.links)
@@ -102,7 +105,7 @@ async def test_a_request_opens_no_connection_for_a_visit(sleepers, dsns):
     assert {link.is_visit for link in sleepers.proxy.links[before:]} == {False}
 
 
-async def test_a_request_without_a_job_leaves_the_database_asleep(sleepers, dsns):
+async def test_wake_request_without_a_job_leaves_the_database_asleep(sleepers, dsns):
     await sleepers.configure(dsns, database={"prepared_statements": False})
     await sleepers.start_asleep()
     before = len(sleepers.proxy.links)
@@ -111,7 +114,7 @@ async def test_a_request_without_a_job_leaves_the_database_asleep(sleepers, dsns
     assert [(link.count("visit_work"), link.count("join")) for link in sleepers.proxy.links[before:]] == [(1, 0)]
 
 
-async def test_retention_happens_in_a_sleeping_database(sleepers, dsns):
+async def test_retention_deletes_done_jobs_in_a_sleeping_database(sleepers, dsns):
     await sleepers.configure(dsns, database={"visit_s": 0.5}, retention={"done_s": 3})
     await sleepers.start_asleep()
     for name in dsns:
@@ -120,10 +123,10 @@ async def test_retention_happens_in_a_sleeping_database(sleepers, dsns):
 
 
 @pytest.mark.long
-async def test_more_busy_databases_than_may_be_awake_all_progress_within_the_connections(sleepers, several):
+async def test_busy_databases_beyond_max_awake_all_deliver_within_the_connection_limit(sleepers, several):
     max_awake, pool_size = 2, 2
     names = [f"busy{number}" for number in range(6)]
-    # No database is ever idle for this long, so only the end of a turn lets another one in.
+    # No database is idle for `sleep_after_s`, so a database wakes only when another database's turn ends.
     settings = {"max_awake": max_awake, "pool_size": pool_size, "sleep_after_s": 600}
     await sleepers.configure(several(*names), database=settings)
     await sleepers.start()
