@@ -17,12 +17,12 @@ from tests.support.engine.store import Store
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 
 
-async def test_jobs_without_an_entity_key_start_at_once(store: Store, jobs: Jobs) -> None:
+async def test_jobs_without_an_entity_key_are_all_claimed_together(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(20)
     assert await claim_ids(store) == ids
 
 
-async def test_a_claimed_job_has_a_lease_by_the_database_clock(store: Store, jobs: Jobs) -> None:
+async def test_claim_sets_the_lease_by_the_database_clock(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await claim(store)
     assert await jobs.statuses(id_) == ["running"]
@@ -31,13 +31,13 @@ async def test_a_claimed_job_has_a_lease_by_the_database_clock(store: Store, job
     assert LEASE_S / 2 < left_s <= LEASE_S
 
 
-async def test_a_claim_counts_one_attempt_and_one_claim(store: Store, jobs: Jobs) -> None:
+async def test_claim_increments_attempts_and_claims(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     assert (job.attempts, job.claims) == (1, 1)
 
 
-async def test_a_claimed_job_has_the_values_of_its_row(store: Store, jobs: Jobs) -> None:
+async def test_claimed_job_contains_the_values_of_its_row(store: Store, jobs: Jobs) -> None:
     key, text = "ключ", '{"b": 1,  "a": "\\u0000 ü"}'
     id_ = await jobs.add(
         key, topic="order.paid", idempotency_key="k1", payload=text, max_attempts=7, headers='{"x-a": "1"}',
@@ -56,37 +56,37 @@ async def test_a_claimed_job_has_the_values_of_its_row(store: Store, jobs: Jobs)
     assert (job.traceparent, job.tracestate, job.redrive) == ("tp", "ts", False)
 
 
-async def test_a_body_is_claimed_byte_for_byte(store: Store, jobs: Jobs) -> None:
+async def test_claim_returns_a_binary_body_unchanged(store: Store, jobs: Jobs) -> None:
     body = bytes(range(256)) * 40
     await jobs.add(body=body, content_type="application/octet-stream")
     [job] = await claim(store)
     assert (job.body, job.content_type) == (body, "application/octet-stream")
 
 
-async def test_a_scheduled_job_is_not_claimed_before_it_is_due(store: Store, jobs: Jobs) -> None:
+async def test_scheduled_job_is_not_claimed_before_it_is_due(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add(run_at=sql.SQL("now() + interval '1 hour'"))
     assert await claim(store) == []
     await jobs.change(id_, "run_at = now()")
     assert await claim_ids(store) == [id_]
 
 
-async def test_the_job_that_was_due_first_starts_first(store: Store, jobs: Jobs) -> None:
+async def test_job_with_the_earliest_run_at_is_claimed_first(store: Store, jobs: Jobs) -> None:
     ids = [await jobs.add() for _ in range(4)]
     await jobs.change(ids[2], "run_at = now() - interval '1 hour'")
     assert await claim_ids(store, free=1) == [ids[2]]
 
 
-async def test_a_more_urgent_priority_starts_first(store: Store, jobs: Jobs) -> None:
+async def test_jobs_are_claimed_in_priority_order(store: Store, jobs: Jobs) -> None:
     ids = [await jobs.add(priority=priority) for priority in (3, 1, 0, 2)]
     assert [await claim_ids(store, free=1) for _ in ids] == [[ids[2]], [ids[1]], [ids[3]], [ids[0]]]
 
 
-async def test_ranges_are_served_in_the_order_given(store: Store, jobs: Jobs) -> None:
+async def test_claim_scans_index_ranges_in_the_order_given(store: Store, jobs: Jobs) -> None:
     ids = [await jobs.add(priority=priority) for priority in (0, 3)]
     assert await claim_ids(store, free=1, priorities=(3, 2, 1, 0)) == [ids[1]]
 
 
-async def test_a_claim_starts_no_more_jobs_than_there_are_free_slots(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_no_more_jobs_than_there_are_free_slots(store: Store, jobs: Jobs) -> None:
     for priority in range(4):
         await jobs.add_many(5, priority=priority)
         await jobs.add(f"e{priority}", priority=priority)
@@ -94,7 +94,7 @@ async def test_a_claim_starts_no_more_jobs_than_there_are_free_slots(store: Stor
     assert await jobs.count("pending") == 17
 
 
-async def test_a_backlog_takes_no_slots_of_another_destination(store: Store, jobs: Jobs) -> None:
+async def test_backlog_does_not_use_the_slots_of_another_destination(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(50)
     ids = await jobs.add_many(5, destination="b")
     claimed = await store.claim([*ranges("a", free=1), *ranges("b", free=5)], payload_bytes=PAYLOAD_BUDGET)
@@ -115,7 +115,7 @@ async def test_jobs_of_a_paused_destination_are_not_claimed(
     assert await claim_ids(store) == ids
 
 
-async def test_a_claim_changes_no_row_of_other_destinations(store: Store, jobs: Jobs) -> None:
+async def test_claim_does_not_touch_rows_of_other_destinations(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(2, "e", destination="unknown")
     before = await jobs.value("SELECT array_agg(xmin::text || xmax::text) FROM outbox.job")
     await jobs.add()
@@ -124,7 +124,7 @@ async def test_a_claim_changes_no_row_of_other_destinations(store: Store, jobs: 
     assert after == before
 
 
-async def test_a_claim_skips_a_locked_row_without_waiting(store: Store, jobs: Jobs, database: str) -> None:
+async def test_claim_skips_a_locked_row_without_waiting(store: Store, jobs: Jobs, database: str) -> None:
     locked, free = await jobs.add_many(2)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute(ROW_LOCK, [locked])
@@ -153,7 +153,7 @@ async def test_concurrent_claims_never_start_the_same_job(replica: Callable[...,
     assert await jobs.count("running") == len(seen) <= 340
 
 
-async def test_a_claim_returns_the_number_of_scanned_rows_and_the_last(store: Store, jobs: Jobs) -> None:
+async def test_claim_returns_the_scanned_row_count_and_the_position_of_the_last_row(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(5, priority=2)
     claimed = await store.claim(ranges(width=3), payload_bytes=PAYLOAD_BUDGET)
     [looked] = claimed.scanned
@@ -161,11 +161,11 @@ async def test_a_claim_returns_the_number_of_scanned_rows_and_the_last(store: St
     assert looked.last.run_at == (await jobs.row(ids[2]))["run_at"]
 
 
-async def test_a_range_without_due_rows_is_not_returned(store: Store) -> None:
+async def test_claim_result_omits_index_ranges_without_due_jobs(store: Store) -> None:
     assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
 
 
-async def test_the_next_claim_continues_after_the_last_scanned_row(store: Store, jobs: Jobs) -> None:
+async def test_next_claim_continues_after_the_last_scanned_row(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(6, "hot")
     quiet = await jobs.add("quiet")
     seen: list[int] = []
@@ -177,7 +177,9 @@ async def test_the_next_claim_continues_after_the_last_scanned_row(store: Store,
     assert seen == [1, quiet]
 
 
-async def test_a_claim_continues_past_a_window_full_of_one_locked_lane(store: Store, jobs: Jobs, database: str) -> None:
+async def test_claim_cursor_moves_past_a_batch_filled_by_one_locked_lane(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     lane = await jobs.add_many(5, "locked")
     quiet = await jobs.add("quiet")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -189,14 +191,14 @@ async def test_a_claim_continues_past_a_window_full_of_one_locked_lane(store: St
         assert [job.id for job in claimed.jobs] == [quiet]
 
 
-async def test_a_cursor_separates_rows_of_equal_due_time_by_id(store: Store, jobs: Jobs) -> None:
+async def test_claim_cursor_uses_the_id_to_break_ties_in_run_at(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(4, run_at=datetime(2020, 1, 1, tzinfo=UTC))
     first = await store.claim([ClaimRange("a", 1, 2, 2, START)], payload_bytes=PAYLOAD_BUDGET)
     second = await store.claim([ClaimRange("a", 1, 2, 2, first.scanned[0].last)], payload_bytes=PAYLOAD_BUDGET)
     assert sorted(job.id for job in first.jobs) + sorted(job.id for job in second.jobs) == ids
 
 
-async def test_a_job_with_a_time_before_the_year_1_is_claimed(store: Store, jobs: Jobs) -> None:
+async def test_job_with_timestamps_before_year_1_is_claimed(store: Store, jobs: Jobs) -> None:
     ancient, new = await jobs.add_many(2)
     await jobs.change(ancient, "created_at = '4713-01-01 BC', run_at = '4713-01-01 BC'")
     [due], *_ = await store.first_due()

@@ -1,4 +1,4 @@
-"""A claim starts only the holder of a lane, whatever the defaults of the relay's role are."""
+"""A claim starts only the holder (the first job) of each lane, whatever the database role's default settings."""
 
 import psycopg
 import pytest
@@ -15,13 +15,15 @@ ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 LATER = sql.SQL("now() + interval '1 hour'")
 
 
-async def test_only_the_first_job_of_a_lane_starts(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_only_the_first_job_of_a_lane(store: Store, jobs: Jobs) -> None:
     head, *_ = ids = await jobs.add_many(3, "e")
     assert await claim_ids(store) == [head]
     assert await jobs.statuses(*ids) == ["running", "blocked", "blocked"]
 
 
-async def test_no_other_replica_claims_a_job_of_a_running_lane(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_second_replica_cannot_claim_from_a_lane_with_a_running_job(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     await jobs.add_many(3, "e")
     await claim(store)
     late = await jobs.add("e")
@@ -29,45 +31,45 @@ async def test_no_other_replica_claims_a_job_of_a_running_lane(store: Store, oth
     assert await jobs.statuses(late) == ["blocked"]
 
 
-async def test_one_entity_key_is_a_separate_lane_for_each_destination(store: Store, jobs: Jobs) -> None:
+async def test_same_entity_key_forms_a_separate_lane_per_destination(store: Store, jobs: Jobs) -> None:
     await jobs.add("e", destination="a")
     await jobs.add("e", destination="b")
     assert len((await store.claim([*ranges("a"), *ranges("b")], payload_bytes=PAYLOAD_BUDGET)).jobs) == 2
 
 
-async def test_a_claim_does_not_scan_blocked_jobs(store: Store, jobs: Jobs) -> None:
+async def test_claim_does_not_scan_blocked_jobs(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(10, "e")
     await claim(store)
     assert (await store.claim(ranges(), payload_bytes=PAYLOAD_BUDGET)).scanned == []
 
 
-async def test_a_job_in_backoff_holds_its_lane(store: Store, jobs: Jobs) -> None:
+async def test_job_in_backoff_blocks_later_jobs_of_its_lane(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(head, "run_at = now() + interval '1 hour'")
     assert await claim(store) == []
     assert await jobs.statuses(head, second) == ["pending", "blocked"]
 
 
-async def test_a_scheduled_job_holds_its_lane(store: Store, jobs: Jobs) -> None:
+async def test_scheduled_job_blocks_later_jobs_of_its_lane(store: Store, jobs: Jobs) -> None:
     head = await jobs.add("e", run_at=LATER)
     second = await jobs.add("e")
     assert await claim(store) == []
     assert await jobs.statuses(head, second) == ["pending", "blocked"]
 
 
-async def test_a_later_scheduled_job_does_not_hold_its_lane(store: Store, jobs: Jobs) -> None:
+async def test_scheduled_job_does_not_block_an_earlier_job_of_its_lane(store: Store, jobs: Jobs) -> None:
     head = await jobs.add("e")
     await jobs.add("e", run_at=LATER)
     assert await claim_ids(store) == [head]
 
 
-async def test_a_more_urgent_job_does_not_overtake_in_its_lane(store: Store, jobs: Jobs) -> None:
+async def test_higher_priority_job_does_not_overtake_an_earlier_job_of_its_lane(store: Store, jobs: Jobs) -> None:
     head = await jobs.add("e", priority=3)
     await jobs.add("e", priority=0)
     assert await claim_ids(store) == [head]
 
 
-async def test_a_due_job_leads_to_a_holder_outside_the_window(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_the_lane_holder_even_if_only_a_later_job_was_scanned(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(second, "run_at = now() - interval '1 hour'")
     assert [job.id for job in (await store.claim([ClaimRange("a", 1, 1, 1)], payload_bytes=PAYLOAD_BUDGET)).jobs] == [
@@ -76,27 +78,27 @@ async def test_a_due_job_leads_to_a_holder_outside_the_window(store: Store, jobs
     assert await jobs.statuses(second) == ["blocked"]
 
 
-async def test_a_dead_job_that_holds_its_lane_blocks_it(store: Store, jobs: Jobs) -> None:
+async def test_dead_job_with_holds_lane_blocks_its_lane(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'dead', finished_at = now()")
     assert await claim(store) == []
     assert await jobs.statuses(second) == ["blocked"]
 
 
-async def test_a_dead_job_that_does_not_hold_its_lane_blocks_nothing(store: Store, jobs: Jobs) -> None:
+async def test_dead_job_without_holds_lane_does_not_block_its_lane(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'dead', finished_at = now(), holds_lane = false")
     assert await claim_ids(store) == [second]
 
 
-async def test_a_claim_starts_a_blocked_holder(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_a_lane_holder_whose_status_is_blocked(store: Store, jobs: Jobs) -> None:
     head, *_ = ids = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'blocked'")
     assert await claim_ids(store) == [head]
     assert await jobs.statuses(*ids) == ["running", "blocked"]
 
 
-async def test_a_blocked_holder_without_a_free_slot_becomes_pending(store: Store, jobs: Jobs) -> None:
+async def test_blocked_holder_becomes_pending_if_no_slot_is_free(store: Store, jobs: Jobs) -> None:
     quiet = await jobs.add()
     head, second = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'blocked', run_at = now()")
@@ -105,14 +107,14 @@ async def test_a_blocked_holder_without_a_free_slot_becomes_pending(store: Store
     assert await claim_ids(store) == [head]
 
 
-async def test_a_blocked_holder_over_the_byte_limit_becomes_pending(store: Store, jobs: Jobs) -> None:
+async def test_blocked_holder_becomes_pending_if_it_exceeds_the_byte_limit(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e", payload=f'"{"x" * 1000}"')
     await jobs.change(head, "status = 'blocked'")
     assert (await store.claim(ranges(), payload_bytes=100)).jobs == []
     assert await jobs.statuses(head, second) == ["pending", "blocked"]
 
 
-async def test_a_lower_id_committed_while_its_lane_runs_is_next(store: Store, jobs: Jobs) -> None:
+async def test_lower_id_committed_while_its_lane_has_a_running_job_starts_next(store: Store, jobs: Jobs) -> None:
     late = await jobs.skip_id()
     first, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
@@ -123,7 +125,7 @@ async def test_a_lower_id_committed_while_its_lane_runs_is_next(store: Store, jo
     assert [job.id for job in settled.started] == [late]
 
 
-async def test_a_lower_id_committed_after_a_delivery_is_delivered_late(store: Store, jobs: Jobs) -> None:
+async def test_lower_id_committed_after_a_higher_id_was_delivered_is_still_claimed(store: Store, jobs: Jobs) -> None:
     late = await jobs.skip_id()
     await jobs.add("e")
     await store.settle([done((await claim(store))[0])])
@@ -131,13 +133,13 @@ async def test_a_lower_id_committed_after_a_delivery_is_delivered_late(store: St
     assert await claim_ids(store) == [late]
 
 
-async def test_a_rolled_back_id_blocks_nothing(store: Store, jobs: Jobs) -> None:
+async def test_id_gap_from_a_rollback_does_not_block_the_lane(store: Store, jobs: Jobs) -> None:
     await jobs.skip_id()
     id_ = await jobs.add("e")
     assert await claim_ids(store) == [id_]
 
 
-async def test_a_lane_with_a_locked_holder_is_left_unchanged(store: Store, jobs: Jobs, database: str) -> None:
+async def test_claim_leaves_a_lane_unchanged_if_its_holder_is_locked(store: Store, jobs: Jobs, database: str) -> None:
     ids = await jobs.add_many(3, "e")
     quiet = await jobs.add("quiet")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -147,7 +149,9 @@ async def test_a_lane_with_a_locked_holder_is_left_unchanged(store: Store, jobs:
     assert await claim_ids(store) == [ids[0]]
 
 
-async def test_a_lane_with_a_locked_running_job_is_left_unchanged(store: Store, jobs: Jobs, database: str) -> None:
+async def test_claim_leaves_a_lane_unchanged_if_its_running_job_is_locked(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     head = await jobs.add("e")
     await claim(store)
     second = await jobs.add("e")

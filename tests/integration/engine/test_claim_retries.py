@@ -1,4 +1,4 @@
-"""First attempts and retries of the same lanes, claimed in random order."""
+"""A randomized test of per-entity ordering when claims mix first attempts and retries."""
 
 import random
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ SELECT count(*) FROM outbox.job b
 """
 
 
-def asked(dice: random.Random) -> Sequence[ClaimRange]:
+def random_ranges(dice: random.Random) -> Sequence[ClaimRange]:
     """Returns the ranges of one claim in random order, with a random share of the slots for retries."""
     free, width = dice.randrange(1, 5), dice.choice((1, 2, 4, 64))
     retries = dice.randrange(free + 1)
@@ -52,14 +52,16 @@ def outcome(dice: random.Random, job: Job) -> Settlement | None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_retries_and_first_attempts_finish_in_order(store: Store, jobs: Jobs, seed: int) -> None:
+async def test_random_mix_of_retries_and_first_attempts_finishes_in_lane_order(
+    store: Store, jobs: Jobs, seed: int
+) -> None:
     dice = random.Random(seed)
     for _ in range(JOBS):
         await jobs.add(dice.choice((None, *"abcd")), priority=dice.randrange(4))
     running: dict[int, Job] = {}
     done = 0
     for _ in range(ROUNDS):
-        ranges = asked(dice)
+        ranges = random_ranges(dice)
         started = (await store.claim(ranges, payload_bytes=PAYLOAD_BUDGET)).jobs
         assert len(started) <= ranges[0].free
         assert sum(job.is_retry for job in started) <= ranges[0].retries_free

@@ -1,4 +1,4 @@
-"""A limit of jobs in flight for all replicas together."""
+"""Claims under `max_in_flight_total`, the limit on running jobs across all replicas."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -15,13 +15,15 @@ LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 
 
 async def claim(store: Store, total: int, free: int = 64) -> ClaimResult:
-    """Claims jobs of `a`, of which the whole fleet may run `total`."""
+    """Claims jobs for destination `a`, with `total` as its `max_in_flight_total`."""
     return await store.claim_within_limits(
         {"a": total}, ranges("a", free=free, width=free), payload_bytes=PAYLOAD_BUDGET
     )
 
 
-async def test_running_jobs_of_every_replica_count(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_running_jobs_of_all_replicas_count_toward_max_in_flight_total(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     await jobs.add_many(10)
     first = await claim(store, 5, free=3)
     assert (len(first.jobs), first.fleet_slots) == (3, {"a": 5})
@@ -33,7 +35,7 @@ async def test_running_jobs_of_every_replica_count(store: Store, other: Store, j
     assert len((await claim(other, 5)).jobs) == 3
 
 
-async def test_a_lower_limit_starts_nothing_until_enough_jobs_ended(store: Store, jobs: Jobs) -> None:
+async def test_lowered_total_limit_starts_no_jobs_until_enough_running_jobs_finish(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(10)
     running = (await claim(store, 5)).jobs
     assert (await claim(store, 2)).fleet_slots == {"a": 0}
@@ -41,10 +43,10 @@ async def test_a_lower_limit_starts_nothing_until_enough_jobs_ended(store: Store
     assert len((await claim(store, 2)).jobs) == 1
 
 
-async def test_nobody_waits_for_a_replica_that_is_claiming(
+async def test_claim_does_not_wait_for_a_destination_lock_held_by_another_replica(
     store: Store, jobs: Jobs, open_database: Callable[..., Awaitable[Database]]
 ) -> None:
-    await claim(store, 5)  # inserts the row that claims lock
+    await claim(store, 5)  # the first claim inserts the row that later claims lock
     await jobs.add_many(3)
     async with (await open_database()).transaction() as transaction:
         assert sorted(await transaction.fetch("total_locks", {"names": ["a", "b"]})) == [("a",), ("b",)]
@@ -53,25 +55,27 @@ async def test_nobody_waits_for_a_replica_that_is_claiming(
     assert len((await claim(store, 5)).jobs) == 3
 
 
-async def test_concurrent_claims_never_exceed_the_limit(replica: Callable[[str], Awaitable[Store]], jobs: Jobs) -> None:
+async def test_concurrent_claims_never_exceed_max_in_flight_total(
+    replica: Callable[[str], Awaitable[Store]], jobs: Jobs
+) -> None:
     await jobs.add_many(200)
     stores = [await replica(f"r{number}") for number in range(6)]
-    most = 0
+    max_running = 0
 
     async def work(store: Store) -> int:
-        nonlocal most
+        nonlocal max_running
         sent = 0
         while await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'pending'"):
             claimed = (await claim(store, 4)).jobs
-            most = max(most, await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'"))
+            max_running = max(max_running, await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'"))
             sent += len((await store.settle([done(job) for job in claimed])).tokens) if claimed else 0
         return sent
 
     assert sum(await asyncio.gather(*map(work, stores))) == 200
-    assert most == 4
+    assert max_running == 4
 
 
-async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> None:
+async def test_each_destination_has_its_own_max_in_flight_total(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(5, destination="a")
     await jobs.add_many(5, destination="b")
     asked = [*ranges("a", free=9, width=9), *ranges("b", free=9, width=9)]
@@ -79,7 +83,7 @@ async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> N
     assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]
 
 
-async def test_a_replica_of_an_earlier_release_excludes_a_claim(store, jobs, database):
+async def test_claim_respects_the_advisory_lock_taken_by_an_earlier_release(store, jobs, database):
     await jobs.add_many(3)
     async with connected(database) as earlier, earlier.transaction():
         await earlier.execute(LOCK)
@@ -87,7 +91,7 @@ async def test_a_replica_of_an_earlier_release_excludes_a_claim(store, jobs, dat
     assert len((await claim(store, 5)).jobs) == 3
 
 
-async def test_a_producer_cannot_stop_the_claims_of_a_destination(store, jobs, database, open_database):
+async def test_producer_holding_the_advisory_locks_cannot_block_claims(store, jobs, database, open_database):
     await jobs.add_many(3)
     await jobs.connection.execute("DROP ROLE IF EXISTS locksmith; CREATE ROLE locksmith LOGIN IN ROLE outbox_producer")
     async with connected(make_conninfo(database, user="locksmith")) as producer, producer.transaction():

@@ -1,4 +1,4 @@
-"""Which commits of a replica survive a crash of PostgreSQL."""
+"""Which of a replica's commits survive a PostgreSQL crash."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
@@ -25,14 +25,14 @@ Crash = Callable[[Callable[[Jobs], Awaitable[None]]], Awaitable[list[str]]]
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Postgres]:
-    """The server that crashes."""
+    """A dedicated PostgreSQL server that the tests can crash."""
     with crashable_postgres() as postgres:
         yield postgres
 
 
 @pytest.fixture(scope="module")
 async def migrated(server: Postgres) -> str:
-    """A migrated database of that server."""
+    """The DSN of a migrated database on the crashable server."""
     dsn = server.create_database("crashing")
     await migrate(dsn)
     return dsn
@@ -40,7 +40,7 @@ async def migrated(server: Postgres) -> str:
 
 @pytest.fixture
 async def store(database: str) -> AsyncIterator[Store]:
-    """A store whose claim is already a prepared statement."""
+    """A store that has claimed often enough for the claim to be a prepared statement."""
     async with Database(database, name="first", pool_size=1) as connections:
         store = Store(connections, locked_by="first", lease_s=LEASE_S)
         for _ in range(PREPARED_AFTER):
@@ -50,7 +50,7 @@ async def store(database: str) -> AsyncIterator[Store]:
 
 @pytest.fixture
 def crash(database: str, connection: Connection) -> Crash:
-    """Runs `work` without background writes to the disk, crashes the server, and returns the statuses."""
+    """A function that runs `work` with the WAL writer paused, crashes the server and returns the job statuses."""
 
     async def crash(work: Callable[[Jobs], Awaitable[None]]) -> list[str]:
         crashing = CrashingDatabase(database)
@@ -64,7 +64,7 @@ def crash(database: str, connection: Connection) -> Crash:
 
 
 @pytest.mark.parametrize("short", [False, True])
-async def test_a_crash_loses_no_claim(store: Store, crash: Crash, short: bool) -> None:  # noqa: FBT001 - a case
+async def test_claims_survive_a_database_crash(store: Store, crash: Crash, short: bool) -> None:  # noqa: FBT001 - a case
     async def work(jobs: Jobs) -> None:
         await jobs.add("e", destination="a")
         await jobs.add(destination="b")
@@ -75,7 +75,7 @@ async def test_a_crash_loses_no_claim(store: Store, crash: Crash, short: bool) -
     assert await crash(work) == ["running", "running"]
 
 
-async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database: str, crash: Crash) -> None:
+async def test_database_crash_changes_the_watermark_epoch(database: str, crash: Crash) -> None:
     async def era() -> str | None:
         async with Database(database, name="marks") as connections, connections.transaction() as transaction:
             return (await read_sessions(transaction)).era
@@ -86,7 +86,7 @@ async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database
     assert await era() not in (before, None)
 
 
-async def test_a_claim_that_starts_no_job_does_not_wait_for_the_disk(store: Store, crash: Crash) -> None:
+async def test_claim_that_starts_no_job_commits_asynchronously(store: Store, crash: Crash) -> None:
 
     async def work(jobs: Jobs) -> None:
         await jobs.add("e")

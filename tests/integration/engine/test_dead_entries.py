@@ -1,4 +1,4 @@
-"""How often statements read the index entries of delivered jobs while vacuum is held back."""
+"""How many times each statement scans the dead index entries of delivered jobs while vacuum is blocked."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -35,8 +35,8 @@ STATEMENTS: dict[str, Parameters] = {
     "expired_leases": {"destinations": ["shop"], "limit": 200},
 }
 NO_RANGES: Parameters = {"destinations": [], "priorities": [], "retries": [], "after_run_at": [], "after_id": []}
-EARLIER = 300  # jobs of the lane in _WEAR
-# Each job of a lane has a page of its own, as it has among the jobs of many entities.
+EARLIER = 300  # the number of delivered jobs that _WEAR leaves in the lane
+# The low fillfactor puts each job of the lane on its own page, as in a table with the jobs of many entities.
 _WEAR = """
 ALTER TABLE outbox.job SET (fillfactor = 10);
 INSERT INTO outbox.job (destination, topic, entity_key, payload)
@@ -65,7 +65,7 @@ LEASE: Parameters = {"locked_by": "first", "lease_s": 60.0}
 
 @pytest.fixture(scope="module")
 def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """A session on a table whose jobs were almost all delivered during another session's transaction."""
+    """A planner for a table in which most jobs were delivered while another session held an old snapshot."""
     dsn = postgres.create_database("held_back", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection, psycopg.connect(dsn) as holder:
         disable_autovacuum(connection)
@@ -79,7 +79,7 @@ def held_back(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("name", STATEMENTS)
-def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name: str, mode: Mode) -> None:
+def test_statement_scans_the_dead_index_entries_at_most_once(held_back: Planner, name: str, mode: Mode) -> None:
     with held_back.use_statistics("analysed"):
         one_pass = buffers(held_back.explain("first_due", {"known": []}, mode, analyze=True))
         pages = buffers(held_back.explain(name, STATEMENTS[name], mode, analyze=True))
@@ -88,7 +88,7 @@ def test_a_statement_passes_the_dead_entries_only_once(held_back: Planner, name:
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mode) -> None:
+def test_statements_that_resume_from_a_watermark_skip_the_dead_index_entries(held_back: Planner, mode: Mode) -> None:
     with held_back.use_statistics("analysed"):
         [(now_s, last_id)] = held_back.fetch("SELECT extract(epoch FROM now())::float8, max(id) FROM outbox.job")
         statements: dict[str, Parameters] = {
@@ -111,7 +111,9 @@ def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mod
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(held_back: Planner, mode: Mode) -> None:
+def test_lane_lookup_scans_dead_index_entries_only_if_no_live_job_is_found_first(
+    held_back: Planner, mode: Mode
+) -> None:
     def passes(name: str, parameters: Parameters) -> int:
         return buffers(held_back.explain(name, {**parameters, **LEASE}, mode, analyze=True)) // EARLIER
 
@@ -121,7 +123,7 @@ def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(
         return passes("claim", {**ranges, "payload_bytes": 1 << 20})
 
     with held_back.use_statistics("analysed"):
-        # One pass is the check of the unique index, when a job starts.
+        # One of the two scans is the unique index check that runs when a job starts.
         assert claim_the_next_job() == 2
         assert claim_the_next_job() == 0
         held_back.fetch(

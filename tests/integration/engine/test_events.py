@@ -1,4 +1,4 @@
-"""Which events of the relay are written, for whom, and what happens if one cannot be."""
+"""Which `relay.*` events are inserted, for which subscribers, and what happens if the insert fails."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -28,7 +28,7 @@ ACCEPT = "ALTER TABLE outbox.job DROP CONSTRAINT IF EXISTS no_events; DROP FUNCT
 
 @pytest.fixture
 async def watched(jobs: Jobs) -> Jobs:
-    """The jobs, with destinations `ops` and `a` subscribed to all events, and `b` to all topics."""
+    """The `jobs` helper, with destinations `ops` and `a` subscribed to `relay.*`, and `b` subscribed to `*`."""
     await jobs.connection.execute(
         "INSERT INTO outbox.destination (name, topics) VALUES ('a', '{relay.*}'), ('b', '{*}'), ('ops', '{relay.*}')"
     )
@@ -36,12 +36,12 @@ async def watched(jobs: Jobs) -> Jobs:
 
 
 async def events(jobs: Jobs, topic: str = "relay.job.dead") -> list[tuple[str, str, dict[str, Any]]]:
-    """Returns the receiver, the entity key and the data of each event of a topic, ordered by id."""
+    """Returns the destination, entity key and data of each event with this topic, ordered by id."""
     query = "SELECT destination, entity_key, payload -> 'data' FROM outbox.job WHERE topic = %s ORDER BY id"
     return [tuple(row) for row in await (await jobs.connection.execute(query, [topic])).fetchall()]
 
 
-async def test_a_settle_writes_one_event_for_each_destination(store: Store, watched: Jobs) -> None:
+async def test_settle_emits_one_job_dead_event_per_affected_destination(store: Store, watched: Jobs) -> None:
     of_a, of_c = await watched.add_many(3), await watched.add_many(2, destination="c")
     claimed = [*await claim(store), *await claim(store, "c")]
     await store.settle([*(dead(job, blocks=False) for job in claimed[1:]), done(claimed[0])])
@@ -54,20 +54,20 @@ async def test_a_settle_writes_one_event_for_each_destination(store: Store, watc
     ]
 
 
-async def test_an_event_has_at_most_100_ids(store: Store, watched: Jobs) -> None:
+async def test_job_dead_event_lists_at_most_100_job_ids(store: Store, watched: Jobs) -> None:
     ids = await watched.add_many(102)
     await store.settle([dead(job, blocks=False) for job in await claim(store, free=200, width=200)])
     [(_, _, data)] = await events(watched)
     assert (data["count"], data["job_ids"]) == (102, ids[:100])
 
 
-async def test_dead_events_make_no_events(store: Store, watched: Jobs) -> None:
+async def test_relay_event_that_becomes_dead_does_not_emit_another_event(store: Store, watched: Jobs) -> None:
     await watched.add(topic="relay.job.dead")
     await store.settle([dead(job, blocks=False) for job in await claim(store)])
     assert await watched.value("SELECT count(*) FROM outbox.job") == 1
 
 
-async def test_a_late_outcome_makes_no_event(store: Store, watched: Jobs) -> None:
+async def test_settling_a_dead_job_twice_emits_only_one_event(store: Store, watched: Jobs) -> None:
     id_ = await watched.add()
     [job] = await claim(store)
     await store.settle([dead(job, blocks=False)])
@@ -75,7 +75,7 @@ async def test_a_late_outcome_makes_no_event(store: Store, watched: Jobs) -> Non
     assert [data["job_ids"] for _, _, data in await events(watched)] == [[id_]]
 
 
-async def test_a_job_that_dies_by_an_expired_lease_makes_an_event(store: Store, watched: Jobs) -> None:
+async def test_job_that_becomes_dead_after_its_lease_expires_emits_an_event(store: Store, watched: Jobs) -> None:
     id_ = await watched.add(max_attempts=1, attempts=1, claims=1)
     await claim(store)
     await watched.change(id_, "locked_until = now() - interval '1 s'")
@@ -84,13 +84,13 @@ async def test_a_job_that_dies_by_an_expired_lease_makes_an_event(store: Store, 
     assert await events(watched) == [("ops", "a", {"count": 1, "job_ids": [id_], "why": why})]
 
 
-async def test_without_a_subscriber_nothing_is_written(store: Store, jobs: Jobs) -> None:
+async def test_no_event_is_inserted_without_a_subscriber(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     await store.settle([dead(job, blocks=False) for job in await claim(store)])
     assert await jobs.value("SELECT count(*) FROM outbox.job") == 1
 
 
-async def test_a_pause_and_its_end_make_events(
+async def test_pausing_and_resuming_a_destination_emit_events(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     registry = Destinations(await open_database(), actor="ada")
@@ -106,7 +106,7 @@ async def test_a_pause_and_its_end_make_events(
     assert (await events(watched, "relay.operation"))[0] == ("ops", "a", operation)
 
 
-async def test_a_pause_that_replaces_another_makes_an_event(
+async def test_replacing_a_pause_emits_a_second_paused_event(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     registry = Destinations(await open_database(), actor="ada")
@@ -119,7 +119,7 @@ async def test_a_pause_that_replaces_another_makes_an_event(
 SINCE = "UPDATE outbox.destination SET failing_since = now() - interval '301 s' WHERE failing_since IS NOT NULL"
 
 
-async def test_the_fleet_reports_a_failing_destination_once(
+async def test_two_replicas_emit_only_one_failing_and_one_recovered_event(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
@@ -139,7 +139,7 @@ async def test_the_fleet_reports_a_failing_destination_once(
     assert await events(watched, "relay.destination.recovered") == [("ops", "a", {})]
 
 
-async def test_a_delivery_counts_though_its_destination_was_locked(
+async def test_delivery_clears_failing_since_later_if_the_destination_row_was_locked(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     """Otherwise the next failure, however late, would look like the end of a long outage."""
@@ -154,7 +154,7 @@ async def test_a_delivery_counts_though_its_destination_was_locked(
     assert await watched.value(failing_since) is None
 
 
-async def test_a_destination_that_fails_for_too_long_is_paused(
+async def test_destination_is_paused_after_failing_for_pause_after_s(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
@@ -168,7 +168,7 @@ async def test_a_destination_that_fails_for_too_long_is_paused(
     [(_, _, data)] = await events(watched, "relay.destination.paused")
     assert data["why"].startswith("no delivery since 20")
     assert data["why"].endswith("Z: answered 503")
-    # After a resume it has the whole time again.
+    # Resuming the destination restarts the `pause_after_s` period.
     assert await registry.resume("a")
     await replica.fails()
     assert [each.name for each in await registry.registered() if each.paused] == []
@@ -188,7 +188,7 @@ async def test_unbuildable_relay_events_neither_fail_nor_pause_their_destination
     assert bool(await events(watched, "relay.destination.paused")) is is_failing
 
 
-async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, watched: Jobs) -> None:
+async def test_entity_blocked_event_is_emitted_once_per_blocking_dead_job(store: Store, watched: Jobs) -> None:
     blocking, _ = await watched.add_many(2, "e1")
     await watched.add("e2")
     await store.settle([dead(job, blocks=True) for job in await claim(store)])
@@ -207,13 +207,13 @@ async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, 
 
 @pytest.fixture(params=REFUSE)
 async def refusing(watched: Jobs, request: pytest.FixtureRequest) -> Any:
-    """A table that refuses events."""
+    """The `watched` fixture, with a constraint or trigger that rejects the insertion of events."""
     await watched.connection.execute(REFUSE[request.param])
     yield watched
     await watched.connection.execute(ACCEPT)
 
 
-async def test_an_event_that_cannot_be_written_aborts_its_settle_once(
+async def test_failed_event_insert_aborts_the_settle_and_the_retry_omits_the_event(
     open_database: Callable[..., Awaitable[Database]], refusing: Jobs
 ) -> None:
     lost: list[str] = []

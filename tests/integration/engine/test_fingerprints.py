@@ -1,4 +1,4 @@
-"""Live replicas that disagree on a destination's URL or secrets for longer than a rollout are found."""
+"""Config fingerprints reveal live replicas that disagree on a destination's URL or secrets after a rollout."""
 
 import hashlib
 from dataclasses import replace
@@ -26,7 +26,7 @@ async def connections(open_database):
 
 
 class Replica(FleetStore):
-    """A replica's row in the fleet, with the destinations that it serves."""
+    """A `FleetStore` whose served destinations the test can replace."""
 
     def __init__(self, connections, destinations, name):
         self.served = ServedDestinations(destinations)
@@ -35,7 +35,7 @@ class Replica(FleetStore):
 
 @pytest.fixture
 def fleets(connections):
-    """Makes the replicas a, b …, each with its list of destinations."""
+    """A factory that takes one list of destinations per replica, and returns replicas named a, b and c."""
     return lambda *configured: [Replica(connections, each, "abc"[n]) for n, each in enumerate(configured)]
 
 
@@ -44,7 +44,7 @@ async def found(connections):
     return {name: (each.about, each.groups) for name, each in find_disagreements(published).items()}
 
 
-async def test_different_urls_are_found_until_a_reload_ends_them(connections, fleets):
+async def test_url_mismatch_is_reported_until_a_reload_fixes_it(connections, fleets):
     a, b = fleets([SHOP], [MOVED, MAIL])
     await publish_fingerprints(a, b)
     assert await found(connections) == {"shop": (["url"], [["a"], ["b"]])}
@@ -53,7 +53,7 @@ async def test_different_urls_are_found_until_a_reload_ends_them(connections, fl
     assert await found(connections) == {}
 
 
-async def test_different_secrets_are_found_while_both_replicas_live(connections, connection, fleets):
+async def test_secret_mismatch_is_reported_only_while_both_replicas_are_alive(connections, connection, fleets):
     await publish_fingerprints(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
     assert await found(connections) == {"shop": (["secrets"], [["a"], ["b"]])}
     await connection.execute(
@@ -62,13 +62,13 @@ async def test_different_secrets_are_found_while_both_replicas_live(connections,
     assert await found(connections) == {}
 
 
-async def test_a_rollout_is_no_disagreement(connections, connection, fleets):
+async def test_mismatch_is_not_reported_during_the_rollout_period(connections, connection, fleets):
     await publish_fingerprints(*fleets([SHOP], [MOVED]), ago_s=ROLLOUT_S / 2)
     assert [list(each) for _, each in await rows(connection, STORED)] == [["shop"], ["shop"]]
     assert await found(connections) == {}
 
 
-async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own_time(connections, fleets):
+async def test_overlapping_secrets_are_no_mismatch_and_the_rollout_period_starts_afterward(connections, fleets):
     a, b = fleets([SHOP], [replace(SHOP, secrets=(b"new", *SHOP.secrets))])
     await publish_fingerprints(a, b)
     assert await found(connections) == {}
@@ -77,7 +77,9 @@ async def test_a_slow_rotation_is_no_disagreement_and_its_last_step_gets_its_own
     assert await found(connections) == {}
 
 
-async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connections, connection, fleets):
+async def test_mismatch_stays_reported_after_an_unrelated_reload_or_a_deleted_replica_row(
+    connections, connection, fleets
+):
     a, b = fleets([SHOP], [MOVED])
     await publish_fingerprints(a, b)
     b.served.replace([replace(MOVED, headers=(("Authorization", "Bearer renewed"),)), MAIL])
@@ -89,17 +91,17 @@ async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connection
 
 
 @pytest.mark.parametrize("other", [SHOP, MAIL], ids=["the same destination", "another destination"])
-async def test_replicas_that_cannot_disagree_store_nothing_about_single_secrets(connection, fleets, other):
+async def test_replicas_without_a_mismatch_store_no_per_destination_fingerprints(connection, fleets, other):
     await publish_fingerprints(*fleets([SHOP], [other]))
     assert await rows(connection, STORED) == [(True, {}), (True, {})]
 
 
-async def test_a_replica_alone_stores_no_fingerprint(connection, fleets):
+async def test_single_replica_stores_no_fingerprint(connection, fleets):
     await publish_fingerprints(*fleets([SHOP]))
     assert await rows(connection, STORED) == [(False, {})]
 
 
-async def test_fingerprints_hold_no_secret_and_are_withdrawn_after_a_rollout(connection, fleets):
+async def test_fingerprints_contain_no_secrets_and_details_are_removed_after_a_rollout(connection, fleets):
     a, b = fleets([SHOP], [MOVED])
     await publish_fingerprints(a, b)
     stored = str(await rows(connection, "SELECT r::text FROM outbox.replica r"))
@@ -111,7 +113,7 @@ async def test_fingerprints_hold_no_secret_and_are_withdrawn_after_a_rollout(con
     assert await rows(connection, STORED) == [(True, {})]
 
 
-async def test_a_replica_that_reports_nothing_is_left_out(connections, connection, fleets):
+async def test_replica_without_a_fingerprint_is_not_reported_as_a_mismatch(connections, connection, fleets):
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('old', '0.1.0', now(), '{shop}')"
     )

@@ -1,4 +1,4 @@
-"""The table of live replicas: who is in it, and who knows whom."""
+"""The `outbox.replica` table: how replicas join, leave and discover each other through heartbeats."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,13 +23,13 @@ IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 
 @pytest.fixture
 def served() -> ServedDestinations:
-    """The destinations of every replica."""
+    """The destinations that every replica serves."""
     return ServedDestinations([Destination("shop", ""), Destination("mail", "")])
 
 
 @pytest.fixture
 async def join(open_database: Callable[..., Awaitable[Database]], served: ServedDestinations) -> Join:
-    """Starts a replica with this name."""
+    """A factory that returns the `FleetStore` of a new replica with the given name."""
 
     async def start(name: str) -> FleetStore:
         return FleetStore(await open_database(), served, name=name)
@@ -38,11 +38,11 @@ async def join(open_database: Callable[..., Awaitable[Database]], served: Served
 
 
 async def known(fleet: FleetStore) -> dict[str, bool]:
-    """Every live replica after a beat, and whether it knows this one."""
+    """Sends a heartbeat, and maps each live replica's name to whether it has seen the calling replica."""
     return {each.name: each.has_seen_us for each in await fleet.heartbeat({}, idle=False)}
 
 
-async def test_a_replica_publishes_its_version_and_destinations(
+async def test_heartbeat_publishes_the_replicas_version_and_destinations(
     join: Join, served: ServedDestinations, connection: Connection
 ) -> None:
     fleet = await join("one")
@@ -55,7 +55,7 @@ async def test_a_replica_publishes_its_version_and_destinations(
     assert await value(connection, "SELECT destinations FROM outbox.replica") == ["mail"]
 
 
-async def test_a_joining_replica_is_never_seen_without_its_breakers(join: Join, connection: Connection) -> None:
+async def test_joining_replica_inserts_its_row_with_its_breaker_state(join: Join, connection: Connection) -> None:
     await connection.execute("ALTER TABLE outbox.replica ADD CONSTRAINT has_state CHECK (state ? 'shop')")
     try:
         await (await join("one")).heartbeat({"shop": DestinationState("open", 1.0)}, idle=False)
@@ -65,9 +65,9 @@ async def test_a_joining_replica_is_never_seen_without_its_breakers(join: Join, 
     assert await value(connection, "SELECT state FROM outbox.replica") == {"shop": {"breaker": "open", "until": 1.0}}
 
 
-async def test_every_replica_seen_after_a_join_knows_the_new_one(join: Join) -> None:
+async def test_has_seen_us_is_true_once_a_peer_sends_a_heartbeat_after_the_join(join: Join) -> None:
     one, two = await join("one"), await join("two")
-    # Its own first beat does not count, since another replica may be joining at the same time.
+    # A replica's own first heartbeat does not count, because another replica may be joining concurrently.
     assert await known(one) == {"one": False}
     assert await known(one) == {"one": True}
     assert await known(two) == {"one": False, "two": False}
@@ -76,18 +76,20 @@ async def test_every_replica_seen_after_a_join_knows_the_new_one(join: Join) -> 
     assert await known(two) == {"one": True, "two": True}
 
 
-async def test_a_replica_that_leaves_or_is_silent_for_15_s_is_gone(join: Join, connection: Connection) -> None:
+async def test_replica_is_dropped_after_it_leaves_or_sends_no_heartbeat_for_15_s(
+    join: Join, connection: Connection
+) -> None:
     one, two, three = [await join(name) for name in ("one", "two", "three")]
     for each in (two, three, one):
         await known(each)
     await two.leave(idle=False)
     await connection.execute(EXPIRE, ("three",))
     assert await known(one) == {"one": True}
-    # After a freeze it joins again, as if it were new.
+    # A replica whose heartbeat expired rejoins as if it were new.
     assert await known(three) == {"one": False, "three": False}
 
 
-async def test_rows_that_were_deleted_come_back_with_the_next_heartbeat(join: Join, connection: Connection) -> None:
+async def test_deleted_replica_row_is_recreated_by_the_next_heartbeat(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await known(one)
     await known(two)
@@ -96,7 +98,9 @@ async def test_rows_that_were_deleted_come_back_with_the_next_heartbeat(join: Jo
     assert await known(two) == {"one": False, "two": False}
 
 
-async def test_a_clock_that_is_set_back_separates_no_replicas(join: Join, connection: Connection) -> None:
+async def test_replicas_still_see_each_other_after_the_database_clock_is_set_back(
+    join: Join, connection: Connection
+) -> None:
     one, two = await join("one"), await join("two")
     for each in (one, two, one, two):
         await known(each)
@@ -106,7 +110,7 @@ async def test_a_clock_that_is_set_back_separates_no_replicas(join: Join, connec
     assert await known(two) == {"one": True, "two": True}
 
 
-async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
+async def test_replica_killed_before_the_clock_was_set_back_expires_after_15_s(
     join: Join, connection: Connection
 ) -> None:
     one, killed = await join("one"), await join("killed")
@@ -121,7 +125,7 @@ async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
     assert await known(one) == {"one": True}
 
 
-async def test_a_heartbeat_waits_for_no_other_row_after_the_clock_was_set_back(
+async def test_heartbeat_does_not_wait_for_a_locked_peer_row_after_the_clock_is_set_back(
     join: Join, connection: Connection
 ) -> None:
     one, two = await join("one"), await join("two")
@@ -133,9 +137,7 @@ async def test_a_heartbeat_waits_for_no_other_row_after_the_clock_was_set_back(
         assert (await known(one)).keys() == {"one", "two"}
 
 
-async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
-    join: Join, connection: Connection
-) -> None:
+async def test_resumed_at_in_the_future_does_not_cancel_a_retry_after_hold(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await connection.execute(
         "INSERT INTO outbox.destination (name, resumed_at) VALUES ('shop', now() + interval '1 h')"
@@ -145,14 +147,14 @@ async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
     assert one.holds == [StoredHold("shop", 4e9)]
 
 
-async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:
+async def test_joining_replica_deletes_stale_replica_rows(join: Join, connection: Connection) -> None:
     await known(await join("killed"))
     await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '2 min'")
     await known(await join("new"))
     assert await rows(connection, "SELECT name FROM outbox.replica") == [("new",)]
 
 
-async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Connection) -> None:
+async def test_last_replica_to_leave_clears_the_idle_flag(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await one.heartbeat({}, idle=False)
     assert not await value(connection, IDLE)
@@ -164,12 +166,12 @@ async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Con
     assert not await value(connection, IDLE)
 
 
-async def test_replicas_that_leave_together_lower_the_idle_flag(join: Join, connection: Connection) -> None:
+async def test_replicas_that_leave_concurrently_clear_the_idle_flag(join: Join, connection: Connection) -> None:
     fleets = [await join("one"), await join("two")]
     for fleet in fleets:
         await fleet.heartbeat({}, idle=True)
     async with connection.transaction():
-        # Both statements have their snapshot before either deletes its row.
+        # The row locks ensure that both statements take their snapshot before either deletes its row.
         await connection.execute("SELECT FROM outbox.replica FOR UPDATE")
         leaving = asyncio.gather(*(fleet.leave(idle=True) for fleet in fleets))
         await until(connection, "SELECT count(*) = 2 FROM pg_locks WHERE NOT granted")
@@ -177,7 +179,7 @@ async def test_replicas_that_leave_together_lower_the_idle_flag(join: Join, conn
     assert not await value(connection, IDLE)
 
 
-async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
+async def test_heartbeat_returns_only_the_unexpired_retry_after_holds_of_other_replicas(join: Join) -> None:
     one, two = await join("one"), await join("two")
     state = {
         "shop": DestinationState("held", 4e9, since=1.7e9, server="a"),
@@ -189,7 +191,7 @@ async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
     assert two.holds == [StoredHold("shop", 4e9, 1.7e9, "a")]
 
 
-async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:
+async def test_heartbeat_resumes_destinations_whose_timed_pause_has_expired(join: Join, connection: Connection) -> None:
     await connection.execute("TRUNCATE outbox.operation")
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES "
@@ -202,7 +204,7 @@ async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connec
     assert operations == [("one", "resume", "over")]
 
 
-async def test_a_heartbeat_reads_which_of_its_destinations_the_others_do_not_serve(
+async def test_heartbeat_returns_the_local_destinations_that_each_peer_does_not_serve(
     join: Join, connections: Database
 ) -> None:
     await known(

@@ -1,4 +1,7 @@
-"""Which failures make a destination a failing one, in its row and in the log, when two replicas share its jobs."""
+"""Which failures mark a destination as failing, in the database and in the log, when two replicas serve it.
+
+A poison job fails in the same way before and after another job is delivered, so it does not indicate an outage.
+"""
 
 import logging
 import time
@@ -36,13 +39,13 @@ def failure_of(cause):
     return replace(FAILURE, status=cause) if isinstance(cause, int) else AttemptError(cause, "it failed", 0.1)
 
 
-class Story:
+class TwoReplicaScenario:
     def __init__(self, store, jobs, caplog):
         self.store, self.jobs, self.caplog = store, jobs, caplog
         self.one, self.two = (Reporter(store.database, pause_after_s=3_000) for _ in range(2))
 
     async def fail(self, status, *ids):
-        """The first replica fails these jobs, or a new one. Returns the last id."""
+        """Makes the jobs `ids`, or one new job, fail on the first replica. Returns the last id."""
         for id_ in ids or [await self.jobs.add()]:
             await self.jobs.change(id_, "run_at = now()")
             [claimed] = await claim(self.store)
@@ -58,7 +61,7 @@ class Story:
             await self.jobs.connection.execute(older, [seconds])
 
     async def bad_jobs(self, status, count):
-        """Jobs fail at one replica, and then the other delivers a job."""
+        """Creates `count` poison jobs, which fail on the first replica before the second delivers another job."""
         ids = [await self.fail(status) for _ in range(count)]
         await self.wait(30)
         await self.two.delivers()
@@ -76,7 +79,7 @@ class Story:
         return [each.getMessage().removeprefix("destination_") for each in relay_records(self.caplog)]
 
     def breaker(self):
-        """The first replica's breaker, in the metrics and in its row."""
+        """Returns whether the first replica reports a tripped breaker in its metrics and in its heartbeat."""
         queue = self.one.queue
         return queue.slot_usage().breaker_state != "closed", build_state(
             queue, "", time.monotonic(), time.time()
@@ -87,14 +90,14 @@ class Story:
 async def it(store, jobs, caplog):
     caplog.set_level(logging.INFO, "relay")
     await jobs.connection.execute("INSERT INTO outbox.destination (name) VALUES ('a')")
-    story = Story(store, jobs, caplog)
-    await story.two.delivers()
-    await story.wait(900)
-    return story
+    scenario = TwoReplicaScenario(store, jobs, caplog)
+    await scenario.two.delivers()
+    await scenario.wait(900)
+    return scenario
 
 
 @pytest.mark.parametrize(("status", "count"), [(422, 1), (422, 6), (500, 1), (failed_check(status=409), 2)])
-async def test_bad_jobs_alone_are_no_outage_however_long_no_other_job_comes(it, status, count):
+async def test_poison_jobs_alone_do_not_mark_an_otherwise_idle_destination_as_failing(it, status, count):
     bad = await it.bad_jobs(status, count)
     for _ in range(3):
         await it.wait(3_600)
@@ -102,7 +105,7 @@ async def test_bad_jobs_alone_are_no_outage_however_long_no_other_job_comes(it, 
     assert (await it.state(), it.log()) == ("ok", [])
 
 
-async def test_400_for_all_jobs_is_an_outage_beside_jobs_that_always_got_it(it):
+async def test_400_for_a_new_job_counts_as_an_outage_even_if_poison_jobs_also_get_400(it):
     bad = await it.bad_jobs(400, 6)
     await it.wait(60)
     new = await it.fail(400)
@@ -111,14 +114,14 @@ async def test_400_for_all_jobs_is_an_outage_beside_jobs_that_always_got_it(it):
     assert (await it.state(), it.log()) == ("event", ["failing"])
 
 
-async def test_a_bad_job_that_fails_in_a_new_way_shows_an_outage(it):
+async def test_poison_job_failing_with_a_different_status_marks_the_destination_as_failing(it):
     bad = await it.bad_jobs(422, 1)
     await it.wait(60)
     await it.fail(503, *bad)
     assert (await it.state(), it.log()) == ("failing", ["failing"])
 
 
-async def test_an_outage_that_returns_shows_with_the_first_new_job(it):
+async def test_recurring_outage_is_detected_when_the_first_new_job_fails(it):
     await it.bad_jobs(503, 2)
     await it.wait(30)
     await it.fail(503)
@@ -126,20 +129,20 @@ async def test_an_outage_that_returns_shows_with_the_first_new_job(it):
 
 
 @pytest.mark.parametrize("status", [503, failed_check()])
-async def test_an_outage_that_returns_and_blocks_every_entity_shows_after_failing_after_s(it, status):
+async def test_recurring_outage_without_new_jobs_is_detected_after_failing_after_s(it, status):
     first, second = await it.bad_jobs(status, 2)
     await it.wait(30)
     await it.fail(status, first)
     await it.fail(status, second)
     assert await it.state() == "ok"
     await it.wait(300)
-    it.one = Reporter(it.store.database)  # a run remembers nothing
+    it.one = Reporter(it.store.database)  # a new process has no in-memory state
     await it.fail(status, first)
     assert (await it.state(), it.log()) == ("event", ["failing"])
 
 
 @pytest.mark.parametrize("rejected_earlier", [0, 1])
-async def test_an_outage_in_200_responses_pauses_a_destination_with_only_one_new_job(it, rejected_earlier):
+async def test_one_new_job_that_keeps_failing_success_when_pauses_the_destination(it, rejected_earlier):
     await it.bad_jobs(failed_check(), rejected_earlier)
     await it.wait(60)
     new = await it.fail(failed_check())
@@ -149,7 +152,7 @@ async def test_an_outage_in_200_responses_pauses_a_destination_with_only_one_new
 
 
 @pytest.mark.parametrize("fault", [ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.TLS, ErrorClass.EGRESS])
-async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_between_two_crashes(it, fault):
+async def test_unreachable_receiver_counts_as_failing_despite_a_delivery_between_failures(it, fault):
     waiting = await it.bad_jobs(fault, 1)
     await it.wait(30)
     await it.fail(fault, *waiting)
@@ -176,7 +179,7 @@ async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_
         (failed_check(BodyCheckError.MISMATCH, b"<html>Maintenance</html>"), 2, None, "event"),
     ],
 )
-async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, new, run_at, state):
+async def test_two_new_jobs_blocked_by_a_poison_job_can_mark_the_destination_as_failing(it, status, new, run_at, state):
     bad = await it.fail(status, await it.jobs.add("order-1"))
     followers = await it.jobs.add_many(2, "order-1", run_at=run_at)
     await it.wait(30)
@@ -191,7 +194,7 @@ async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_
     assert await it.state() == state
 
 
-async def test_the_deliveries_of_another_database_hide_no_outage(it):
+async def test_deliveries_from_another_database_do_not_mask_an_outage(it):
     failing = await it.fail(500)
     await it.wait(300)
     it.one.end(done(replace(job(9, destination="a"), database_name="south")))
@@ -199,60 +202,63 @@ async def test_the_deliveries_of_another_database_hide_no_outage(it):
     assert (await it.state(), it.log()) == ("event", ["failing"])
 
 
-async def test_a_delivery_in_the_future_hides_no_outage(it):
+async def test_last_delivery_timestamp_in_the_future_does_not_mask_an_outage(it):
     await it.wait(-7_200)
     await it.fail(503)
     assert await it.state() == "failing"
 
 
-async def test_a_failure_that_is_reported_after_a_later_delivery_is_over(it):
+async def test_failure_that_precedes_the_last_delivery_is_ignored_when_reported_late(it):
     it.one.queue.failure_detector.record(retry(job(1, destination="a")), time.monotonic() - 60)
     await it.two.delivers()
     await it.one.report()
     assert await it.state() == "ok"
 
 
-async def test_a_failure_whose_first_retry_succeeds_is_not_logged(it):
+async def test_single_failure_followed_by_a_delivery_is_not_logged(it):
     await it.fail(500)
     await it.one.delivers()
     assert (await it.state(), it.log()) == ("ok", [])
 
 
-async def test_the_first_failure_before_any_delivery_is_logged(it):
+async def test_first_failure_is_logged_if_nothing_was_ever_delivered(it):
     await it.jobs.connection.execute("DELETE FROM outbox.last_delivery")
     await it.fail(401)
     assert it.log() == ["failing"]
 
 
-async def test_first_attempts_that_fail_for_a_minute_are_logged(it):
+async def test_destination_is_logged_as_failing_once_first_attempts_fail_for_a_minute(it):
     await it.fail(401)
     await it.wait(90)
     await it.fail(401)
     assert it.log() == ["failing"]
 
 
-async def hears_of_delivery(it):
-    """The replicas' clocks agree only within the duration of a statement, so this may take a further delivery."""
+async def wait_until_peer_delivery_is_seen(it):
+    """Delivers jobs on the second replica until the first replica sees that the destination has recovered.
 
-    async def has_heard():
+    This may take several deliveries, because the replicas' clocks agree only to within the duration of a statement.
+    """
+
+    async def has_seen_delivery():
         await it.two.delivers()
         await it.one.report()
         return it.one.queue.failure_detector.has_recovered
 
-    await eventually(has_heard)
+    await eventually(has_seen_delivery)
 
 
-async def test_another_replicas_delivery_ends_the_alarms_of_an_open_breaker_until_it_fails_again(it):
+async def test_peer_delivery_stops_reporting_an_open_breaker_until_the_next_local_failure(it):
     await it.fail(502, *[await it.fail(502)] * FAILURES_TO_OPEN)
     assert it.breaker() == (True, True)
-    await hears_of_delivery(it)
+    await wait_until_peer_delivery_is_seen(it)
     assert (it.breaker(), it.log()) == ((False, False), ["failing", "recovered"])
     await it.fail(502)
-    await hears_of_delivery(it)
+    await wait_until_peer_delivery_is_seen(it)
     assert it.breaker() == (True, True)
 
 
-async def test_a_replica_that_fails_all_jobs_beside_one_that_delivers_logs_that_once(it):
+async def test_replica_whose_jobs_all_fail_while_a_peer_delivers_logs_failing_once(it):
     for _ in range(6):
         it.one.end(retry(job(1, destination="a")))
         it.one.queue.failure_detector.record_fleet_delivery(time.monotonic())

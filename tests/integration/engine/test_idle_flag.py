@@ -1,4 +1,4 @@
-"""The statements that write the idle flag, and that tell a replica what NOTIFYs would cost."""
+"""The statements that set the idle flag, which enables NOTIFY, and that measure the producers' commit rate."""
 
 import psycopg
 import pytest
@@ -15,7 +15,7 @@ FLAG = "SELECT pg_sequence_last_value('outbox.idle')"
 
 
 @pytest.mark.parametrize(("commits", "jobs_in_each"), [(0, 1), (7, 1), (3, 10), (30, 10)])
-async def test_a_transaction_counts_once_however_many_jobs_it_inserts(store, connection, commits, jobs_in_each):
+async def test_producer_activity_counts_a_multi_job_transaction_as_one_commit(store, connection, commits, jobs_in_each):
     await connection.execute(INSERT, [5])
     before = await store.producer_activity(after_id=None)
     for _ in range(commits):
@@ -24,15 +24,15 @@ async def test_a_transaction_counts_once_however_many_jobs_it_inserts(store, con
     assert after.commits == pytest.approx(commits)
 
 
-async def test_the_first_look_counts_the_transactions_of_the_last_second(store, connection):
+async def test_first_producer_activity_query_counts_the_commits_of_the_last_second(store, connection):
     for _ in range(7):
         await connection.execute(INSERT, [2])
-    # A time in the future stays within the last second, however slow this machine is.
+    # Move the last six jobs into the future and the rest into the past, so that the result does not depend on timing.
     await connection.execute("UPDATE outbox.job SET created_at = created_at + sign(id - 8.5) * interval '1 h'")
     assert (await store.producer_activity(after_id=None)).commits == 3
 
 
-async def test_jobs_that_are_deleted_already_count_as_a_transaction_each(store, connection):
+async def test_producer_activity_counts_each_already_deleted_job_as_one_commit(store, connection):
     await connection.execute(INSERT, [1])
     before = await store.producer_activity(after_id=None)
     await connection.execute(INSERT, [7])
@@ -40,7 +40,7 @@ async def test_jobs_that_are_deleted_already_count_as_a_transaction_each(store, 
     assert (await store.producer_activity(after_id=before.last_id)).commits == 7
 
 
-async def test_a_transaction_that_is_open_when_the_flag_is_raised_can_be_seen(store, database):
+async def test_producer_activity_covers_a_transaction_open_when_the_idle_flag_was_set(store, database):
     async with await psycopg.AsyncConnection.connect(database) as producer:
         await producer.execute(INSERT, [1])
         its_id = await value(producer, "SELECT pg_current_xact_id()::text::bigint")
@@ -49,7 +49,7 @@ async def test_a_transaction_that_is_open_when_the_flag_is_raised_can_be_seen(st
     assert found.oldest_transaction <= its_id < found.next_transaction
 
 
-async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(store, connection):
+async def test_replicas_are_notified_only_when_the_idle_flag_changes_from_set_to_clear(store, connection):
     await connection.execute("LISTEN outbox")
     for idle in (False, True, True, False, False):
         await store.set_idle_flag(idle=idle)
@@ -58,13 +58,13 @@ async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(
     assert [each.payload async for each in connection.notifies(timeout=30, stop_after=2)] == ["flag lowered", "the end"]
 
 
-async def test_a_heartbeat_lowers_a_flag_that_would_never_expire(store, connection):
+async def test_heartbeat_clears_an_idle_flag_that_has_no_expiry(store, connection):
     await connection.execute("SELECT setval('outbox.idle', 1)")
     await FleetStore(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
     assert await value(connection, FLAG) == 0
 
 
-async def test_the_databases_of_a_server_name_the_same_server(store, new_database):
+async def test_databases_on_one_server_report_the_same_server_identity(store, new_database):
     await migrate(new_database)
     async with Database(new_database, name="other") as other:
         fleets = [FleetStore(each, ServedDestinations(), name="one") for each in (store.database, other)]

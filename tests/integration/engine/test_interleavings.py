@@ -27,7 +27,7 @@ every_role = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 
 @pytest.fixture
 async def gate(connection: Connection) -> AsyncIterator[Gate]:
-    """A gate that is removed after the test."""
+    """A `Gate`, which pauses statements at a chosen status change. It is removed after the test."""
     gate = Gate(connection)
     yield gate
     await gate.remove()
@@ -48,10 +48,13 @@ def lanes(*settlements: Settlement, locked_by: str = "first") -> Parameters:
     return {**lane_parameters(batch_lanes(settlements)), "locked_by": locked_by, "lease_s": LEASE_S}
 
 
-async def a_claim_blocks_a_follower(
+async def pause_claim_while_blocking_follower(
     store: Store, other: Store, jobs: Jobs, gate: Gate, **columns: Any
 ) -> tuple[Job, int, asyncio.Task[list[Job]]]:
-    """`store` runs the first job. A claim of `other` has that job locked, and is paused while it blocks the second."""
+    """Starts a lane's first job on `store`, then pauses a claim by `other` as it marks the second job as blocked.
+
+    The paused claim holds the lock on the first job. Returns the first job, the second job's id and the claim's task.
+    """
     await jobs.add("e", **columns)
     [head] = await claim(store)
     follower = await jobs.add("e")
@@ -63,10 +66,10 @@ async def a_claim_blocks_a_follower(
 
 @every_role
 @pytest.mark.parametrize("chain", [True, False])
-async def test_a_settle_that_waits_for_a_claim_sees_the_blocked_job(
+async def test_settle_that_waited_for_a_claim_unblocks_the_job_that_the_claim_blocked(
     store: Store, other: Store, jobs: Jobs, gate: Gate, *, chain: bool
 ) -> None:
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)
     settling = asyncio.create_task(store.settle([done(head, chain=chain)]))
     await gate.waits("first")
     await gate.open()
@@ -77,10 +80,10 @@ async def test_a_settle_that_waits_for_a_claim_sees_the_blocked_job(
 
 
 @every_role
-async def test_a_dead_jobs_settle_unblocks_what_a_claim_just_blocked(
+async def test_settling_a_dead_job_unblocks_the_job_that_a_concurrent_claim_blocked(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)
     settling = asyncio.create_task(store.settle([dead(head, blocks=False)]))
     await gate.waits("first")
     await gate.open()
@@ -89,11 +92,11 @@ async def test_a_dead_jobs_settle_unblocks_what_a_claim_just_blocked(
 
 
 @every_role
-async def test_a_reclaim_skips_a_lane_that_a_claim_has_locked(
+async def test_reclaim_skips_a_lane_locked_by_a_claim(
     replica: Callable[..., Awaitable[Store]], other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     store = await replica("first", lease_s=0.0)
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate, attempts=1, claims=1)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate, attempts=1, claims=1)
     skipping = [webhook(max_attempts=1, on_dead="skip")]
     seen = [(head.id, head.claims, (await jobs.row(head.id))["locked_by"])]
     assert await store.reclaim(skipping, seen) == []
@@ -105,7 +108,7 @@ async def test_a_reclaim_skips_a_lane_that_a_claim_has_locked(
 
 @every_role
 @pytest.mark.parametrize("chain", [True, False])
-async def test_a_claim_leaves_a_lane_that_is_being_settled_pending(
+async def test_claim_leaves_the_next_job_pending_while_its_lane_is_being_settled(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, *, chain: bool
 ) -> None:
     await jobs.add("e")
@@ -122,7 +125,7 @@ async def test_a_claim_leaves_a_lane_that_is_being_settled_pending(
     assert await claim_ids(other) == [follower] * (not chain)
 
 
-async def test_a_claim_during_a_chained_start_does_not_start_the_job(
+async def test_claim_does_not_start_a_job_that_a_concurrent_settle_is_chaining(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     await jobs.add("e")
@@ -139,7 +142,7 @@ async def test_a_claim_during_a_chained_start_does_not_start_the_job(
 
 
 @every_role
-async def test_a_chained_start_waits_for_a_claim_of_the_same_job(
+async def test_chained_settle_waits_for_a_concurrent_claim_and_does_not_start_its_job(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -150,7 +153,7 @@ async def test_a_chained_start_waits_for_a_claim_of_the_same_job(
     await gate.close("running", "AFTER")
     claiming = asyncio.create_task(claim(other))
     await gate.stopped("second")
-    # A result that is written twice still advances its lane.
+    # Settling an outcome a second time still tries to advance the lane.
     settling = asyncio.create_task(store.settle([done(running, chain=True)]))
     await gate.waits("first")
     await gate.open()
@@ -160,7 +163,7 @@ async def test_a_chained_start_waits_for_a_claim_of_the_same_job(
     assert late < head
 
 
-async def test_unblocking_during_the_settle_of_a_late_job_strands_none(
+async def test_skipping_a_dead_job_during_the_settle_of_a_lower_id_does_not_strand_the_lane(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     """The dead job is not the lane's holder, so its row lock alone does not protect the lane."""
@@ -187,7 +190,7 @@ async def test_unblocking_during_the_settle_of_a_late_job_strands_none(
 
 
 async def settle_in_one_snapshot(dsn: str, settlement: Settlement) -> None:
-    """Runs both statements of a settle in one snapshot, which the protocol forbids."""
+    """Runs both statements of a settle in one snapshot, which violates the locking protocol."""
     async with await psycopg.AsyncConnection.connect(dsn, application_name="first") as connection:
         await connection.set_isolation_level(IsolationLevel.REPEATABLE_READ)
         connection.adapters.register_dumper(int, Int8Dumper)
@@ -195,10 +198,10 @@ async def settle_in_one_snapshot(dsn: str, settlement: Settlement) -> None:
         await connection.execute(statement("settle_lanes"), lanes(settlement))
 
 
-async def test_a_settle_in_one_snapshot_would_strand_the_lane(
+async def test_settle_that_uses_a_single_snapshot_strands_the_lane(
     store: Store, other: Store, jobs: Jobs, gate: Gate, database: str
 ) -> None:
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)
     settling = asyncio.create_task(settle_in_one_snapshot(database, done(head)))
     await gate.waits("first")
     await gate.open()
@@ -206,12 +209,12 @@ async def test_a_settle_in_one_snapshot_would_strand_the_lane(
     assert await jobs.statuses(head.id, follower) == ["done", "blocked"]
     assert await jobs.stranded() == [("a", "e")]
     assert await claim(store) == []
-    # The sweep repairs such lanes.
+    # The sweeper's lane repair recovers the stranded lane.
     assert (await repair_stranded(store.database, ("", ""), limit=10))[0] == [("a", "e")]
     assert await claim_ids(store) == [follower]
 
 
-async def test_a_claim_gives_up_on_a_lane_that_another_claim_starts(
+async def test_claim_raises_a_conflict_while_another_claim_is_starting_the_same_lane(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -227,7 +230,7 @@ async def test_a_claim_gives_up_on_a_lane_that_another_claim_starts(
     assert [job.id for job in await claiming] == [higher]
 
 
-async def test_a_claim_is_retried_after_another_claim_started_its_lane(
+async def test_claim_is_retried_after_a_concurrent_claim_starts_the_same_lane(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -238,7 +241,7 @@ async def test_a_claim_is_retried_after_another_claim_started_its_lane(
     await jobs.add("e", id=late)
     quiet = await jobs.add("quiet")
     second = asyncio.create_task(claim(other))
-    # It waits for the unique index, not at the gate, until its lock timeout or the other claim's commit.
+    # The second claim waits on the unique index, not at the gate, until its lock timeout or the first claim's commit.
     await gate.waits("second")
     await gate.open()
     assert [job.id for job in await first] == [higher]
@@ -246,10 +249,10 @@ async def test_a_claim_is_retried_after_another_claim_started_its_lane(
     assert await jobs.statuses(late, higher, quiet) == ["blocked", "running", "running"]
 
 
-async def test_a_retry_settled_during_a_claim_keeps_its_lane_in_order(
+async def test_retry_settled_during_a_claim_keeps_its_lane_in_order(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)
     settling = asyncio.create_task(store.settle([retry(head, 0.0)]))
     await gate.waits("first")
     await gate.open()
@@ -258,10 +261,10 @@ async def test_a_retry_settled_during_a_claim_keeps_its_lane_in_order(
     assert await claim_ids(other) == [head.id]
 
 
-async def test_a_claim_whose_session_is_terminated_changes_nothing(
+async def test_claim_changes_nothing_if_its_session_is_terminated(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
-    head, follower, claiming = await a_claim_blocks_a_follower(store, other, jobs, gate)
+    head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)
     await jobs.value("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'second'")
     with pytest.raises(psycopg.OperationalError):
         await claiming

@@ -1,7 +1,7 @@
-"""The WAL bytes and buffers of a job's INSERT, delivery and deletion. `pytest -s` prints them.
+"""WAL bytes and buffer accesses for inserting, delivering and deleting a job. `pytest -s` prints the results.
 
-WAL is counted for a whole server, so this one is used by nothing else, and has neither vacuum nor checkpoints. The test
-claims and settles full batches itself, so that their size does not depend on the machine's load.
+PostgreSQL counts WAL per server, so these tests use a dedicated server without vacuum or checkpoints. They claim and
+settle full batches directly, so that the batch size does not depend on the machine's load.
 """
 
 from collections.abc import Callable, Iterator
@@ -27,29 +27,29 @@ pytestmark = pytest.mark.slow
 
 JOBS = 16 * SLOTS
 SIDES = {"unordered": RELAY, "ordered": ONE_JOB_PER_LANE}
-# What was measured, and how many times as much passes.
+# Measured costs per job. A test fails if a cost exceeds the measured value times `TOLERANCE_FACTOR`.
 INSERT_WAL_BYTES = {"unordered": 885, "ordered": 1_090}
 LIFE_WAL_BYTES = {"unordered": 1_600, "ordered": 1_980}
 INSERT_BUFFERS = {"unordered": 8.5, "ordered": 10.5}
 LIFE_BUFFERS = {"unordered": 34, "ordered": 50}
-TIMES = 1.1
+TOLERANCE_FACTOR = 1.1
 
 
 @dataclass(frozen=True)
 class Cost:
-    """What a step costs for each job."""
+    """The per-job cost of one step in a job's lifecycle."""
 
     wal_bytes: float
     buffers: float
 
 
-Life = dict[str, Cost]
+LifecycleCosts = dict[str, Cost]
 
 
-async def life_of(stage: SideRunner, *, keep_done: bool = True) -> Life:
-    """Inserts jobs by topic, each with a commit of its own, then delivers and deletes them."""
-    life: Life = {}
-    # The stage counts the statements of the role in its DSN, and not the watcher's.
+async def measure_lifecycle(stage: SideRunner, *, keep_done: bool = True) -> LifecycleCosts:
+    """Inserts jobs by topic, one per transaction, then delivers and deletes them. Returns each step's cost."""
+    life: LifecycleCosts = {}
+    # `stage` counts only the statements of the role in its DSN, so the watcher's statements are excluded.
     with stage.connect() as watcher, psycopg.connect(stage.dsn, autocommit=True) as producer:
         watcher.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, '{bench}')", [DESTINATION])
 
@@ -87,38 +87,38 @@ def new_stage() -> Iterator[Callable[[Side], SideRunner]]:
 
 
 @pytest.fixture(scope="module")
-async def lives(new_stage: Callable[[Side], SideRunner]) -> dict[str, Life]:
-    return {kind: await life_of(new_stage(side)) for kind, side in SIDES.items()}
+async def lives(new_stage: Callable[[Side], SideRunner]) -> dict[str, LifecycleCosts]:
+    return {kind: await measure_lifecycle(new_stage(side)) for kind, side in SIDES.items()}
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_an_insert_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
-    assert len(PAYLOAD) < lives[kind]["insert"].wal_bytes <= TIMES * INSERT_WAL_BYTES[kind]
+def test_insert_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
+    assert len(PAYLOAD) < lives[kind]["insert"].wal_bytes <= TOLERANCE_FACTOR * INSERT_WAL_BYTES[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_an_insert_touches_few_buffers(lives: dict[str, Life], kind: str) -> None:
-    assert 0 < lives[kind]["insert"].buffers <= TIMES * INSERT_BUFFERS[kind]
+def test_insert_stays_within_its_buffer_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
+    assert 0 < lives[kind]["insert"].buffers <= TOLERANCE_FACTOR * INSERT_BUFFERS[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_a_delivery_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
+def test_delivery_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
     usual, times = BASELINE[f"wal_bytes.{kind}"]
     assert 0 < lives[kind]["delivery"].wal_bytes <= times * usual
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_the_life_of_a_job_writes_little_wal(lives: dict[str, Life], kind: str) -> None:
-    assert lives[kind]["whole"].wal_bytes <= TIMES * LIFE_WAL_BYTES[kind]
+def test_whole_job_lifecycle_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
+    assert lives[kind]["whole"].wal_bytes <= TOLERANCE_FACTOR * LIFE_WAL_BYTES[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_the_life_of_a_job_touches_few_buffers(lives: dict[str, Life], kind: str) -> None:
-    assert lives[kind]["whole"].buffers <= TIMES * LIFE_BUFFERS[kind]
+def test_whole_job_lifecycle_stays_within_its_buffer_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
+    assert lives[kind]["whole"].buffers <= TOLERANCE_FACTOR * LIFE_BUFFERS[kind]
 
 
-async def test_a_settle_that_deletes_the_job_saves_wal(
-    lives: dict[str, Life], new_stage: Callable[[Side], SideRunner]
+async def test_deleting_jobs_on_delivery_writes_less_wal_than_pruning_later(
+    lives: dict[str, LifecycleCosts], new_stage: Callable[[Side], SideRunner]
 ) -> None:
-    deleting = await life_of(new_stage(RELAY), keep_done=False)
+    deleting = await measure_lifecycle(new_stage(RELAY), keep_done=False)
     assert deleting["whole"].wal_bytes < lives["unordered"]["whole"].wal_bytes

@@ -1,4 +1,4 @@
-"""Leases are renewed by the replicas that work, and jobs with an expired lease are reclaimed."""
+"""The statements that renew leases and reclaim jobs whose lease has expired."""
 
 from collections.abc import Awaitable, Callable
 
@@ -11,11 +11,11 @@ from tests.support.engine.store import Store
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 EXPIRED = "locked_until = now() - interval '1 s'"
-# With a budget of one attempt, the lease of the extra attempt has expired too.
+# With `max_attempts` of 1, this simulates an expired lease on the one extra attempt that a reclaim grants.
 EXTRA_EXPIRED = f"{EXPIRED}, attempts = 2, claims = 2"
 
 
-async def test_a_renewal_extends_the_lease_from_now(store: Store, jobs: Jobs) -> None:
+async def test_renewal_extends_the_lease_from_the_current_time(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     await jobs.change(id_, EXPIRED)
@@ -23,7 +23,9 @@ async def test_a_renewal_extends_the_lease_from_now(store: Store, jobs: Jobs) ->
     assert await jobs.value("SELECT locked_until > now() + %s / 2 * interval '1 s' FROM outbox.job", LEASE_S)
 
 
-async def test_a_lease_is_lost_after_another_replicas_claim(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_renewal_reports_a_lost_lease_after_another_replica_claims_the_job(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     kept, taken = await jobs.add_many(2)
     mine = await claim(store)
     await jobs.change(taken, EXPIRED)
@@ -33,14 +35,14 @@ async def test_a_lease_is_lost_after_another_replicas_claim(store: Store, other:
     assert await jobs.replica(taken) == "second"
 
 
-async def test_a_lease_is_lost_after_a_newer_claim(store: Store, jobs: Jobs) -> None:
+async def test_renewal_reports_a_lost_lease_after_a_newer_claim(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     await jobs.change(id_, "claims = 2")
     assert await store.renew([job.token]) == (set(), {id_})
 
 
-async def test_a_lease_is_lost_if_a_crash_lost_its_claim(store: Store, jobs: Jobs) -> None:
+async def test_renewal_reports_a_lost_lease_if_a_database_crash_lost_the_claim(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [forgotten] = await claim(store)
     await jobs.forget(id_)
@@ -50,18 +52,20 @@ async def test_a_lease_is_lost_if_a_crash_lost_its_claim(store: Store, jobs: Job
     assert await store.renew([newer.token]) == ({id_}, set())
 
 
-async def test_a_settled_job_has_no_lease_left(store: Store, jobs: Jobs) -> None:
+async def test_renewal_reports_a_lost_lease_for_a_settled_job(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     await store.settle([done(job)])
     assert await store.renew([job.token]) == (set(), {id_})
 
 
-async def test_a_deleted_job_has_no_lease_left(store: Store) -> None:
+async def test_renewal_reports_a_lost_lease_for_a_deleted_job(store: Store) -> None:
     assert await store.renew([(12345, 1, "first 1")]) == (set(), {12345})
 
 
-async def test_a_lease_whose_row_is_locked_is_neither_renewed_nor_lost(store: Store, jobs: Jobs, database: str) -> None:
+async def test_lease_of_a_locked_row_is_neither_renewed_nor_reported_lost(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     locked, free = await jobs.add_many(2)
     mine = await claim(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -69,7 +73,7 @@ async def test_a_lease_whose_row_is_locked_is_neither_renewed_nor_lost(store: St
         assert await store.renew([job.token for job in mine]) == ({free}, set())
 
 
-async def test_a_reclaimed_job_is_due_at_once(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_reclaimed_job_is_due_immediately(store: Store, other: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await claim(store)
     await jobs.change(id_, EXPIRED)
@@ -79,7 +83,7 @@ async def test_a_reclaimed_job_is_due_at_once(store: Store, other: Store, jobs: 
     assert await claim_ids(other) == [id_]
 
 
-async def test_a_reclaim_records_the_failed_attempt(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_reclaim_records_a_lease_expired_attempt(store: Store, other: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await claim(store)
     await jobs.change(id_, EXPIRED)
@@ -88,7 +92,7 @@ async def test_a_reclaim_records_the_failed_attempt(store: Store, other: Store, 
     assert await kept.fetchall() == [(id_, 1, 1, "first", "lease_expired")]
 
 
-async def test_a_valid_lease_is_not_reclaimed(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_job_with_a_valid_lease_is_not_reclaimed(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add()
     await claim(store)
     assert await reclaim(other) == []
@@ -102,7 +106,7 @@ async def test_jobs_of_unknown_destinations_are_not_reclaimed(store: Store, othe
     assert await jobs.statuses(id_) == ["running"]
 
 
-async def test_an_expired_lease_of_a_locked_row_is_not_returned(store: Store, jobs: Jobs, database: str) -> None:
+async def test_expired_leases_query_skips_a_locked_row(store: Store, jobs: Jobs, database: str) -> None:
     id_ = await jobs.add()
     await claim(store)
     await jobs.change(id_, EXPIRED)
@@ -111,7 +115,7 @@ async def test_an_expired_lease_of_a_locked_row_is_not_returned(store: Store, jo
         assert await store.expired_leases([webhook()], limit=10) == ([], 0.0)
 
 
-async def test_a_job_locked_since_its_lease_was_seen_is_not_reclaimed(
+async def test_reclaim_skips_a_job_locked_after_its_expired_lease_was_found(
     store: Store, other: Store, jobs: Jobs, database: str
 ) -> None:
     locked, free = await jobs.add_many(2)
@@ -124,7 +128,7 @@ async def test_a_job_locked_since_its_lease_was_seen_is_not_reclaimed(
 
 
 @pytest.mark.parametrize("since", ["renewed", "settled", "claimed anew"])
-async def test_a_job_changed_since_its_lease_was_seen_is_not_reclaimed(
+async def test_reclaim_skips_a_job_changed_after_its_expired_lease_was_found(
     store: Store, other: Store, jobs: Jobs, since: str
 ) -> None:
     id_ = await jobs.add()
@@ -143,7 +147,7 @@ async def test_a_job_changed_since_its_lease_was_seen_is_not_reclaimed(
     assert await jobs.row(id_) == before
 
 
-async def test_no_lease_expires_soon_while_no_job_runs(store: Store, jobs: Jobs) -> None:
+async def test_expired_leases_query_returns_a_delay_only_while_no_job_is_running(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     assert await store.expired_leases([webhook()], limit=10) == ([], LEASE_S / 3)
     [job] = await claim(store)
@@ -152,7 +156,7 @@ async def test_no_lease_expires_soon_while_no_job_runs(store: Store, jobs: Jobs)
     assert await store.expired_leases([webhook()], limit=10) == ([job.token], 0.0)
 
 
-async def test_no_more_expired_leases_than_the_limit_are_reclaimed(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_reclaim_takes_at_most_limit_jobs_per_call(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add_many(5)
     await claim(store)
     await jobs.connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s'")
@@ -173,7 +177,7 @@ async def test_no_job_is_reclaimed_twice(
 
 
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
-async def test_a_reclaimed_job_is_the_next_of_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_reclaimed_job_stays_first_in_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await claim(store)
     await jobs.change(head, EXPIRED)
@@ -182,7 +186,9 @@ async def test_a_reclaimed_job_is_the_next_of_its_lane(store: Store, other: Stor
     assert await claim_ids(other) == [head]
 
 
-async def test_a_job_that_kills_its_replica_gets_one_extra_attempt(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_job_whose_lease_keeps_expiring_is_dead_after_one_extra_attempt(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     id_ = await jobs.add()
     for attempt in range(1, 5):
         assert await claim_ids(store) == [id_]
@@ -194,7 +200,9 @@ async def test_a_job_that_kills_its_replica_gets_one_extra_attempt(store: Store,
     assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 4
 
 
-async def test_a_redriven_job_gets_the_extra_attempt_too(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_redriven_job_also_gets_one_extra_attempt_after_an_expired_lease(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     id_ = await jobs.add()
     await jobs.change(id_, "attempts = 0, claims = 12, redrive = true")
     statuses = []
@@ -205,7 +213,9 @@ async def test_a_redriven_job_gets_the_extra_attempt_too(store: Store, other: St
     assert statuses == ["pending", "dead"]
 
 
-async def test_an_expired_lease_beyond_a_lowered_budget_is_final(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_reclaimed_job_is_dead_if_its_attempts_exceed_a_lowered_max_attempts(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     id_ = await jobs.add(attempts=7, claims=7)
     await claim(store)
     await jobs.change(id_, EXPIRED)
@@ -213,7 +223,7 @@ async def test_an_expired_lease_beyond_a_lowered_budget_is_final(store: Store, o
 
 
 @pytest.mark.parametrize(("own", "status"), [(1, "dead"), (2, "pending")])
-async def test_the_jobs_own_budget_overrides_the_destinations(
+async def test_reclaim_prefers_the_jobs_max_attempts_to_the_destination_setting(
     store: Store, other: Store, jobs: Jobs, own: int, status: str
 ) -> None:
     id_ = await jobs.add(max_attempts=own)
@@ -224,7 +234,7 @@ async def test_the_jobs_own_budget_overrides_the_destinations(
 
 
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
-async def test_a_job_that_dies_in_a_reclaim_blocks_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_job_made_dead_by_a_reclaim_blocks_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await claim(store)
     await jobs.change(head, EXTRA_EXPIRED)
@@ -234,7 +244,9 @@ async def test_a_job_that_dies_in_a_reclaim_blocks_its_lane(store: Store, other:
 
 
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
-async def test_with_skip_a_job_that_dies_in_a_reclaim_blocks_none(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_job_made_dead_by_a_reclaim_does_not_block_its_lane_with_on_dead_skip(
+    store: Store, other: Store, jobs: Jobs
+) -> None:
     head, second = await jobs.add_many(2, "e")
     await claim(store)
     await jobs.change(head, EXTRA_EXPIRED)

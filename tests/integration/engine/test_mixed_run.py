@@ -1,4 +1,4 @@
-"""Concurrent replicas with random outcomes, lost jobs and late results, checked by a log of every status change."""
+"""Runs concurrent replicas with random outcomes and expired leases, then checks a log of every status change."""
 
 import asyncio
 import math
@@ -24,7 +24,7 @@ LANES = 7
 COUNT = 500
 FINAL = {"done", "dead"}
 
-# Written in the transaction of each change, so it has the order of commits within a lane.
+# The trigger writes the log in the transaction of each change, so the entries of a lane are in commit order.
 LOG = """
 CREATE UNLOGGED TABLE public.change (
     place bigint GENERATED ALWAYS AS IDENTITY, id bigint, entity_key text, old text, new text);
@@ -40,7 +40,7 @@ CREATE TRIGGER note AFTER UPDATE ON outbox.job FOR EACH ROW
 
 @pytest.fixture
 async def log(connection: Connection) -> AsyncIterator[None]:
-    """Logs every change of a status, in order."""
+    """Logs every status change of a job to the table `public.change`."""
     await connection.execute(LOG.encode())
     yield
     await connection.execute("DROP TRIGGER note ON outbox.job")
@@ -78,7 +78,7 @@ class Run:
                     raise psycopg.Rollback(transaction)
 
     async def work(self, store: Store) -> None:
-        """Claims and settles until every job is final."""
+        """Claims and settles jobs until every job is done or dead."""
         running: list[Job] = []
         while running or not await self.over():
             try:
@@ -108,14 +108,14 @@ class Run:
         return done(job, chain=chance < 0.7)
 
     async def settle(self, store: Store, batch: list[Settlement]) -> list[Job]:
-        """Settles a batch. After a conflict it tries again without chains."""
+        """Settles a batch and returns the chained jobs. After a conflict, retries without chaining."""
         try:
             return (await store.settle(batch)).started
         except CONFLICT_ERRORS:
             return await self.settle(store, [replace(s, chain=False) for s in batch])
 
     async def expire(self, job: Job) -> None:
-        """Lets the lease of a job expire."""
+        """Makes the job's lease expire."""
         await self.jobs.connection.execute(
             "UPDATE outbox.job SET locked_until = now() - interval '1 s'"
             " WHERE id = %s AND claims = %s AND status = 'running'",
@@ -123,7 +123,7 @@ class Run:
         )
 
     async def taken_back(self, job: Job) -> None:
-        """Waits until the sweep has ended this claim, so that its result is late."""
+        """Waits until the job has been reclaimed, so that this claim's outcome will arrive too late."""
         ended = "SELECT count(*) = 0 FROM outbox.job WHERE id = %s AND claims = %s AND status = 'running'"
         await eventually(lambda: self.jobs.value(ended, job.id, job.claims), every_s=0)
 
@@ -137,7 +137,7 @@ Change = tuple[int, str | None, str, str]
 
 
 def attempts(changes: list[Change]) -> list[oracle.Request]:
-    """Each time that a job was running, as a request whose times are places in the log."""
+    """Converts each period in which a job was running into a request, using log positions as timestamps."""
     found: list[oracle.Request] = []
     latest: dict[int, int] = {}
     for place, (id_, entity_key, old, new) in enumerate(changes):
@@ -192,5 +192,5 @@ async def test_concurrent_replicas_finish_every_lane_in_order(
     assert oracle.overlaps(made) == []
     if producers == 1:
         assert oracle.inversions(made) == []
-    # Without a late result the run would prove little.
+    # Make sure that the run included at least one outcome that arrived after its job was reclaimed.
     assert run.late > 0

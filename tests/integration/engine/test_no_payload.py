@@ -1,4 +1,4 @@
-"""A job whose payload was set to NULL by hand after its first attempt is not started, and harms no other job."""
+"""A job whose payload was manually set to NULL after its first attempt never starts, and breaks no claim."""
 
 import pytest
 
@@ -10,13 +10,17 @@ NO_PAYLOAD = "payload = NULL, claims = 1"
 
 
 @pytest.mark.parametrize("entity_key", [None, "k"])
-async def test_a_claim_starts_only_the_jobs_around_it(store: Store, jobs: Jobs, entity_key: str | None) -> None:
+async def test_claim_skips_a_job_with_a_null_payload_and_starts_the_other_jobs(
+    store: Store, jobs: Jobs, entity_key: str | None
+) -> None:
     before, empty, after = await jobs.add(), await jobs.add(entity_key), await jobs.add()
     await jobs.change(empty, NO_PAYLOAD)
     assert await claim_ids(store) == [before, after]
 
 
-async def test_a_settle_makes_it_due_without_starting_it(store: Store, jobs: Jobs) -> None:
+async def test_chained_settle_makes_a_job_with_a_null_payload_pending_without_starting_it(
+    store: Store, jobs: Jobs
+) -> None:
     _, empty = await jobs.add_many(2, "k")
     [first] = await claim(store)
     await jobs.change(empty, NO_PAYLOAD)

@@ -1,4 +1,4 @@
-"""The repair of stranded lanes, and of lanes that a dead job blocks after a change of policy."""
+"""Repairing stranded lanes, and unblocking lanes held by a dead job after `on_dead` changes to `skip`."""
 
 import pytest
 
@@ -11,7 +11,7 @@ START = ("", "")
 
 
 async def strand(jobs: Jobs, lanes: int, destination: str = "a") -> None:
-    """Creates stranded lanes: the first job is blocked, and none runs."""
+    """Creates stranded lanes, in which the first job is blocked and no job is running."""
     await jobs.connection.execute(
         """INSERT INTO outbox.job (destination, topic, entity_key, payload, status)
            SELECT %s, 't', 'e' || to_char(n, 'FM00000'), '{}', 'blocked'
@@ -21,7 +21,7 @@ async def strand(jobs: Jobs, lanes: int, destination: str = "a") -> None:
 
 
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
-async def test_a_stranded_lane_is_repaired(store: Store, jobs: Jobs) -> None:
+async def test_repair_makes_the_first_job_of_a_stranded_lane_pending(store: Store, jobs: Jobs) -> None:
     await strand(jobs, 1)
     assert await repair_stranded(store.database, START, limit=10) == ([("a", "e00001")], START)
     assert await jobs.statuses() == ["pending", "blocked"]
@@ -40,7 +40,7 @@ async def test_lanes_that_are_not_stranded_are_left_unchanged(store: Store, jobs
     assert await jobs.value("SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job") == before
 
 
-async def test_a_late_lower_id_behind_a_running_job_is_not_stranded(store: Store, jobs: Jobs) -> None:
+async def test_lower_id_blocked_by_a_running_job_is_not_treated_as_stranded(store: Store, jobs: Jobs) -> None:
     late = await jobs.skip_id()
     await jobs.add("e")
     await claim(store)
@@ -50,7 +50,7 @@ async def test_a_late_lower_id_behind_a_running_job_is_not_stranded(store: Store
     assert await repair_stranded(store.database, START, limit=10) == ([], START)
 
 
-async def test_a_walk_continues_where_the_previous_one_stopped(store: Store, jobs: Jobs) -> None:
+async def test_stranded_lane_scan_resumes_from_its_cursor(store: Store, jobs: Jobs) -> None:
     await strand(jobs, 5)
     await strand(jobs, 2, destination="b")
     healed, after = [], START
@@ -78,7 +78,7 @@ async def test_one_stranded_lane_is_found_among_thousands(store: Store, jobs: Jo
 
 
 @pytest.mark.parametrize("role", list(ROLES), indirect=True)
-async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jobs: Jobs) -> None:
+async def test_skip_dead_holders_unblocks_the_job_behind_a_dead_job(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await store.settle([dead((await claim(store))[0], blocks=True)])
     assert await skip_dead_holders(store.database, ["a"], limit=10) == 1
@@ -86,14 +86,14 @@ async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jo
     assert await claim_ids(store) == [second]
 
 
-async def test_blocked_lanes_of_other_destinations_stay_blocked(store: Store, jobs: Jobs) -> None:
+async def test_skip_dead_holders_leaves_other_destinations_blocked(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e", destination="b")
     await store.settle([dead((await claim(store, "b"))[0], blocks=True)])
     assert await skip_dead_holders(store.database, ["a"], limit=10) == 0
     assert await jobs.statuses(head, second) == ["dead", "blocked"]
 
 
-async def test_no_more_lanes_than_the_limit_are_unblocked(store: Store, jobs: Jobs) -> None:
+async def test_skip_dead_holders_unblocks_at_most_limit_lanes_per_call(store: Store, jobs: Jobs) -> None:
     for lane in range(5):
         await jobs.add_many(2, f"e{lane}")
     await store.settle([dead(job, blocks=True) for job in await claim(store)])
@@ -101,7 +101,7 @@ async def test_no_more_lanes_than_the_limit_are_unblocked(store: Store, jobs: Jo
     assert await jobs.count("pending") == 5
 
 
-async def test_a_dead_job_without_an_entity_key_blocks_no_lane(store: Store, jobs: Jobs) -> None:
+async def test_skip_dead_holders_ignores_a_dead_job_without_an_entity_key(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     await store.settle([dead((await claim(store))[0], blocks=False)])
     assert await skip_dead_holders(store.database, ["a"], limit=10) == 0

@@ -1,4 +1,7 @@
-"""The statements of retries: what a failure leaves in a job's row, and which jobs an arrival brings along."""
+"""Retry scheduling in the database: what a failure stores in a job's row, and which retries a delivery expedites.
+
+An early try is an extra retry before the planned attempt. It does not count toward `max_attempts`.
+"""
 
 import math
 import time
@@ -27,7 +30,7 @@ OLDER = """INSERT INTO outbox.replica (name, version, started_at, destinations, 
 
 
 class Relay:
-    """Sends nothing, but decides, settles and applies the rules as a replica does."""
+    """A replica without HTTP: it classifies simulated responses, settles the jobs and schedules their retries."""
 
     def __init__(self, store, connection, *, destination=SHOP, sleeps=False, until_idle=False):
         self.store, self.connection, self.destination = store, connection, destination
@@ -59,7 +62,7 @@ class Relay:
         self.retries.on_settled([settlement], {})
 
     async def recover(self):
-        """Carries out rule 2, and returns the jobs that are then due."""
+        """Runs the pending recovery scans, which expedite waiting retries. Returns the ids of the due jobs."""
         while self.retries.is_busy:
             await self.retries.step()
         return [id_ for (id_,) in await rows(self.connection, DUE)]
@@ -70,12 +73,12 @@ def relay(store, connection):
     return Relay(store, connection)
 
 
-# What an early try leaves
+# How an early try changes a job's row
 
 
 @pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
 @pytest.mark.parametrize("status", [500, 503, 410, 422])
-async def test_a_failed_try_leaves_the_attempts_and_the_planned_time(relay, connection, status):
+async def test_failed_early_try_changes_neither_attempts_nor_planned_at(relay, connection, status):
     relay.destination = replace(SHOP, permanent_statuses=frozenset({422}))
     [job] = await insert_planned(connection, attempts=11)
     before = await rows(connection, PLAN)
@@ -85,7 +88,7 @@ async def test_a_failed_try_leaves_the_attempts_and_the_planned_time(relay, conn
     assert await rows(connection, PLAN) == before
 
 
-async def test_a_free_refusal_does_not_move_the_planned_time_earlier(relay, connection):
+async def test_uncounted_429_does_not_advance_the_planned_attempt(relay, connection):
     [job] = await insert_planned(connection)
     before = await rows(connection, PLAN)
 
@@ -94,7 +97,7 @@ async def test_a_free_refusal_does_not_move_the_planned_time_earlier(relay, conn
     assert (await rows(connection, PLAN), await value(connection, DUE_IN_S)) == (before, 5)
 
 
-async def test_a_released_try_is_due_and_keeps_the_planned_time(relay, connection):
+async def test_released_early_try_is_due_again_and_keeps_planned_at(relay, connection):
     [job] = await insert_planned(connection)
     before = await rows(connection, PLAN)
 
@@ -103,7 +106,7 @@ async def test_a_released_try_is_due_and_keeps_the_planned_time(relay, connectio
     assert (await rows(connection, PLAN), await rows(connection, DUE)) == (before, [(job,)])
 
 
-async def test_a_released_attempt_still_knows_since_when_its_job_has_failed(relay, connection):
+async def test_released_planned_attempt_keeps_its_failure_kind_and_first_failure_time(relay, connection):
     [job] = await insert_planned(connection, planned_in_s=-5)
     await relay.store.settle([Settlement(await relay.claim(job), "pending", counts_as_attempt=False)])
 
@@ -113,7 +116,7 @@ async def test_a_released_attempt_still_knows_since_when_its_job_has_failed(rela
     assert time.monotonic() - failing.since_s >= 300
 
 
-async def test_a_try_whose_lease_expires_cannot_end_its_job_and_is_repeated_once(relay, connection):
+async def test_early_try_with_an_expired_lease_is_repeated_once_and_never_makes_the_job_dead(relay, connection):
     [job] = await insert_planned(connection, attempts=12)
     before, due = await rows(connection, PLAN), []
 
@@ -138,7 +141,9 @@ async def test_a_try_whose_lease_expires_cannot_end_its_job_and_is_repeated_once
     ],
     ids=str,
 )
-async def test_the_next_try_passes_no_retry_after_and_no_deadline(relay, connection, failing_s, reply, due_in_s):
+async def test_early_try_delay_respects_retry_after_and_the_request_deadline(
+    relay, connection, failing_s, reply, due_in_s
+):
     relay.destination = replace(SHOP, deadline_s=200)
     [job] = await insert_planned(connection, failing_s=failing_s)
     await relay.send(job, *reply)
@@ -146,7 +151,7 @@ async def test_the_next_try_passes_no_retry_after_and_no_deadline(relay, connect
 
 
 @pytest.mark.parametrize(("delivered", "due_in_s"), [("1 min", 1_200), ("1 hour", 300)])
-async def test_the_deliveries_of_other_replicas_tell_a_bad_job_from_an_outage(relay, connection, delivered, due_in_s):
+async def test_early_try_delay_is_longer_if_another_replica_delivered_recently(relay, connection, delivered, due_in_s):
     await connection.execute(
         "INSERT INTO outbox.last_delivery VALUES ('shop', now() - %s::interval, '{}')", [delivered]
     )
@@ -155,7 +160,7 @@ async def test_the_deliveries_of_other_replicas_tell_a_bad_job_from_an_outage(re
     assert await value(connection, DUE_IN_S) == pytest.approx(due_in_s, rel=0.1)
 
 
-async def test_the_failures_before_a_redrive_do_not_count(relay, connection):
+async def test_redrive_resets_the_failure_duration_used_for_retry_delays(relay, connection):
     relay.destination = replace(SHOP, retry=RetryPolicy(base_s=600))
     [job] = await insert_planned(connection, failing_s=86_400)
     await connection.execute("UPDATE outbox.job SET attempts = 0")
@@ -166,7 +171,7 @@ async def test_the_failures_before_a_redrive_do_not_count(relay, connection):
     assert await value(connection, "SELECT planned_at - failure_since = interval '600 s' FROM outbox.job")
 
 
-async def test_a_full_history_forgets_early_tries_before_charged_attempts(relay, connection):
+async def test_full_attempt_history_drops_early_tries_before_counted_attempts(relay, connection):
     relay.destination = replace(SHOP, retry=RetryPolicy(max_attempts=50))
     [job] = await insert_waiting(connection, attempts=1)
     await connection.execute("UPDATE outbox.job SET planned_at = run_at")
@@ -181,10 +186,10 @@ async def test_a_full_history_forgets_early_tries_before_charged_attempts(relay,
     assert history == [(1, 500), *((attempt, 504) for attempt in range(2, 51))]
 
 
-# Rule 2
+# Expediting waiting retries after a failing job is delivered
 
 
-async def test_an_arrival_brings_along_those_that_have_failed_like_it_for_up_to_four_times_as_long(relay, connection):
+async def test_delivery_expedites_retries_with_the_same_failure_kind_up_to_4_times_as_old(relay, connection):
     [arrives] = await insert_planned(connection, failing_s=1_000)
     alike = await insert_planned(connection, failing_s=3_900) + await insert_planned(connection, failing_s=40)
     await insert_planned(connection, failing_s=5_000)
@@ -197,7 +202,7 @@ async def test_an_arrival_brings_along_those_that_have_failed_like_it_for_up_to_
     assert (await rows(connection, PLAN))[1:] == before[1:]
 
 
-async def test_the_arrival_of_a_job_that_was_brought_along_reaches_further_back(relay, connection):
+async def test_delivery_of_an_expedited_job_expedites_even_older_retries(relay, connection):
     first, second, third = [(await insert_planned(connection, failing_s=each))[0] for each in (1_000, 3_900, 15_000)]
     await relay.send(first, 204)
     assert await relay.recover() == [second]
@@ -207,13 +212,13 @@ async def test_the_arrival_of_a_job_that_was_brought_along_reaches_further_back(
     assert await relay.recover() == [third]
 
 
-async def test_a_stray_failure_starts_nothing(relay, connection):
+async def test_delivery_after_a_brief_failure_starts_no_recovery_scan(relay, connection):
     [arrives, _] = await insert_planned(connection, jobs=2, failing_s=0)
     await relay.send(arrives, 204)
     assert (relay.retries.is_busy, await relay.retries.step()) == (False, math.inf)
 
 
-async def test_a_job_is_brought_along_no_sooner_than_its_last_failure_allows(relay, connection):
+async def test_retry_expedited_after_a_connection_reset_still_waits_for_deadline_s(relay, connection):
     relay.destination = replace(SHOP, deadline_s=900)
     [arrives, broken] = await insert_planned(connection, jobs=2, kind="unanswered")
     await relay.send(broken, "resets")
@@ -226,7 +231,7 @@ async def test_a_job_is_brought_along_no_sooner_than_its_last_failure_allows(rel
     assert (await rows(connection, DUE_IN_S + " ORDER BY j.id"))[1] == (900,)
 
 
-async def test_an_old_job_that_is_brought_along_and_fails_at_another_replica_begins_anew(relay, store, connection):
+async def test_expedited_job_that_fails_on_another_replica_restarts_its_early_try_backoff(relay, store, connection):
     [arrives, fails] = await insert_planned(connection, jobs=2, failing_s=7_200)
     await relay.send(arrives, 204)
     await relay.recover()
@@ -236,7 +241,7 @@ async def test_an_old_job_that_is_brought_along_and_fails_at_another_replica_beg
     assert (await rows(connection, DUE_IN_S + " ORDER BY j.id"))[1] == (10,)
 
 
-async def test_a_receiver_that_fails_again_gets_one_page_and_the_next_arrival_brings_the_next(relay, connection):
+async def test_each_delivery_expedites_at_most_max_due_retries_jobs(relay, connection):
     first, second, *waiting = await insert_planned(connection, jobs=2 * MAX_DUE_RETRIES + 50)
     await connection.execute("UPDATE outbox.job SET priority = 4 * id / (SELECT max(id) + 1 FROM outbox.job)")
     await relay.send(first, 204)
@@ -248,21 +253,21 @@ async def test_a_receiver_that_fails_again_gets_one_page_and_the_next_arrival_br
     assert await relay.recover() == waiting[MAX_DUE_RETRIES - 1 : 2 * MAX_DUE_RETRIES - 1]
 
 
-async def test_retries_that_are_due_in_a_few_seconds_leave_room_for_others(relay, connection):
+async def test_retries_due_in_a_few_seconds_do_not_count_toward_max_due_retries(relay, connection):
     [arrives, waiting] = await insert_planned(connection, jobs=2)
     await relay.send(arrives, 204)
     await insert_planned(connection, jobs=MAX_DUE_RETRIES, planned_in_s=9)
     assert waiting in await relay.recover()
 
 
-async def test_a_pass_goes_on_behind_pages_of_other_failures(relay, connection):
+async def test_recovery_scan_continues_past_pages_of_other_failure_kinds(relay, connection):
     await insert_planned(connection, jobs=2_100, kind="rejected", planned_in_s=600)
     [arrives, behind] = await insert_planned(connection, jobs=2)
     await relay.send(arrives, 204)
     assert await relay.recover() == [behind]
 
 
-async def test_a_pass_waits_for_no_locked_job(relay, connection, database):
+async def test_recovery_scan_skips_a_locked_job(relay, connection, database):
     [arrives, locked, free] = await insert_planned(connection, jobs=3)
     await relay.send(arrives, 204)
     async with connected(database) as other, other.transaction():
@@ -270,19 +275,19 @@ async def test_a_pass_waits_for_no_locked_job(relay, connection, database):
         assert await relay.recover() == [free]
 
 
-async def test_own_delays_are_kept(relay, connection):
+async def test_retries_are_not_expedited_if_retry_early_is_false(relay, connection):
     relay.destination = replace(SHOP, retry=RetryPolicy(early=False))
     [arrives, _] = await insert_planned(connection, jobs=2)
     await relay.send(arrives, 204)
     assert await relay.recover() == []
 
 
-async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
+async def test_recovery_scan_page_cost_does_not_grow_with_the_number_of_waiting_retries(connection):
     explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["expedite_retries"], []
     parameters = expedite_parameters(
         "shop", SHOP, {"server_error": 1e6}, RetryCursor(), max_due=20, immediate_only=False
     )
-    await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # as in the sessions of a replica
+    await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # same settings as a replica
     for jobs in (100, 3_000):
         await insert_planned(connection, jobs=jobs)
         async with connection.transaction(force_rollback=True):
@@ -304,7 +309,7 @@ async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
     ],
     ids=["short", "30 s", "job-specific errors", "short, budget exhausted", "short, sleeping database"],
 )
-async def test_the_end_of_an_outage_retries_every_kind_of_failure(
+async def test_delivery_after_an_outage_expedites_retries_of_other_failure_kinds(
     store, connection, status, failures, sleeps, lasted_s, is_brought
 ):
     relay = Relay(store, connection, sleeps=sleeps)
@@ -322,14 +327,14 @@ async def test_the_end_of_an_outage_retries_every_kind_of_failure(
     assert (other in await relay.recover()) is is_brought
 
 
-# A database that sleeps
+# Databases that can sleep
 
 
 @pytest.mark.parametrize(
     ("until_idle", "failing_s", "due_in_s"),
     [(False, 300, 55), (False, 3_600, 1_200), (True, 300, 55), (True, 3_600, 300)],
 )
-async def test_a_sleeping_database_gets_early_tries_and_only_a_run_caps_their_delay(
+async def test_sleeping_database_gets_early_tries_whose_delay_is_capped_only_with_until_idle(
     store, connection, until_idle, failing_s, due_in_s
 ):
     [job] = await insert_planned(connection, failing_s=failing_s)
@@ -337,18 +342,20 @@ async def test_a_sleeping_database_gets_early_tries_and_only_a_run_caps_their_de
     assert await value(connection, DUE_IN_S) == pytest.approx(due_in_s, rel=0.1)
 
 
-# Earlier releases
+# Compatibility with earlier releases
 
 
 @pytest.mark.parametrize(("serves", "due_in_s"), [("shop", 320), ("other", 55)])
-async def test_no_try_is_planned_while_a_replica_is_alive_that_would_charge_it(relay, connection, serves, due_in_s):
+async def test_no_early_try_is_scheduled_while_an_older_replica_serves_the_destination(
+    relay, connection, serves, due_in_s
+):
     await connection.execute(OLDER, [[serves]])
     [job] = await insert_planned(connection, planned_in_s=0)
     await relay.send(job, 500)
     assert await value(connection, DUE_IN_S) == due_in_s
 
 
-async def test_retries_are_taken_over_when_the_last_older_replica_has_gone(relay, store, connection):
+async def test_retries_from_an_earlier_release_get_early_tries_once_its_replicas_are_gone(relay, store, connection):
     await connection.execute(OLDER, [["shop"]])
     waiting = await insert_waiting(connection, jobs=2)
     relay.retries.on_retries_found({"shop"})
@@ -361,7 +368,7 @@ async def test_retries_are_taken_over_when_the_last_older_replica_has_gone(relay
     assert (await later.claim(waiting[0])).early
 
 
-async def test_a_job_that_an_earlier_release_has_redriven_and_failed_is_within_every_reach(relay, connection):
+async def test_job_redriven_by_an_earlier_release_is_expedited_despite_its_stale_failure_data(relay, connection):
     [arrives] = await insert_planned(connection, failing_s=100)
     [redriven] = await insert_planned(connection, failing_s=200_000, kind="rejected", planned_in_s=-60)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 hour' WHERE id = %s", [redriven])
@@ -384,7 +391,7 @@ async def test_a_job_that_an_earlier_release_has_redriven_and_failed_is_within_e
     ],
     ids=["scheduled", "dead", "cut off", "broken connection", "Retry-After"],
 )
-async def test_these_jobs_of_an_earlier_release_do_not_become_due(relay, connection, change):
+async def test_ineligible_jobs_from_an_earlier_release_are_not_expedited(relay, connection, change):
     relay.destination = replace(SHOP, deadline_s=250)
     await insert_waiting(connection)
     await connection.execute(change)

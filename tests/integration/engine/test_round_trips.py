@@ -1,4 +1,4 @@
-"""How many round trips a transaction of the relay takes."""
+"""The number of network round trips that a claim or settle takes."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 
@@ -29,19 +29,21 @@ async def store(proxy: SilencingProxy, pooled: str, _roles: None) -> AsyncIterat
 
 
 async def counted(proxy: SilencingProxy, work: Callable[[], Awaitable[object]]) -> int:
-    """Returns the round trips of the second run. The first one opens the connection."""
+    """Runs `work` twice and returns the round trips of the second run. The first run opens the connection."""
     await work()
     before = proxy.round_trips
     await work()
     return proxy.round_trips - before
 
 
-async def test_a_claim_is_one_round_trip(proxy: SilencingProxy, store: Store, jobs: Jobs) -> None:
+async def test_claim_takes_one_round_trip(proxy: SilencingProxy, store: Store, jobs: Jobs) -> None:
     await jobs.add_many(20)
     assert await counted(proxy, lambda: claim(store, free=1)) == 1
 
 
-async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: SilencingProxy, store: Store, jobs: Jobs) -> None:
+async def test_settle_that_chains_the_next_job_takes_one_round_trip(
+    proxy: SilencingProxy, store: Store, jobs: Jobs
+) -> None:
     await jobs.add_many(20, "lane")
     running = await claim(store)
 
@@ -52,7 +54,7 @@ async def test_a_settle_with_a_chained_start_is_one_round_trip(proxy: SilencingP
     assert await counted(proxy, work) == 1
 
 
-async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(
+async def test_lock_conflict_in_a_settle_takes_one_extra_round_trip_for_the_rollback(
     proxy: SilencingProxy, store: Store, jobs: Jobs
 ) -> None:
     job_id = await jobs.add("lane")

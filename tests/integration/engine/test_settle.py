@@ -1,4 +1,4 @@
-"""Writing outcomes: fenced, all or nothing, and with every failure recorded."""
+"""The settle statement checks each fencing token, writes a batch atomically and records every failed attempt."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -26,7 +26,7 @@ from tests.support.engine.store import Store
 from tests.support.queries import Connection
 
 
-async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs) -> None:
+async def test_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     assert settled_ids(await store.settle([done(job)])) == {id_}
@@ -35,7 +35,7 @@ async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs
     assert row["finished_at"] is not None
 
 
-async def test_a_delivered_job_keeps_the_answer_and_the_duration(store: Store, jobs: Jobs) -> None:
+async def test_delivered_job_stores_the_http_status_and_the_duration(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     await store.settle([Settlement(job, "done", duration_s=0.25, http_status=204)])
@@ -43,7 +43,7 @@ async def test_a_delivered_job_keeps_the_answer_and_the_duration(store: Store, j
     assert (row["locked_by"], (row["finished_at"] - row["run_at"]).total_seconds()) == ("204", 0.25)
 
 
-async def test_a_retry_is_due_after_its_delay_by_the_databases_clock(store: Store, jobs: Jobs) -> None:
+async def test_retry_delay_is_measured_by_the_database_clock(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     before = await jobs.value("SELECT now()")
@@ -54,14 +54,14 @@ async def test_a_retry_is_due_after_its_delay_by_the_databases_clock(store: Stor
     assert before <= row["run_at"] - (await jobs.value("SELECT interval '90 s'")) <= after
 
 
-async def test_a_retry_counts_its_attempt(store: Store, jobs: Jobs) -> None:
+async def test_settling_a_retry_keeps_the_attempt_counted(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await store.settle([retry((await claim(store))[0])])
     row = await jobs.row(id_)
     assert (row["attempts"], row["claims"]) == (1, 1)
 
 
-async def test_a_release_uncounts_the_attempt_but_not_the_claim(store: Store, jobs: Jobs) -> None:
+async def test_release_decrements_attempts_but_not_claims(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     for claims in (1, 2, 3):
         [job] = await claim(store)
@@ -71,20 +71,20 @@ async def test_a_release_uncounts_the_attempt_but_not_the_claim(store: Store, jo
         assert (row["status"], row["attempts"], row["claims"]) == ("pending", 0, claims)
 
 
-async def test_a_release_records_no_failure(store: Store, jobs: Jobs) -> None:
+async def test_release_records_no_failed_attempt(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     await store.settle([release((await claim(store))[0])])
     assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 0
 
 
-async def test_a_dead_job_has_a_finish_time(store: Store, jobs: Jobs) -> None:
+async def test_dead_job_has_finished_at_set(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await store.settle([dead((await claim(store))[0], blocks=False)])
     row = await jobs.row(id_)
     assert (row["status"], row["holds_lane"], row["finished_at"] is not None) == ("dead", False, True)
 
 
-async def test_a_failure_is_recorded_in_full(store: Store, jobs: Jobs) -> None:
+async def test_failed_attempt_is_recorded_with_all_its_details(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     await store.settle([retry((await claim(store))[0])])
     kept = await jobs.connection.execute(
@@ -94,11 +94,11 @@ async def test_a_failure_is_recorded_in_full(store: Store, jobs: Jobs) -> None:
     assert await kept.fetchall() == [(id_, 1, 1, "first", "status", "answered 503", 503, 0.25, b"\x00busy", TRACE)]
 
 
-async def test_the_newest_50_failures_of_a_job_are_kept(store: Store, jobs: Jobs) -> None:
+async def test_only_the_newest_50_failed_attempts_of_a_job_are_kept(store: Store, jobs: Jobs) -> None:
     id_, other = await jobs.add_many(2)
     for _ in range(2):
         await store.settle([retry(job, 0.0) for job in await claim(store)])
-    # Claims without a failure, such as releases, do not count towards the 50.
+    # Claims without a failure, such as releases, do not count toward the limit of 50.
     await jobs.change(id_, "claims = 100")
     for _ in range(49):
         await store.settle([retry(job, 0.0) for job in await claim(store)])
@@ -107,7 +107,7 @@ async def test_the_newest_50_failures_of_a_job_are_kept(store: Store, jobs: Jobs
     assert await jobs.value(kept, other) == list(range(2, 52))
 
 
-async def test_a_nul_in_a_failures_detail_is_replaced(store: Store, jobs: Jobs) -> None:
+async def test_nul_character_in_an_error_detail_is_replaced(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     failure = AttemptError(ErrorClass.READ, "got \0 there", 0.0)
@@ -122,7 +122,7 @@ async def test_each_failed_attempt_of_a_job_has_its_own_row(store: Store, jobs: 
     assert await jobs.value("SELECT array_agg(claim ORDER BY claim) FROM outbox.attempt") == [1, 2, 3]
 
 
-async def test_a_result_of_an_expired_claim_changes_nothing(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_outcome_of_a_reclaimed_job_is_ignored(store: Store, other: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [old] = await claim(store)
     await jobs.change(id_, "locked_until = now() - interval '1 s'")
@@ -135,26 +135,26 @@ async def test_a_result_of_an_expired_claim_changes_nothing(store: Store, other:
     assert settled_ids(await other.settle([done(new)])) == {id_}
 
 
-async def test_a_late_result_does_not_match_the_replicas_newer_claim(store: Store, jobs: Jobs) -> None:
+async def test_stale_outcome_does_not_settle_a_newer_claim_by_the_same_replica(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [old] = await claim(store)
     await store.settle([release(old)])
     [new] = await claim(store)
-    # The release uncounted the attempt, so only `claims` differs.
+    # The release did not count as an attempt, so `attempts` is the same and `claims` differs.
     assert (old.attempts, old.claims) == (1, 1)
     assert (new.attempts, new.claims) == (1, 2)
     assert settled_ids(await store.settle([dead(old, blocks=False)])) == set()
     assert await jobs.count("running") == 1
 
 
-async def test_a_result_does_not_match_another_replicas_claim(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_outcome_does_not_settle_a_claim_held_by_another_replica(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     assert settled_ids(await other.settle([done(replace(job, locked_by="second 1"))])) == set()
     assert await jobs.count("running") == 1
 
 
-async def test_a_late_result_does_not_match_the_claim_after_a_crash(store: Store, jobs: Jobs) -> None:
+async def test_outcome_of_a_claim_lost_in_a_crash_does_not_settle_the_newer_claim(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [forgotten] = await claim(store)
     await jobs.forget(id_)
@@ -165,7 +165,9 @@ async def test_a_late_result_does_not_match_the_claim_after_a_crash(store: Store
     assert await jobs.statuses(id_) == ["done"]
 
 
-async def test_after_a_crash_a_late_result_matches_no_chained_start(store: Store, jobs: Jobs) -> None:
+async def test_outcome_of_a_chained_start_lost_in_a_crash_does_not_settle_the_newer_claim(
+    store: Store, jobs: Jobs
+) -> None:
     head, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
     [forgotten] = (await store.settle([done(running, chain=True)])).started
@@ -179,7 +181,7 @@ async def test_after_a_crash_a_late_result_matches_no_chained_start(store: Store
     assert await jobs.statuses(second) == ["running"]
 
 
-async def test_each_statement_of_a_replica_takes_a_unique_lease(store: Store, jobs: Jobs) -> None:
+async def test_each_claim_by_a_replica_has_a_unique_locked_by_value(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     leases = []
     for _ in range(40):
@@ -190,7 +192,7 @@ async def test_each_statement_of_a_replica_takes_a_unique_lease(store: Store, jo
     assert {lease.split(" ")[0] for lease in leases} == {"first"}
 
 
-async def test_a_result_that_is_written_twice_counts_once(store: Store, jobs: Jobs) -> None:
+async def test_outcome_settled_twice_is_recorded_once(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
     assert settled_ids(await store.settle([retry(job)])) == {id_}
@@ -198,7 +200,7 @@ async def test_a_result_that_is_written_twice_counts_once(store: Store, jobs: Jo
     assert await jobs.value("SELECT count(*) FROM outbox.attempt") == 1
 
 
-async def test_a_late_result_does_not_affect_its_batch(store: Store, jobs: Jobs) -> None:
+async def test_stale_outcome_does_not_affect_the_rest_of_its_batch(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(3)
     first, second, third = await claim(store)
     settled = await store.settle([done(third), done(replace(second, claims=9)), done(first)])
@@ -206,14 +208,14 @@ async def test_a_late_result_does_not_affect_its_batch(store: Store, jobs: Jobs)
     assert await jobs.statuses(*ids) == ["done", "running", "done"]
 
 
-async def test_the_result_of_a_deleted_job_is_ignored(store: Store, jobs: Jobs) -> None:
+async def test_outcome_of_a_deleted_job_is_ignored(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     await jobs.connection.execute("DELETE FROM outbox.job")
     assert settled_ids(await store.settle([retry(job)])) == set()
 
 
-async def test_a_batch_of_500_mixed_outcomes_is_written_together(store: Store, jobs: Jobs) -> None:
+async def test_one_settle_writes_a_batch_of_500_mixed_outcomes(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(300)
     for lane in range(200):
         await jobs.add_many(2, f"e{lane}")
@@ -239,11 +241,11 @@ async def test_a_batch_of_500_mixed_outcomes_is_written_together(store: Store, j
     assert await jobs.stranded() == []
 
 
-async def test_an_empty_batch_is_no_error(store: Store) -> None:
+async def test_settling_an_empty_batch_succeeds(store: Store) -> None:
     assert settled_ids(await store.settle([])) == set()
 
 
-async def test_a_settlement_can_pause_a_destination_for_all_replicas(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_settlement_can_pause_a_destination_for_all_replicas(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add_many(2)
     job = (await claim(store, free=1))[0]
     gone = Settlement(
@@ -258,7 +260,7 @@ async def test_a_settlement_can_pause_a_destination_for_all_replicas(store: Stor
     assert await jobs.value("SELECT paused_why FROM outbox.destination WHERE name = 'a'") == "answered 410"
 
 
-async def test_a_pause_by_many_jobs_is_recorded_once(store: Store, jobs: Jobs) -> None:
+async def test_pause_triggered_by_several_jobs_is_recorded_as_one_operation(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(3)
     first, second, third = await claim(store)
     gone = replace(FAILURE, detail="answered 410")
@@ -273,7 +275,9 @@ async def test_a_pause_by_many_jobs_is_recorded_once(store: Store, jobs: Jobs) -
     assert await kept.fetchall() == [("first", "pause", "a", None, {"why": "answered 410"})]
 
 
-async def test_a_batch_with_a_locked_row_raises_and_writes_nothing(store: Store, jobs: Jobs, database: str) -> None:
+async def test_batch_with_a_locked_row_raises_a_conflict_and_writes_nothing(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     first, second = await jobs.add_many(2)
     batch = await claim(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -292,7 +296,7 @@ async def test_only_pending_jobs_are_claimed_again_after_a_settle(store: Store, 
     assert (await store.claim(ranges(), payload_bytes=1)).jobs == []
 
 
-async def test_an_outcome_is_written_even_if_its_attempt_row_exists(
+async def test_outcome_is_written_even_if_its_attempt_row_already_exists(
     store: Store, jobs: Jobs, connection: Connection
 ) -> None:
     id_ = await jobs.add()
@@ -312,7 +316,7 @@ async def test_trace_context_over_its_maximum_length_is_dropped(store: Store, jo
     await jobs.add("e", tracestate="k=" + "v" * 8190)
     await jobs.add("e", traceparent="a" * 513)
     huge, head = await claim(store)
-    # An empty traceparent is counted as malformed.
+    # An oversized traceparent becomes an empty string, which is counted as malformed.
     assert (huge.traceparent, huge.tracestate) == ("", None)
     assert head.tracestate == "k=" + "v" * 8190
     [chained] = (await store.settle([done(head, chain=True)])).started

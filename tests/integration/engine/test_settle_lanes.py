@@ -1,4 +1,4 @@
-"""A settle advances its lanes in the same transaction, whatever the defaults of the relay's role are."""
+"""A settle advances its lanes in the same transaction, whatever the database role's default settings."""
 
 from collections.abc import Awaitable, Callable
 
@@ -15,7 +15,7 @@ from tests.support.engine.store import Store
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 
 
-async def test_the_next_job_starts_in_the_settles_transaction(store: Store, jobs: Jobs) -> None:
+async def test_chained_job_starts_in_the_same_transaction_as_the_settle(store: Store, jobs: Jobs) -> None:
     head, second, third = await jobs.add_many(3, "e")
     [job] = await claim(store)
     settled = await store.settle([done(job, chain=True)])
@@ -26,7 +26,7 @@ async def test_the_next_job_starts_in_the_settles_transaction(store: Store, jobs
     assert await jobs.value("SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE id <= %s", second) == 1
 
 
-async def test_a_chained_job_has_the_same_values_as_a_claimed_one(store: Store, jobs: Jobs) -> None:
+async def test_chained_job_contains_the_values_of_its_row(store: Store, jobs: Jobs) -> None:
     await jobs.add("e")
     await jobs.add("e", payload='{"n": 2}', headers='{"x-a": "1"}', max_attempts=3)
     settled = await store.settle([done((await claim(store))[0], chain=True)])
@@ -35,7 +35,7 @@ async def test_a_chained_job_has_the_same_values_as_a_claimed_one(store: Store, 
     assert await jobs.replica(job.id) == "first"
 
 
-async def test_a_chain_runs_through_all_jobs_of_a_lane_in_order(store: Store, jobs: Jobs) -> None:
+async def test_chaining_runs_all_jobs_of_a_lane_in_order(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(10, "e")
     seen, running = [], await claim(store)
     while running:
@@ -45,7 +45,7 @@ async def test_a_chain_runs_through_all_jobs_of_a_lane_in_order(store: Store, jo
     assert seen == ids
 
 
-async def test_without_a_chain_the_next_blocked_job_becomes_due(store: Store, jobs: Jobs) -> None:
+async def test_settle_without_chaining_makes_the_next_blocked_job_due(store: Store, jobs: Jobs) -> None:
     head, second, third = await jobs.add_many(3, "e")
     settled = await store.settle([done((await claim(store))[0])])
     assert (settled.started, settled.due) == ([], ["a"])
@@ -53,14 +53,14 @@ async def test_without_a_chain_the_next_blocked_job_becomes_due(store: Store, jo
     assert await claim_ids(store) == [second]
 
 
-async def test_a_chain_starts_a_pending_next_job_too(store: Store, jobs: Jobs) -> None:
+async def test_chaining_also_starts_a_next_job_that_is_still_pending(store: Store, jobs: Jobs) -> None:
     await jobs.add("e")
     [job] = await claim(store)
     second = await jobs.add("e")
     assert [job.id for job in (await store.settle([done(job, chain=True)])).started] == [second]
 
 
-async def test_a_chain_does_not_start_a_scheduled_job_early(store: Store, jobs: Jobs) -> None:
+async def test_chaining_does_not_start_a_scheduled_job_early(store: Store, jobs: Jobs) -> None:
     await jobs.add("e")
     [job] = await claim(store)
     second = await jobs.add("e", run_at=sql.SQL("now() + interval '1 hour'"))
@@ -80,7 +80,7 @@ async def test_jobs_behind_a_retry_stay_blocked(store: Store, jobs: Jobs, *, cha
     assert await claim(store) == []
 
 
-async def test_a_released_job_is_the_next_of_its_lane(store: Store, jobs: Jobs) -> None:
+async def test_released_job_stays_first_in_its_lane(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await store.settle([release((await claim(store))[0])])
     assert await jobs.statuses(head, second) == ["pending", "blocked"]
@@ -88,7 +88,7 @@ async def test_a_released_job_is_the_next_of_its_lane(store: Store, jobs: Jobs) 
 
 
 @pytest.mark.parametrize("chain", [True, False])
-async def test_a_dead_job_blocks_its_lane_under_block(store: Store, jobs: Jobs, *, chain: bool) -> None:
+async def test_dead_job_blocks_its_lane_with_on_dead_block(store: Store, jobs: Jobs, *, chain: bool) -> None:
     head, second = await jobs.add_many(2, "e")
     settled = await store.settle([dead((await claim(store))[0], blocks=True, chain=chain)])
     assert settled.started == []
@@ -96,7 +96,7 @@ async def test_a_dead_job_blocks_its_lane_under_block(store: Store, jobs: Jobs, 
     assert await jobs.statuses(head, second) == ["dead", "blocked"]
 
 
-async def test_the_next_job_starts_after_a_dead_one_under_skip(store: Store, jobs: Jobs) -> None:
+async def test_job_after_a_dead_job_starts_with_on_dead_skip(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     settled = await store.settle([dead((await claim(store))[0], blocks=False, chain=True)])
     assert [job.id for job in settled.started] == [second]
@@ -104,7 +104,7 @@ async def test_the_next_job_starts_after_a_dead_one_under_skip(store: Store, job
 
 
 @pytest.mark.parametrize("chain", [True, False])
-async def test_no_chain_starts_a_job_of_a_paused_destination(
+async def test_chaining_does_not_start_a_job_of_a_paused_destination(
     open_database: Callable[..., Awaitable[Database]], store: Store, jobs: Jobs, *, chain: bool
 ) -> None:
     head, second = await jobs.add_many(2, "e")
@@ -114,7 +114,7 @@ async def test_no_chain_starts_a_job_of_a_paused_destination(
     assert await jobs.statuses(head, second) == ["done", "pending"]
 
 
-async def test_a_late_result_starts_no_second_job_in_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
+async def test_stale_outcome_does_not_start_a_second_job_in_its_lane(store: Store, other: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     [old] = await claim(store)
     await jobs.change(head, "locked_by = 'second', claims = 2")
@@ -124,7 +124,9 @@ async def test_a_late_result_starts_no_second_job_in_its_lane(store: Store, othe
     assert await claim(other) == []
 
 
-async def test_a_late_result_starts_no_lower_job_beside_a_running_one(store: Store, jobs: Jobs) -> None:
+async def test_stale_outcome_does_not_start_a_lower_id_while_its_lane_has_a_running_job(
+    store: Store, jobs: Jobs
+) -> None:
     lower = await jobs.skip_id()
     running = await jobs.add("e")
     [old] = await claim(store)
@@ -133,13 +135,13 @@ async def test_a_late_result_starts_no_lower_job_beside_a_running_one(store: Sto
     assert await claim(store) == []
     with pytest.raises(CONFLICT_ERRORS):
         await store.settle([done(old, chain=True)])
-    # The settler tries again without a chain.
+    # After a conflict, the settler retries without chaining.
     assert (await store.settle([done(old)])).started == []
     assert await claim(store) == []
     assert await jobs.statuses(lower, running) == ["blocked", "running"]
 
 
-async def test_each_lane_of_a_batch_advances_by_its_own_outcome(store: Store, jobs: Jobs) -> None:
+async def test_each_lane_in_a_batch_advances_according_to_its_own_outcome(store: Store, jobs: Jobs) -> None:
     for lane in ("chained", "queued", "retried", "standing"):
         await jobs.add_many(2, lane)
     lanes = {job.entity_key: job for job in await claim(store)}
@@ -157,7 +159,7 @@ async def test_each_lane_of_a_batch_advances_by_its_own_outcome(store: Store, jo
     assert await jobs.stranded() == []
 
 
-async def test_a_settle_changes_no_lane_of_other_destinations(store: Store, jobs: Jobs) -> None:
+async def test_settle_does_not_change_lanes_of_other_destinations(store: Store, jobs: Jobs) -> None:
     await jobs.add("e")
     there = await jobs.add_many(2, "e", destination="b")
     await claim(store, "b")

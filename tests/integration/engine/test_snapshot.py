@@ -1,4 +1,4 @@
-"""Changes between a claim's snapshot and its first lock. A claim must use the newest version of a row."""
+"""A claim must use the newest version of a row that changes between the claim's snapshot and its first lock."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -13,7 +13,7 @@ from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
 from tests.support.engine.store import Store
 from tests.support.queries import Connection
 
-# A claim first reads whether a destination is paused. This view pauses it at that point.
+# A claim begins by reading whether the destination is paused. This view blocks the claim at that point.
 CLOSE = """
 INSERT INTO outbox.destination (name) VALUES ('a');
 ALTER TABLE outbox.destination RENAME TO destination_behind_the_gate;
@@ -39,7 +39,7 @@ ALTER TABLE outbox.destination_behind_the_gate RENAME TO destination
 
 @pytest.fixture
 async def gate(connection: Connection) -> AsyncIterator[Gate]:
-    """Pauses claims of `second` after their snapshot, before they read anything."""
+    """Blocks the claims of replica `second` after they take their snapshot and before they read any job."""
     gate = Gate(connection)
     await connection.execute(CLOSE.encode())
     yield gate
@@ -48,7 +48,7 @@ async def gate(connection: Connection) -> AsyncIterator[Gate]:
     await connection.execute(REMOVE.encode())
 
 
-async def test_a_job_that_failed_since_the_snapshot_does_not_overtake(
+async def test_job_that_failed_after_the_claims_snapshot_does_not_overtake_a_lower_id(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -56,7 +56,7 @@ async def test_a_job_that_failed_since_the_snapshot_does_not_overtake(
     [running] = await claim(store)
     await jobs.add("e", id=late)
     failed = retry(running, 0.0)
-    # The transaction begins before the claim, so the job is due by the claim's now().
+    # This transaction begins before the claim, so the job's new `run_at` is earlier than the claim's now().
     async with (await open_database("settling")).transaction() as settling:
         claiming = asyncio.create_task(claim_ids(other))
         await gate.stopped("second")
@@ -70,15 +70,15 @@ async def test_a_job_that_failed_since_the_snapshot_does_not_overtake(
     assert await jobs.statuses(late, higher) == ["running", "blocked"]
 
 
-async def test_a_job_that_was_redriven_since_the_snapshot_is_claimed(
+async def test_job_redriven_after_the_claims_snapshot_is_claimed(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
-    """PostgreSQL also checks the constraints on the snapshot's version of the row, so that must pass too."""
+    """PostgreSQL first checks constraints against the update of the old row version, so that check must pass too."""
     head = await jobs.add("e")
     [running] = await claim(store)
     await store.settle([dead(running, blocks=True)])
     await jobs.add("e")
-    # The transaction begins before the claim, so the job is due by the claim's now().
+    # This transaction begins before the claim, so the job's new `run_at` is earlier than the claim's now().
     async with (await open_database("operator")).transaction() as redriving:
         claiming = asyncio.create_task(claim_ids(other))
         await gate.stopped("second")

@@ -1,4 +1,4 @@
-"""A successful response is stored only by the lease holder, and does not outlive the job's content."""
+"""Only the lease holder stores a successful response, and the response is deleted with the job or its payload."""
 
 from dataclasses import replace
 
@@ -42,7 +42,7 @@ async def delivered(store, jobs):
     [(b"", "", None), (b"\xff\0", None, "/wA="), (("€" * 1366).encode()[:4096], "€" * 1365, None)],
     ids=["empty", "binary", "cut"],
 )
-async def test_job_details_include_the_response_unless_withheld(store, jobs, body, text, encoded):
+async def test_job_details_include_the_response_unless_it_is_stripped(store, jobs, body, text, encoded):
     job_id = await jobs.add()
     await deliver(store, body)
     details = await shown(store, job_id)
@@ -62,7 +62,7 @@ async def test_only_the_lease_holder_stores_its_response(store, jobs):
     assert await jobs.value(STORED) == [b"current"]
 
 
-async def test_a_batch_without_responses_needs_no_additional_statement(store, jobs, monkeypatch):
+async def test_batch_without_responses_skips_the_store_responses_statement(store, jobs, monkeypatch):
     monkeypatch.setitem(SQL, "store_responses", b"SELECT 1 / 0")
     await jobs.add()
     await deliver(store, None)
@@ -70,14 +70,14 @@ async def test_a_batch_without_responses_needs_no_additional_statement(store, jo
 
 
 @pytest.mark.parametrize(("body", "text"), [(b"second", "second"), (None, None)])
-async def test_a_resent_job_never_shows_an_earlier_response(store, jobs, delivered, body, text):
+async def test_resent_job_never_shows_an_earlier_response(store, jobs, delivered, body, text):
     await jobs.change(delivered, RESEND)
     assert (await shown(store, delivered)).job.response is None
     await deliver(store, body)
     assert (await shown(store, delivered)).job.response == text
 
 
-async def test_a_job_that_is_deleted_on_delivery_leaves_no_response(store, jobs, delivered):
+async def test_job_deleted_on_delivery_leaves_no_stored_response(store, jobs, delivered):
     await jobs.change(delivered, RESEND)
     store.keep_done = False
     await deliver(store, b"second")
@@ -103,7 +103,7 @@ async def test_erasure_deletes_the_response(store, jobs, delivered, is_resent):
 
 @pytest.mark.usefixtures("delivered")
 @pytest.mark.parametrize("statement", [SQL["copy_truncate"], "TRUNCATE outbox.job"], ids=["current", "earlier release"])
-async def test_disarming_a_copy_deletes_all_responses(jobs, statement):
+async def test_disarming_a_database_copy_deletes_all_responses(jobs, statement):
     async with jobs.connection.transaction(force_rollback=True):
         await jobs.connection.execute(statement)
         assert await jobs.value(STORED) is None

@@ -1,4 +1,4 @@
-"""Readers that continue from a mark find what appears behind it, and report what the indexes would."""
+"""Scans that resume from a watermark (a saved index position) must find the same jobs as a full index scan."""
 
 import math
 import random
@@ -44,20 +44,20 @@ def _no_margin_and_no_full_pass_hides_a_miss(monkeypatch: pytest.MonkeyPatch) ->
 
 @pytest.fixture
 async def pool(open_database: Callable[..., Awaitable[Database]]) -> Database:
-    """The connections of a replica."""
+    """A replica's connection pool."""
     return await open_database()
 
 
 @pytest.fixture
 async def producer(database: str) -> AsyncIterator[Connection]:
-    """A session of another user than the replica's, whose transaction stays open until the test commits."""
+    """A session under a different role from the replica's. Its transaction stays open until the test commits."""
     async with await psycopg.AsyncConnection.connect(database) as connection:
         yield connection
 
 
 @pytest.fixture
 def move(pool: Database) -> Move:
-    """Moves one mark, as each sample does. Returns the ids of the unfinished jobs."""
+    """A function that advances a watermark, as the sampler does, and returns the ids of the unfinished jobs."""
     marker, last = WatermarkUpdater(), list[Watermark | None]([None])
 
     async def move_() -> list[int] | None:
@@ -70,7 +70,7 @@ def move(pool: Database) -> Move:
 
 @pytest.fixture
 async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.MonkeyPatch) -> Sampler:
-    """A sampler that has left a mark, since `producer` holds a snapshot."""
+    """A sampler that has stored a watermark, because `producer` holds a snapshot that blocks vacuum."""
     monkeypatch.setattr(gauges, "MIN_DEAD_TUPLES", 0)
     await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
     await producer.execute("SELECT 1")
@@ -85,7 +85,7 @@ async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.Monk
 
 
 def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
-    """Returns a sweeper for `a`, which uses the sampler's mark."""
+    """Returns a sweeper for destination `a` that uses the sampler's watermark."""
     return Sweeper(
         store,
         {"a": webhook()},
@@ -97,12 +97,12 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
 
 
 async def first_ids(marked_poll: WatermarkPoll) -> list[int]:
-    """Polls, and returns the id of each range's first due job."""
+    """Polls, and returns the id of the first due job in each index range."""
     found, *_ = await marked_poll.first_due()
     return [each.before.id + 1 for each in found]
 
 
-async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
+async def test_poller_finds_a_job_that_commits_late_with_a_run_at_before_its_watermark(
     pool: Database, producer: Connection, store: Store, jobs: Jobs
 ) -> None:
     marked_poll = WatermarkPoll(pool, ["a"])
@@ -112,13 +112,13 @@ async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
         await jobs.add()
         await store.settle([done(job) for job in await claim(store)])
         assert await first_ids(marked_poll) == []
-    # Its `run_at` is the start of the transaction, which had not written anything at any poll.
+    # The job's `run_at` is the start of the producer's transaction, which had written nothing during the earlier polls.
     late = await Jobs(producer).add()
     await producer.commit()
     assert await first_ids(marked_poll) == [late]
 
 
-async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
+async def test_watermark_poll_finds_a_retry_once_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
     found, next_due_s, _ = await marked_poll.first_due()
@@ -127,7 +127,7 @@ async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: St
     assert await first_ids(marked_poll) == [id_]
 
 
-async def test_the_poller_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
+async def test_watermark_poll_finds_old_jobs_after_their_destination_is_resumed(pool: Database, jobs: Jobs) -> None:
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
     await jobs.connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
@@ -137,7 +137,7 @@ async def test_the_poller_keeps_the_old_jobs_of_a_paused_destination(pool: Datab
     assert await first_ids(marked_poll) == [id_]
 
 
-async def test_the_poller_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
+async def test_watermark_poll_finds_old_jobs_of_a_newly_added_destination(pool: Database, jobs: Jobs) -> None:
     served = ["a"]
     marked_poll, id_ = (
         WatermarkPoll(pool, served),
@@ -148,7 +148,7 @@ async def test_the_poller_finds_the_old_jobs_of_a_new_destination(pool: Database
     assert await first_ids(marked_poll) == [id_]
 
 
-async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
+async def test_periodic_full_scan_finds_a_manually_redriven_job(
     pool: Database, store: Store, jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", 0.0)
@@ -160,7 +160,7 @@ async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
     assert (await first_ids(marked_poll), await move()) == ([id_], [id_])
 
 
-async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection, jobs: Jobs, move: Move) -> None:
+async def test_watermark_lists_a_lower_id_that_commits_late(producer: Connection, jobs: Jobs, move: Move) -> None:
     await move()
     late, early = await Jobs(producer).add(), await jobs.add()
     assert [await move() for _ in range(2)] == [[early], [early]]
@@ -168,7 +168,7 @@ async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection,
     assert await move() == [late, early]
 
 
-async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
+async def test_operator_action_invalidates_all_watermarks(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])
@@ -178,7 +178,9 @@ async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: 
 
 
 @pytest.mark.parametrize("entity_key", [None, "e"])
-async def test_a_mark_has_all_jobs_except_those_of_large_backlogs_and_of_endpoints(jobs, move, monkeypatch, entity_key):
+async def test_watermark_lists_unfinished_jobs_except_for_large_backlogs_and_endpoints(
+    jobs, move, monkeypatch, entity_key
+):
     monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", 3)
     sizes = {"a": 2, "b": 7, "c": 2, "d": 2, "f": 3, "g": 1}
     ids = {name: await jobs.add_many(size, entity_key, name) for name, size in sizes.items()}
@@ -195,7 +197,7 @@ async def test_a_mark_has_all_jobs_except_those_of_large_backlogs_and_of_endpoin
 
 @pytest.mark.parametrize("most", [2, 100])
 @pytest.mark.parametrize("was_running", [False, True])
-async def test_a_full_pass_finds_jobs_that_start_or_fail_between_its_steps(
+async def test_full_scan_finds_jobs_that_start_or_fail_between_its_queries(
     pool, store, jobs, monkeypatch, most, was_running
 ):
     monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", most)
@@ -204,7 +206,7 @@ async def test_a_full_pass_finds_jobs_that_start_or_fail_between_its_steps(
     running = list(await claim(store)) if was_running else []
 
     class Interleaved:
-        """Starts the job, or lets it fail, after each statement."""
+        """A transaction wrapper that alternately claims and fails the job after each statement."""
 
         async def fetch(self, *statement):
             found = await transaction.fetch(*statement)
@@ -218,7 +220,7 @@ async def test_a_full_pass_finds_jobs_that_start_or_fail_between_its_steps(
         assert await full_scan.full_scan(Interleaved()) == ([id_, *others], [])
 
 
-async def test_a_mark_that_becomes_full_leaves_out_the_largest_destination(jobs, move, monkeypatch):
+async def test_watermark_over_its_size_limit_omits_the_largest_destination(jobs, move, monkeypatch):
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 6)
     small = await jobs.add_many(2)
     assert await move() == small
@@ -226,7 +228,7 @@ async def test_a_mark_that_becomes_full_leaves_out_the_largest_destination(jobs,
     assert await move() == small
 
 
-async def test_an_earlier_release_finds_no_ids_in_a_mark_that_leaves_jobs_out(sampler, jobs, monkeypatch):
+async def test_partial_watermark_stores_null_ids_so_that_earlier_releases_ignore_it(sampler, jobs, monkeypatch):
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 4)
     listed = await jobs.add()
     await jobs.add_many(4, None, "b")
@@ -235,14 +237,14 @@ async def test_an_earlier_release_finds_no_ids_in_a_mark_that_leaves_jobs_out(sa
     assert (stored["ids"], watermarks.deserialize(stored).ids) == (None, [listed])
 
 
-def test_a_full_mark_of_an_earlier_release_is_not_taken_for_all_jobs():
+def test_watermark_from_an_earlier_release_with_20000_ids_is_treated_as_incomplete():
     stored = {"at_s": 0.0, "era": "", "position": 0, "open": {}, "ids": list(range(20_000))}
     assert watermarks.deserialize(stored).ids is None
 
 
 @pytest.mark.usefixtures("sampler")
 @pytest.mark.parametrize(("statement", "fails_again"), [("unfinished_ids", False), ("status", True)])
-async def test_claims_learn_that_vacuum_is_held_back_although_the_sample_fails(
+async def test_sampler_updates_the_unremovable_row_count_even_if_a_later_query_fails(
     pool, jobs, monkeypatch, statement, fails_again
 ):
     await jobs.connection.execute(OPERATION)
@@ -257,7 +259,7 @@ async def test_claims_learn_that_vacuum_is_held_back_although_the_sample_fails(
         assert new.watermark.ids is None
 
 
-async def test_jobs_that_a_mark_leaves_out_are_counted_reclaimed_and_repaired(
+async def test_jobs_omitted_from_a_watermark_are_still_counted_reclaimed_and_repaired(
     sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 2)
@@ -278,16 +280,18 @@ async def test_jobs_that_a_mark_leaves_out_are_counted_reclaimed_and_repaired(
     assert [(each.name, each.due) for each in (await load_status(pool, 1)).destinations] == [("a", 2), ("b", 3)]
 
 
-async def test_a_sample_has_no_mark_once_the_holder_has_ended(sampler: Sampler, producer: Connection) -> None:
+async def test_sampler_drops_its_watermark_once_the_long_transaction_ends(
+    sampler: Sampler, producer: Connection
+) -> None:
     await producer.commit()
-    # Autovacuum may hold a snapshot for a moment.
+    # This can take several steps, because autovacuum may briefly hold a snapshot.
     while sampler.watermark is not None:
         await sampler.step()
     assert sampler.unremovable_rows == 0
 
 
-def timeless(found: Status) -> object:
-    """Returns the counts and lanes of a status, without what changes with time."""
+def without_time_fields(found: Status) -> object:
+    """Returns the destinations and lanes of a status, with their time-dependent fields normalized."""
     return (
         [
             replace(
@@ -299,7 +303,7 @@ def timeless(found: Status) -> object:
     )
 
 
-async def test_the_status_from_a_mark_is_that_from_the_indexes(
+async def test_status_is_the_same_with_and_without_a_watermark(
     sampler: Sampler, pool: Database, store: Store, jobs: Jobs
 ) -> None:
     for lane in ("done", "retried", "dead", "running"):
@@ -316,13 +320,13 @@ async def test_the_status_from_a_mark_is_that_from_the_indexes(
     ]
     assert sorted(each.why for each in marked.lanes) == ["backoff", "dead", "due", "running"]
     await jobs.connection.execute("UPDATE outbox.sample SET mark = NULL")
-    assert timeless(marked) == timeless(await load_status(pool, 1))
+    assert without_time_fields(marked) == without_time_fields(await load_status(pool, 1))
 
 
 @pytest.mark.parametrize(
     ("mark_age_s", "of_the_new"), [(0, "running"), (LEASE_S, "pending")], ids=["younger than a lease", "older"]
 )
-async def test_the_sweep_reads_the_jobs_since_a_mark_only_if_their_lease_can_have_expired(
+async def test_sweep_checks_jobs_newer_than_the_watermark_only_if_their_lease_can_have_expired(
     sampler, pool, store, jobs, monkeypatch, mark_age_s, of_the_new
 ):
     monkeypatch.setattr(sweep, "_RECLAIM_GRACE_S", 0.0)
@@ -341,7 +345,7 @@ async def test_the_sweep_reads_the_jobs_since_a_mark_only_if_their_lease_can_hav
     assert await jobs.statuses(new, live) == ["pending", "running"]
 
 
-async def test_the_sweep_finds_a_stranded_lane_from_a_mark(sampler, pool, store, jobs):
+async def test_sweep_finds_a_stranded_lane_when_using_a_watermark(sampler, pool, store, jobs):
     await sampler.step()
     stranded = await jobs.add("e", status="blocked")
     assert await watermarks.list_unfinished_since(pool, sampler.watermark) is not None
@@ -349,5 +353,5 @@ async def test_the_sweep_finds_a_stranded_lane_from_a_mark(sampler, pool, store,
     assert await jobs.statuses(stranded) == ["pending"]
 
 
-async def test_a_mark_from_before_a_restart_of_the_server_is_not_used(sampler, pool):
+async def test_watermark_from_before_a_server_restart_is_not_used(sampler, pool):
     assert await watermarks.list_unfinished_since(pool, replace(sampler.watermark, era="earlier")) is None

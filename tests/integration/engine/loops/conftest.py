@@ -1,4 +1,4 @@
-"""A real store for each of two replicas."""
+"""Fixtures that provide a database-backed job store for each of two replicas."""
 
 import pytest
 
@@ -9,11 +9,11 @@ from tests.support.engine.store import Store
 
 @pytest.fixture
 def store(connections: Database) -> Store:
-    """The store of one replica."""
+    """The job store of the replica under test."""
     return Store(connections, locked_by="one", lease_s=LEASE_S)
 
 
 @pytest.fixture
 def other_store(connections: Database) -> Store:
-    """The store of another replica."""
+    """The job store of a second replica."""
     return Store(connections, locked_by="two", lease_s=LEASE_S)

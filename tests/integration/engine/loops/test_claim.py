@@ -1,4 +1,4 @@
-"""The claimer and its policy on a real database. tests/unit/engine has the tests of the policy alone."""
+"""The claimer and its policy against a real database. The policy's unit tests are in tests/unit/engine."""
 
 import math
 from collections.abc import AsyncIterator, Sequence
@@ -19,7 +19,10 @@ LIMITED = replace(SHOP, max_in_flight_total=2)
 
 
 class ClaimLoop(PolicyHarness):
-    """A claimer whose jobs are only kept, each in one of the `free` slots. Its policy's clock stands still."""
+    """A claimer that collects jobs without delivering them.
+
+    Each claimed job occupies one of the `free` slots. The policy's clock is frozen.
+    """
 
     def __init__(self, store: Store, *destinations, **surroundings) -> None:
         super().__init__(destinations or (SHOP,), **surroundings)
@@ -32,27 +35,25 @@ class ClaimLoop(PolicyHarness):
         self.free -= len(jobs)
 
     async def claim(self) -> list[Job]:
-        """Claims for `shop` at once. Returns the claimed jobs."""
+        """Runs a claim for `shop` immediately and returns the claimed jobs."""
         before = len(self.jobs)
         self.policy.wake("shop")
         await self.claimer.step()
         return self.jobs[before:]
 
     async def poll(self) -> None:
-        """Tells the policy what the scout's query finds, as if that took no time."""
+        """Runs the poll query and passes its result to the policy, with a reported duration of zero."""
         first_due, next_due_s, _ = await self._store.first_due()
         self.policy.on_polled(first_due, next_due_s=next_due_s, took_s=0.0)
 
 
 @pytest.fixture
 def claim_loop(store: Store) -> ClaimLoop:
-    """A claimer on the emptied database."""
+    """A claim loop on an empty database."""
     return ClaimLoop(store)
 
 
-async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(
-    claim_loop: ClaimLoop, connection: Connection
-) -> None:
+async def test_claim_fills_the_free_slots_and_reports_a_backlog(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert(connection, 10)
     assert len(await claim_loop.claim()) == 8
     assert claim_loop.more == {"shop": True}
@@ -62,14 +63,15 @@ async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(
     assert await statuses(connection) == ["running"] * 10
 
 
-async def test_new_jobs_are_found_behind_any_number_of_due_retries(
+async def test_new_jobs_are_claimed_despite_a_large_backlog_of_due_retries(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
     claim_loop.free, claim_loop.retries_free = 8, 6
     await insert_retries(connection, 5_000)
     await insert(connection, 1)
     assert sorted(each.is_retry for each in await claim_loop.claim()) == [False] + [True] * 6
-    # The free slot is left to first attempts, which are polled as usual. The dispatcher asks for further retries.
+    # The remaining slot is reserved for first attempts, so the next claim follows after the usual 5 ms. The dispatcher
+    # triggers a claim when it has room for more retries.
     assert claim_loop.more == {"shop": True}
     assert claim_loop.policy.next_claim_in_s() == pytest.approx(0.005, rel=0.11)
     claim_loop.retries_free = 0
@@ -78,7 +80,7 @@ async def test_new_jobs_are_found_behind_any_number_of_due_retries(
     assert [each.is_retry for each in await claim_loop.claim()] == [False]
 
 
-async def test_every_third_claim_of_one_job_takes_a_retry_first(claim_loop: ClaimLoop, connection: Connection) -> None:
+async def test_every_third_single_slot_claim_prefers_a_retry(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert_retries(connection, 50)
     await insert(connection, 50)
     kinds = []
@@ -88,7 +90,9 @@ async def test_every_third_claim_of_one_job_takes_a_retry_first(claim_loop: Clai
     assert kinds == [False, False, True] * 10
 
 
-async def test_retries_or_first_attempts_alone_take_every_slot(claim_loop: ClaimLoop, connection: Connection) -> None:
+async def test_claim_can_fill_all_slots_with_only_retries_or_only_first_attempts(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
     await insert_retries(connection, 20)
     assert [each.is_retry for each in await claim_loop.claim()] == [True] * 8
     await insert(connection, 20)
@@ -96,8 +100,10 @@ async def test_retries_or_first_attempts_alone_take_every_slot(claim_loop: Claim
     assert [each.is_retry for each in await claim_loop.claim()] == [False] * 8
 
 
-async def test_a_holder_that_is_a_retry_counts_as_one(claim_loop: ClaimLoop, connection: Connection) -> None:
-    """Even if a later job of its lane, which is a first attempt, made the claim find it."""
+async def test_lane_holder_that_is_a_retry_counts_toward_the_retry_limit(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
+    """The limit applies even if the claim reached the retry through a later first attempt in the same lane."""
     await insert_retries(connection, 4)
     await connection.execute("UPDATE outbox.job SET entity_key = 'lane-' || id")
     await connection.execute(
@@ -109,18 +115,20 @@ async def test_a_holder_that_is_a_retry_counts_as_one(claim_loop: ClaimLoop, con
     assert await statuses(connection) == ["running"] * 3 + ["pending"] + ["blocked"] * 4
 
 
-async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(claim_loop: ClaimLoop, connection: Connection) -> None:
+async def test_burst_of_10000_jobs_for_one_entity_is_marked_blocked_in_a_few_claims(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
     burst = 10_000
     await insert(connection, burst, "hot")
     await insert(connection, claim_loop.free, "fresh-{n}")
     steps = 0
     while claim_loop.free:
-        # Each step asks for the next one at once.
+        # While slots are free, each step schedules the next step immediately.
         assert await claim_loop.claimer.step() == 0.0 or not claim_loop.free
         steps += 1
     assert [each.entity_key for each in claim_loop.jobs] == ["hot", *(f"fresh-{n}" for n in range(1, 8))]
     assert steps <= math.log2(MAX_BATCH_SIZE / 8) + burst / MAX_BATCH_SIZE + 1
-    # From now on the burst costs nothing.
+    # Later claims do not scan the burst, because its jobs are now blocked.
     claim_loop.free = 8
     assert [each.entity_key for each in await claim_loop.claim()] == ["fresh-8"]
     assert set((await statuses(connection))[1:burst]) == {"blocked"}
@@ -128,7 +136,7 @@ async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(claim_loop: Clai
 
 @pytest.fixture
 async def locked_lane(connection: Connection, database: str) -> AsyncIterator[None]:
-    """Five hundred jobs of an entity whose first job another session has locked, and one job behind them."""
+    """Inserts 500 jobs for one entity and then an unordered job. Another session locks the entity's first job."""
     await insert(connection, 500, "locked")
     await insert(connection, 1)
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -137,25 +145,25 @@ async def locked_lane(connection: Connection, database: str) -> AsyncIterator[No
 
 
 @pytest.mark.usefixtures("locked_lane")
-async def test_a_locked_lane_does_not_hide_the_due_job_behind_it(claim_loop: ClaimLoop) -> None:
+async def test_locked_lane_does_not_prevent_claiming_a_later_unordered_job(claim_loop: ClaimLoop) -> None:
     for _ in range(10):
         await claim_loop.claimer.step()
     assert [each.id for each in claim_loop.jobs] == [501]
 
 
-async def test_payloads_beyond_the_budget_are_not_claimed(store: Store, connection: Connection) -> None:
+async def test_claim_stops_at_the_payload_budget(store: Store, connection: Connection) -> None:
     claim_loop = ClaimLoop(store, budget_bytes=4 * MIB)
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, body, content_type)"
         " SELECT 't', 'shop', decode(repeat('00', 900000), 'hex'), 'x/y' FROM generate_series(1, 4)"
     )
-    # A single destination gets half of the budget; the rest is kept for the next claim.
+    # A single destination gets half of the budget. The other half is reserved for copies of the query result.
     assert [each.id for each in await claim_loop.claim()] == [1, 2]
     assert claim_loop.limits["shop"] == "payload"
 
 
 @pytest.mark.usefixtures("locked_lane")
-async def test_claims_go_on_while_a_due_job_waits_for_a_locked_lane(
+async def test_claims_stay_scheduled_while_a_due_job_waits_for_a_locked_lane(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
     await connection.execute("DELETE FROM outbox.job WHERE id > 2")
@@ -165,7 +173,7 @@ async def test_claims_go_on_while_a_due_job_waits_for_a_locked_lane(
         assert claim_loop.policy.next_claim_in_s() < math.inf
 
 
-async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(
+async def test_batch_claim_picks_up_the_due_jobs_left_by_a_fast_claim(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
     claim_loop.free = 64
@@ -178,7 +186,7 @@ async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(
 
 
 async def commit_late(connection: Connection) -> None:
-    """Inserts a job that has been due for a minute, as a long transaction does."""
+    """Inserts a job that became due a minute ago, as if a long transaction had just committed."""
     await connection.execute("SET session_replication_role = replica")
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload, run_at, created_at)"
@@ -187,7 +195,7 @@ async def commit_late(connection: Connection) -> None:
     await connection.execute("SET session_replication_role = origin")
 
 
-async def test_a_late_commit_is_found_when_a_backlog_ends(claim_loop: ClaimLoop, connection: Connection) -> None:
+async def test_late_committed_job_is_claimed_when_a_backlog_ends(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert(connection, 10)
     await claim_loop.claim()
     await claim_loop.poll()
@@ -198,7 +206,7 @@ async def test_a_late_commit_is_found_when_a_backlog_ends(claim_loop: ClaimLoop,
     assert len(claim_loop.jobs) == 11
 
 
-async def test_while_vacuum_is_held_back_the_poller_finds_a_late_commit(
+async def test_poller_finds_a_late_committed_job_while_vacuum_is_blocked(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
     claim_loop.unremovable_rows = 10_000
@@ -211,7 +219,7 @@ async def test_while_vacuum_is_held_back_the_poller_finds_a_late_commit(
     assert [each.id for each in await claim_loop.claim()] == [2]
 
 
-async def test_a_claim_follows_soon_while_others_use_the_limit(
+async def test_claim_is_retried_soon_while_another_replica_uses_up_max_in_flight_total(
     store: Store, other_store: Store, connection: Connection
 ) -> None:
     await insert(connection, 5)
@@ -223,11 +231,14 @@ async def test_a_claim_follows_soon_while_others_use_the_limit(
     assert claim_loop.policy.next_claim_in_s() <= 0.05
     await other_store.settle([Settlement(each, "done") for each in running])
     assert len(await claim_loop.claim()) == 2
-    # Its own slots are full, so it waits for one of them.
+    # This replica now occupies all allowed slots itself, and a finished request will wake it, so it need not retry
+    # soon.
     assert claim_loop.policy.next_claim_in_s() == claim_loop.poll_s
 
 
-async def test_one_step_claims_for_limited_and_other_destinations(store: Store, connection: Connection) -> None:
+async def test_one_step_claims_for_destinations_with_and_without_max_in_flight_total(
+    store: Store, connection: Connection
+) -> None:
     await insert(connection, 3)
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
     claim_loop = ClaimLoop(store, LIMITED, MAIL)

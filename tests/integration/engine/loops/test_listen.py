@@ -1,4 +1,4 @@
-"""The listener reports each NOTIFY, and when it may have missed one."""
+"""The LISTEN connection reports each NOTIFY, and each reconnect, during which it may have missed notifications."""
 
 import asyncio
 import fcntl
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mo
 
 @dataclass
 class Reports:
-    """What the listener has reported."""
+    """Records the listener's callbacks. `gaps` gets an entry each time the listener connects."""
 
     notifies: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
     read_only: list[None] = field(default_factory=list)
@@ -49,14 +49,14 @@ class Reports:
 
 @pytest.fixture
 async def reports() -> Reports:
-    """No report yet."""
+    """An empty recorder for the listener's callbacks."""
     return Reports()
 
 
 def new_listener(
     dsn: str, reports: Reports, connection_max_age_s: float = 3_600.0, producers_dsn: str = ""
 ) -> Listener:
-    """A listener that does not run yet."""
+    """Returns a listener that has not been started."""
     return Listener(
         dsn,
         partial(notifications.send_probe, producers_dsn or dsn, 30.0),
@@ -70,7 +70,7 @@ def new_listener(
 
 @asynccontextmanager
 async def running(dsn: str, reports: Reports) -> AsyncIterator[Listener]:
-    """A listener that hears what is sent inside the context."""
+    """Runs a listener for the duration of the context, which is entered once the listener has connected."""
     listener = new_listener(dsn, reports)
     task = asyncio.create_task(listener.run())
     async with asyncio.timeout(30):
@@ -87,7 +87,7 @@ async def listener(database: str, reports: Reports) -> AsyncIterator[Listener]:
         yield listener
 
 
-async def test_a_notify_is_reported_with_its_destination(
+async def test_listener_reports_the_destination_named_in_a_notify(
     listener: Listener, reports: Reports, connection: Connection
 ) -> None:
     await connection.execute("NOTIFY outbox, 'shop'")
@@ -97,7 +97,7 @@ async def test_a_notify_is_reported_with_its_destination(
 
 
 @pytest.mark.usefixtures("listener")
-async def test_the_notifies_of_one_transaction_count_as_one_commit(reports: Reports, connection: Connection) -> None:
+async def test_notifications_from_one_transaction_count_as_one_commit(reports: Reports, connection: Connection) -> None:
     for commits in (1, 2):
         await connection.execute("SELECT pg_notify('outbox', 'shop-' || n) FROM generate_series(1, 20) AS n")
         async with asyncio.timeout(30):
@@ -106,7 +106,7 @@ async def test_the_notifies_of_one_transaction_count_as_one_commit(reports: Repo
         assert len(reports.commits) == commits
 
 
-async def test_the_keepalive_reports_a_read_only_database(
+async def test_keepalive_detects_a_read_only_database(
     new_database: str, reports: Reports, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(notifications, "_KEEPALIVE_S", 0.01)
@@ -116,12 +116,12 @@ async def test_the_keepalive_reports_a_read_only_database(
         await eventually(lambda: reports.read_only)
 
 
-async def test_a_notify_in_another_encoding_delays_no_other(postgres: Postgres, reports: Reports) -> None:
+async def test_latin1_notify_payload_does_not_block_the_next_notification(postgres: Postgres, reports: Reports) -> None:
     with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
         connection.execute("CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
     latin = postgres.dsn("latin")
     async with running(latin, reports), await psycopg.AsyncConnection.connect(latin) as producer:
-        # Both arrive together.
+        # One transaction sends both notifications, so they arrive together.
         await producer.execute("SELECT pg_notify('outbox', chr(233)), pg_notify('outbox', 'shop')")
         await producer.commit()
         async with asyncio.timeout(20):
@@ -129,7 +129,9 @@ async def test_a_notify_in_another_encoding_delays_no_other(postgres: Postgres, 
                 pass
 
 
-async def test_a_new_connection_reports_a_gap(listener: Listener, reports: Reports, connection: Connection) -> None:
+async def test_listener_reconnects_and_reports_it_after_its_backend_is_terminated(
+    listener: Listener, reports: Reports, connection: Connection
+) -> None:
     await connection.execute(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'relay listening'"
     )
@@ -138,7 +140,9 @@ async def test_a_new_connection_reports_a_gap(listener: Listener, reports: Repor
     assert (listener.is_listening, listener.failures) == (True, 1)
 
 
-async def test_an_old_connection_is_replaced_without_a_pause(database: str, reports: Reports) -> None:
+async def test_replacing_a_connection_at_its_maximum_age_does_not_count_as_a_failure(
+    database: str, reports: Reports
+) -> None:
     listener = new_listener(database, reports, connection_max_age_s=0.01)
     task = asyncio.create_task(listener.run())
     async with asyncio.timeout(30):
@@ -149,14 +153,14 @@ async def test_an_old_connection_is_replaced_without_a_pause(database: str, repo
     await asyncio.wait([task])
 
 
-async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_alone(postgres: Postgres) -> None:
+async def test_lost_connection_does_not_unregister_a_socket_that_reuses_its_file_descriptor(postgres: Postgres) -> None:
     loop = asyncio.get_running_loop()
     async with await psycopg.AsyncConnection.connect(postgres.dsn(), autocommit=True) as connection:
         number = connection.pgconn.socket
         with socket.socket() as spare, psycopg.connect(postgres.dsn(), autocommit=True) as other:
             receiving = asyncio.create_task(notifications._receive(connection, lambda _: None, lambda: None, 60))
             other.execute("SELECT pg_terminate_backend(%s)", (connection.info.backend_pid,))
-            # libpq closes the socket, and the task goes on two turns of the event loop later.
+            # libpq closes the socket, but the task resumes only two event loop iterations later.
             await eventually(lambda: connection.closed or receiving.done(), every_s=0)
             with socket.socket(fileno=fcntl.fcntl(spare, fcntl.F_DUPFD, number)) as successor:
                 loop.add_reader(successor, lambda: None)
@@ -166,7 +170,7 @@ async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_al
 
 
 @pytest.mark.long
-async def test_a_listener_in_another_database_warns_that_it_hears_nothing(
+async def test_listener_connected_to_the_wrong_database_warns_that_it_gets_no_notifications(
     database: str, new_database: str, reports: Reports, caplog: pytest.LogCaptureFixture
 ) -> None:
     listener = new_listener(new_database, reports, producers_dsn=database)

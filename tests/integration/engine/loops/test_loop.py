@@ -1,4 +1,4 @@
-"""Which failures a loop survives, and when it calls its step."""
+"""How a background `Loop` handles and logs errors, and when it runs its step function."""
 
 import asyncio
 import logging
@@ -14,7 +14,7 @@ NEVER = float("inf")
 
 
 async def run(steps: list[float | BaseException]) -> list[float]:
-    """Runs a loop whose step has these results, one after the other. Returns when each began (monotonic)."""
+    """Runs a loop whose steps return or raise the items of `steps`. Returns each step's monotonic start time."""
     began: list[float] = []
     clock = asyncio.get_running_loop().time
 
@@ -37,7 +37,7 @@ def logged(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.getMessage() for record in relay_records(caplog)]
 
 
-async def test_an_unreachable_database_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_unreachable_database_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "relay")
     began = await run(
         [
@@ -52,7 +52,7 @@ async def test_an_unreachable_database_is_logged_once(caplog: pytest.LogCaptureF
     assert logged(caplog) == ["database_away", "database_back"]
 
 
-async def test_the_loop_chooses_longer_pauses_while_the_database_is_unreachable() -> None:
+async def test_computed_backoff_grows_while_the_database_is_unreachable() -> None:
     async def step() -> float:
         raise psycopg.OperationalError("unreachable")
 
@@ -62,10 +62,11 @@ async def test_the_loop_chooses_longer_pauses_while_the_database_is_unreachable(
 
 
 @pytest.mark.timed
-async def test_pauses_grow_while_the_database_is_unreachable() -> None:
+async def test_measured_pauses_grow_while_the_database_is_unreachable() -> None:
     outage: list[float | BaseException] = [psycopg.OperationalError("unreachable") for _ in range(5)]
     began = await run([*outage, 0])
-    # Pauses double, with a jitter of half of them either way. So the sum of two always grows.
+    # Pauses double, with up to 50% jitter in either direction. Two consecutive pauses therefore always take longer than
+    # the two before.
     assert began[4] - began[2] > began[2] - began[0]
 
 
@@ -80,14 +81,16 @@ async def test_pauses_grow_while_the_database_is_unreachable() -> None:
         (psycopg.OperationalError("connection failed: FATAL:  out of memory"), "database_away"),
     ],
 )
-async def test_a_shortage_of_the_replica_is_told_from_one_of_the_server(caplog, monkeypatch, error, name):
+async def test_local_resource_exhaustion_is_distinguished_from_server_out_of_memory(caplog, monkeypatch, error, name):
     monkeypatch.setattr("relay.telemetry.exhaustion._last_seen_s", {})
     monkeypatch.setattr("relay.engine.loops._SHORTAGE_PAUSE_S", 0.0)
     await run([error, error])
     assert logged(caplog) == [name]
 
 
-async def test_a_bug_is_logged_with_its_traceback_and_the_loop_goes_on(caplog: pytest.LogCaptureFixture) -> None:
+async def test_unexpected_exception_is_logged_with_a_traceback_and_the_loop_continues(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     assert len(await run([ZeroDivisionError("a bug"), 0])) == 2
     assert logged(caplog) == ["loop_crashed"]
     assert relay_records(caplog)[0].exc_info is not None
@@ -108,7 +111,7 @@ async def test_a_bug_is_logged_with_its_traceback_and_the_loop_goes_on(caplog: p
     ],
     ids=["table", "column", "schema", "kind", "type", "constraint", "privilege", "server behind pgpool-II"],
 )
-async def test_a_fault_of_the_database_is_named(
+async def test_database_error_is_logged_once_by_category_without_a_traceback(
     error: psycopg.Error, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "relay")
@@ -117,13 +120,13 @@ async def test_a_fault_of_the_database_is_named(
     assert all(record.exc_info is None for record in relay_records(caplog))
 
 
-async def test_a_different_fault_is_logged_too(caplog: pytest.LogCaptureFixture) -> None:
+async def test_change_of_database_error_category_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "relay")
     await run([psycopg.OperationalError("unreachable"), psycopg.errors.UndefinedTable("missing"), 0, 0])
     assert logged(caplog) == ["database_away", "schema_missing", "database_back"]
 
 
-async def test_a_conflict_is_no_outage_and_the_step_is_repeated(caplog: pytest.LogCaptureFixture) -> None:
+async def test_lock_timeout_and_deadlock_are_logged_as_conflicts_and_retried(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "relay")
     assert (
         len(await run([psycopg.errors.LockNotAvailable("locked"), psycopg.errors.DeadlockDetected("deadlock"), 0])) == 3
@@ -131,7 +134,7 @@ async def test_a_conflict_is_no_outage_and_the_step_is_repeated(caplog: pytest.L
     assert logged(caplog) == ["conflict", "conflict"]
 
 
-async def test_a_loop_without_a_next_step_can_be_woken_and_stopped() -> None:
+async def test_loop_with_no_scheduled_step_can_be_woken_and_stopped() -> None:
     stepped = asyncio.Event()
 
     async def step() -> float:
@@ -149,7 +152,7 @@ async def test_a_loop_without_a_next_step_can_be_woken_and_stopped() -> None:
         loop.stop()
 
 
-async def test_a_stopped_loop_finishes_its_current_step() -> None:
+async def test_stopped_loop_finishes_its_current_step() -> None:
     inside, advance, finished = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def step() -> float:
@@ -167,7 +170,7 @@ async def test_a_stopped_loop_finishes_its_current_step() -> None:
     assert finished.is_set()
 
 
-async def test_a_loop_that_starts_late_keeps_the_pause_after_its_first_step():
+async def test_loop_with_a_delayed_start_honors_the_pause_after_its_first_step():
     steps = asyncio.Queue()
 
     async def step():

@@ -1,4 +1,4 @@
-"""What a replica finds among the newest jobs, beside a crowd of failing destinations."""
+"""`RecentPoller`, which checks the newest jobs during a mass failure (more than 16 failing destinations)."""
 
 import math
 
@@ -11,7 +11,7 @@ from tests.support.engine.store import Store
 from tests.support.queries import Connection
 
 
-async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
+async def test_recent_poll_finds_only_the_newest_due_jobs_of_unpaused_destinations(
     store: Store, connection: Connection
 ) -> None:
     await connection.execute(
@@ -28,7 +28,7 @@ async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
 @pytest.mark.parametrize(
     ("crowded", "hears", "next_claim_s"), [(True, False, 0.0), (True, True, math.inf), (False, False, math.inf)]
 )
-async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
+async def test_recent_poller_triggers_a_claim_only_in_a_mass_failure_without_listen(
     store: Store, connection: Connection, *, crowded: bool, hears: bool, next_claim_s: float
 ) -> None:
     replica = PolicyHarness()
@@ -40,7 +40,7 @@ async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
     assert replica.policy.next_claim_in_s() == next_claim_s
 
 
-async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_have(
+async def test_recent_poller_ignores_destinations_that_the_replica_does_not_serve(
     store: Store, connection: Connection
 ) -> None:
     replica = PolicyHarness()

@@ -1,4 +1,4 @@
-"""Leases are renewed while a delivery lasts, and a lost one is noticed."""
+"""`LeaseKeeper` renews the leases of running jobs and detects lost leases."""
 
 import asyncio
 import logging
@@ -20,12 +20,12 @@ REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox
 
 
 async def remaining_s(connection: Connection) -> list[float]:
-    """How long each lease still lasts, as the database has it."""
+    """Returns the remaining seconds of each lease according to the database."""
     cursor = await connection.execute(REMAINING)
     return [row[0] for row in await cursor.fetchall()]
 
 
-async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, connection: Connection) -> None:
+async def test_renewal_extends_the_lease_in_the_database_and_in_memory(store: Store, connection: Connection) -> None:
     await insert(connection, 2)
     since_s = time.monotonic() - LEASE_S / 2
     jobs = await claim(store, 2)
@@ -36,14 +36,15 @@ async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, con
     in_table = await remaining_s(connection)
     in_memory = [leases.remaining_s(each) for each in jobs]
     assert min(in_memory) > LEASE_S / 2
-    # In memory a lease never lasts longer. It is read last, so the time between the readings only shortens it.
+    # The in-memory lease must never outlast the lease in the database. It is read second, so the time between the two
+    # reads can only shorten it.
     assert all(memory <= table for memory, table in zip(in_memory, in_table, strict=True))
 
 
-async def test_after_a_jump_of_the_clock_a_lease_counts_only_when_it_was_renewed(
+async def test_lease_taken_before_a_clock_jump_counts_as_expired_until_renewed(
     store: Store, connection: Connection, open_database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The reply to the claim is read only after the jump, so the time at which a lease is added decides nothing."""
+    """The lease is added to the keeper after the jump, so the check must use the time at which the claim began."""
     await insert(connection, 1)
     clock, since_s = DatabaseClock(), time.monotonic()
     leases = LeaseKeeper(store, LEASE_S, settling_tokens=set, last_jump_s=clock.last_jump_s)
@@ -56,7 +57,7 @@ async def test_after_a_jump_of_the_clock_a_lease_counts_only_when_it_was_renewed
     assert before_s < 0 < leases.remaining_s(job)
 
 
-async def test_a_lease_taken_by_another_replica_is_logged_once(
+async def test_lease_taken_by_another_replica_is_logged_once(
     store: Store, other_store: Store, connection: Connection, caplog: pytest.LogCaptureFixture
 ) -> None:
     await insert(connection, 2)
@@ -75,8 +76,8 @@ async def test_a_lease_taken_by_another_replica_is_logged_once(
     assert leases.remaining_s(taken) < 0 < leases.remaining_s(kept)
 
 
-async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: Connection) -> None:
-    """As after a replica was suspended, another one reclaimed its job, and it claims the job again."""
+async def test_newer_claim_of_a_job_replaces_its_older_lease(store: Store, connection: Connection) -> None:
+    """Simulates a replica that was suspended, lost its job to another replica's reclaim, and claimed it again."""
     await insert(connection, 1)
     [old] = await claim(store, 1)
     leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
@@ -90,7 +91,9 @@ async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: 
     assert leases.remaining_s(new) > 0
 
 
-async def test_a_newer_claim_replaces_one_lost_in_a_crash(store: Store, connection: Connection) -> None:
+async def test_newer_claim_replaces_the_lease_of_a_claim_lost_in_a_database_crash(
+    store: Store, connection: Connection
+) -> None:
     await insert(connection, 1)
     [lost] = await claim(store, 1)
     leases = LeaseKeeper(store, LEASE_S, settling_tokens=set)
@@ -104,7 +107,7 @@ async def test_a_newer_claim_replaces_one_lost_in_a_crash(store: Store, connecti
     assert leases.remaining_s(lost) < 0 < leases.remaining_s(newer)
 
 
-async def test_a_locked_row_is_no_lost_lease(
+async def test_lease_of_a_locked_row_is_kept_and_renewed_after_the_lock_is_released(
     store: Store, connection: Connection, database: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     await insert(connection, 1)
@@ -121,7 +124,7 @@ async def test_a_locked_row_is_no_lost_lease(
     assert leases.remaining_s(jobs[0]) >= LEASE_S - (time.monotonic() - began_s)
 
 
-async def test_a_job_settled_during_its_renewal_is_not_reported_lost(
+async def test_job_settled_during_a_renewal_is_not_reported_as_a_lost_lease(
     store: Store, connection: Connection, caplog: pytest.LogCaptureFixture
 ) -> None:
     await insert(connection, 1)

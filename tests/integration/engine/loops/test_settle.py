@@ -1,4 +1,4 @@
-"""Outcomes are written in batches, each exactly once, and a locked row delays no other."""
+"""The settler writes each outcome exactly once, in batches, and a locked row does not delay other outcomes."""
 
 import asyncio
 import random
@@ -23,7 +23,7 @@ from tests.support.queries import Connection
 
 @dataclass
 class SettleLoop:
-    """A settler, and the results of its batches."""
+    """Wraps a `Settler` and records the results of its batches."""
 
     store: Store
     written: dict[int, bool] = field(default_factory=dict)
@@ -41,7 +41,7 @@ class SettleLoop:
         self.changed.set()
 
     async def until(self, true: Callable[[], bool]) -> None:
-        """Waits until the condition is true after a batch."""
+        """Waits until the condition is true, checking it after each batch."""
         async with asyncio.timeout(30):
             while not true():
                 await self.changed.wait()
@@ -50,12 +50,12 @@ class SettleLoop:
 
 @pytest.fixture
 def settle_loop(store: Store) -> SettleLoop:
-    """A settler on the emptied database."""
+    """A settle loop on an empty database."""
     return SettleLoop(store)
 
 
-async def run_beside(settle_loop: SettleLoop, story: Callable[[], Awaitable[None]]) -> None:
-    """Runs the settler's loop, as a replica does, until `story` has ended."""
+async def run_loop_during(settle_loop: SettleLoop, story: Callable[[], Awaitable[None]]) -> None:
+    """Runs the settler in a background loop, as a replica does, until `story` returns."""
     loop = Loop("settle", settle_loop.settler.step, random.Random(1))
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         group.create_task(loop.run())
@@ -76,7 +76,7 @@ async def test_one_batch_writes_all_queued_outcomes(settle_loop: SettleLoop, con
     assert settle_loop.batches == 1
 
 
-async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may_not(settle_loop, connection) -> None:
+async def test_lingering_outcomes_are_batched_with_the_next_immediate_outcome(settle_loop, connection) -> None:
     await insert(connection, 3)
     *early, last = await claim(settle_loop.store, 3)
     assert [settle_loop.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
@@ -87,13 +87,13 @@ async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may
     assert (settle_loop.batches, list(settle_loop.written)) == (1, [each.id for each in (*early, last)])
 
 
-async def test_an_outcome_that_may_linger_is_written_without_another(
+async def test_lingering_outcome_is_written_alone_when_its_linger_time_ends(
     settle_loop: SettleLoop, connection: Connection
 ) -> None:
     await insert(connection, 1)
     [only] = await claim(settle_loop.store, 1)
     settle_loop.settler.put(Settlement(only, "done", linger_s=0.01))
-    await run_beside(settle_loop, lambda: settle_loop.until(lambda: settle_loop.batches == 1))
+    await run_loop_during(settle_loop, lambda: settle_loop.until(lambda: settle_loop.batches == 1))
     assert await statuses(connection) == ["done"]
 
 
@@ -111,7 +111,7 @@ async def test_claims_wait_while_more_than_two_batches_are_queued(settle_loop: S
         await claiming
 
 
-async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(settle_loop, connection):
+async def test_jobs_of_an_unacknowledged_claim_are_released_without_counting_an_attempt(settle_loop, connection):
     await insert(connection, 2, "lane")
     await insert(connection, 1)
     unread = await claim(settle_loop.store, 8)
@@ -119,12 +119,12 @@ async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(s
     await claim(settle_loop.store, 8)
     settle_loop.settler.put_unacked_claim(unread[0].locked_by)
     assert not settle_loop.settler.is_empty
-    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 2))
+    await run_loop_during(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 2))
     assert await statuses(connection) == ["pending", "blocked", "pending", "running"]
     assert sorted((each.id, each.attempts) for each in await claim(settle_loop.store, 8)) == [(1, 1), (3, 1)]
 
 
-async def test_a_settle_starts_the_next_job_of_the_lane(settle_loop: SettleLoop, connection: Connection) -> None:
+async def test_chained_settle_starts_the_next_job_of_the_lane(settle_loop: SettleLoop, connection: Connection) -> None:
     await insert(connection, 3, "lane")
     [first] = await claim(settle_loop.store, 8)
     settle_loop.settler.put(Settlement(first, "done", chain=True))
@@ -133,7 +133,7 @@ async def test_a_settle_starts_the_next_job_of_the_lane(settle_loop: SettleLoop,
     assert await statuses(connection) == ["done", "running", "blocked"]
 
 
-async def test_an_outcome_is_not_written_after_the_lease_is_lost(
+async def test_outcome_is_not_written_after_the_lease_is_lost(
     settle_loop: SettleLoop, other_store: Store, connection: Connection
 ) -> None:
     await insert(connection, 1)
@@ -149,13 +149,13 @@ async def test_an_outcome_is_not_written_after_the_lease_is_lost(
 
 @pytest.fixture
 async def other(connection: Connection, database: str) -> AsyncIterator[psycopg.AsyncConnection]:
-    """Another session, which can lock rows."""
+    """A second database session, for holding row locks."""
     del connection
     async with await psycopg.AsyncConnection.connect(database) as other:
         yield other
 
 
-async def test_a_locked_row_is_postponed_and_the_others_are_written(
+async def test_outcome_of_a_locked_row_is_postponed_while_the_rest_of_the_batch_is_written(
     settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     await insert(connection, 3)
@@ -172,19 +172,19 @@ async def test_a_locked_row_is_postponed_and_the_others_are_written(
     async def story() -> None:
         await settle_loop.until(lambda: 3 in settle_loop.written)
 
-    await run_beside(settle_loop, story)
+    await run_loop_during(settle_loop, story)
     assert await statuses(connection) == ["done"] * 3
     assert settle_loop.settler.is_empty
 
 
-async def test_a_row_that_stays_locked_is_tried_alone(
+async def test_outcome_of_a_locked_row_is_retried_separately_from_new_outcomes(
     settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     await insert(connection, 4)
     locked, *others = await claim(settle_loop.store, 4)
     await other.execute("SELECT FROM outbox.job WHERE id = 1 FOR UPDATE")
     settle_loop.settler.put(Settlement(locked, "done"))
-    # Until its next try is due.
+    # Sleep until the retry of the locked row is due.
     await asyncio.sleep(await settle_loop.settler.step())
     for each in others:
         settle_loop.settler.put(Settlement(each, "done"))
@@ -194,10 +194,10 @@ async def test_a_row_that_stays_locked_is_tried_alone(
     assert settle_loop.batches == 1
 
 
-async def test_many_locked_rows_delay_no_other_outcome(
+async def test_many_locked_rows_do_not_starve_the_outcomes_of_other_jobs(
     settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
-    """Even if trying each of them once takes longer than 0.5 s, after which the first is due again."""
+    """Trying every locked row once takes over 0.5 s, after which the first locked row is due for a retry again."""
     await insert(connection, 43)
     *locked, first, second, third = await claim(settle_loop.store, 43)
     await other.execute("SELECT FROM outbox.job WHERE id <= %s FOR UPDATE", [len(locked)])
@@ -206,20 +206,20 @@ async def test_many_locked_rows_delay_no_other_outcome(
     await settle_loop.settler.step()
     for each in (first, second, third):
         settle_loop.settler.put(Settlement(each, "done"))
-        # One of two steps may be spent on a locked row.
+        # One of the two steps may be spent on retrying a locked row.
         await settle_loop.settler.step()
         await settle_loop.settler.step()
         assert settle_loop.written[each.id]
     assert len(settle_loop.written) == 3
     await other.commit()
-    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 43))
+    await run_loop_during(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 43))
     assert await statuses(connection) == ["done"] * 43
 
 
-async def test_outcomes_of_unlocked_rows_are_written_together(
+async def test_postponed_outcomes_are_written_in_batches_once_their_rows_are_unlocked(
     settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
-    """One by one, thousands would take longer than the 2 s that a sweep gives them after their leases have expired."""
+    """Writing thousands of outcomes one by one would exceed the 2 s grace period for expired leases."""
     await insert(connection, 60)
     jobs = await claim(settle_loop.store, 60)
     await other.execute("SELECT FROM outbox.job FOR UPDATE")
@@ -227,7 +227,7 @@ async def test_outcomes_of_unlocked_rows_are_written_together(
         settle_loop.settler.put(Settlement(each, "done"))
     await settle_loop.settler.step()
     await other.commit()
-    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 60))
+    await run_loop_during(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 60))
     assert settle_loop.batches <= 6
 
 
@@ -250,12 +250,12 @@ async def test_outcomes_are_kept_while_the_database_is_unreachable(
     async def story() -> None:
         await settle_loop.until(lambda: len(settle_loop.written) == 3)
 
-    await run_beside(settle_loop, story)
+    await run_loop_during(settle_loop, story)
     assert settle_loop.written == dict.fromkeys((1, 2, 3), True)
     assert settle_loop.batches == 1
 
 
-async def test_outcomes_are_written_without_an_event_that_fails(
+async def test_outcomes_are_written_even_if_inserting_their_event_fails(
     settle_loop: SettleLoop, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.*}')")
@@ -270,7 +270,7 @@ async def test_outcomes_are_written_without_an_event_that_fails(
     assert await statuses(connection) == ["dead", "dead"]
 
 
-async def test_an_outcome_whose_statement_does_not_return_is_stalled(settle_loop, connection):
+async def test_settler_is_stalled_while_its_statement_hangs(settle_loop, connection):
     await insert(connection, 1)
     [only] = await claim(settle_loop.store, 1)
     settle_loop.settler.put(Settlement(only, "done"))

@@ -1,4 +1,4 @@
-"""Any replica reclaims expired leases and unblocks lanes, and logs it."""
+"""The sweeper reclaims jobs with expired leases, repairs blocked lanes, and logs both."""
 
 import asyncio
 import logging
@@ -31,7 +31,7 @@ SWEEP_S = 10.0
 
 
 class SweepLoop(SweepRecorder):
-    """A sweeper for destinations that skip dead jobs and allow one attempt, and what it has done."""
+    """A sweeper that records its actions. Its destinations have `on_dead: skip` and allow one attempt."""
 
     def __init__(self, store: Store, *names: str, batch: int = 100) -> None:
         super().__init__()
@@ -58,29 +58,29 @@ def _log_everything(caplog: pytest.LogCaptureFixture) -> None:
 
 @pytest.fixture
 def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first step that finds an expired lease reclaims its job."""
+    """Removes the grace period, so that the first step that finds an expired lease reclaims the job."""
     monkeypatch.setattr(sweep_module, "_RECLAIM_GRACE_S", 0.0)
 
 
 @pytest.fixture
 def at_the_second_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The second step that finds an expired lease reclaims its job, however soon it follows."""
+    """Shortens the grace period, so that the second step that finds an expired lease always reclaims the job."""
     monkeypatch.setattr(sweep_module, "_RECLAIM_GRACE_S", 1e-9)
 
 
 @pytest.fixture
 def jobs(connection: Connection) -> Jobs:
-    """Inserts jobs and reads them."""
+    """A helper for inserting and reading jobs."""
     return Jobs(connection)
 
 
 def logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, int]]:
-    """The logged events, each with its level."""
+    """Returns the name and level of each logged event."""
     return [(record.getMessage(), record.levelno) for record in relay_records(caplog)]
 
 
 @pytest.mark.usefixtures("at_once")
-async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
+async def test_reclaim_logs_a_warning_and_wakes_the_jobs_destination(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     [id_] = [job.id for job in await expired(store, jobs, "a")]
@@ -91,7 +91,7 @@ async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
 
 
 @pytest.mark.usefixtures("at_once")
-async def test_a_full_batch_of_expired_leases_is_followed_by_the_next_without_a_pause(
+async def test_sweep_continues_without_a_pause_after_a_full_batch_of_expired_leases(
     store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sweep_module, "_MAX_EXPIRED_LEASES", 2)
@@ -102,11 +102,9 @@ async def test_a_full_batch_of_expired_leases_is_followed_by_the_next_without_a_
     assert sorted(sweep_loop.reclaimed) == [job.id for job in running]
 
 
-# The limit is earlier than the next regular sweep, after 10 s.
+# The time limit proves that the reclaim does not wait for the next regular sweep, which runs after about 10 s.
 @pytest.mark.parametrize("within_s", [math.inf, pytest.param(0.8 * SWEEP_S, marks=pytest.mark.timed)])
-async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(
-    store: Store, jobs: Jobs, within_s: float
-) -> None:
+async def test_job_is_reclaimed_2_s_after_its_expired_lease_is_found(store: Store, jobs: Jobs, within_s: float) -> None:
     [job] = await expired(store, jobs, "a")
     sweep_loop = SweepLoop(store, "a")
     began_s = time.monotonic()
@@ -120,7 +118,9 @@ async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(
 
 
 @pytest.mark.usefixtures("at_the_second_step")
-async def test_an_expired_lease_does_not_count_while_its_row_is_locked(store: Store, jobs: Jobs, database: str) -> None:
+async def test_reclaim_grace_period_does_not_start_while_the_jobs_row_is_locked(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     [job] = await expired(store, jobs, "a")
     sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -133,7 +133,7 @@ async def test_an_expired_lease_does_not_count_while_its_row_is_locked(store: St
 
 
 @pytest.mark.usefixtures("at_the_second_step")
-async def test_a_renewal_restarts_the_wait_for_a_reclaim(store: Store, jobs: Jobs) -> None:
+async def test_lease_renewal_restarts_the_reclaim_grace_period(store: Store, jobs: Jobs) -> None:
     [job] = await expired(store, jobs, "a")
     sweep_loop = SweepLoop(store, "a")
     await sweep_loop.sweeper.reclaim()
@@ -145,10 +145,10 @@ async def test_a_renewal_restarts_the_wait_for_a_reclaim(store: Store, jobs: Job
 
 
 @pytest.mark.usefixtures("at_the_second_step")
-async def test_after_an_outage_a_reclaim_waits_longer(
+async def test_reclaim_grace_period_is_longer_after_a_database_outage(
     store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The job's replica may have the outcome, and be waiting for its next try to write it."""
+    """The replica that ran the job may still have its outcome and be waiting to retry the write."""
     [job] = await expired(store, jobs, "a")
     sweep_loop = SweepLoop(store, "a")
     monkeypatch.setattr(sweep_module, "_OUTAGE_GRACE_S", 3_600)
@@ -164,7 +164,9 @@ async def test_after_an_outage_a_reclaim_waits_longer(
     assert sweep_loop.reclaimed == [job.id]
 
 
-async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, jobs: Jobs, database: str) -> None:
+async def test_outcome_delayed_by_a_row_lock_is_written_before_the_job_is_reclaimed(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     """The job was delivered, but its row stays locked until its lease has expired."""
     [job] = await expired(store, jobs, "a")
     written: asyncio.Queue[SettleResult] = asyncio.Queue()
@@ -175,7 +177,7 @@ async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, j
         settler.put(done(job))
         retry_s = await settler.step()
         await sweep_loop.sweeper.reclaim()
-    # The worst moment for a sweep: the row is unlocked, but the settler's next try is not due yet.
+    # This is the worst moment for a sweep: the row is unlocked, but the settler's retry is not due yet.
     assert retry_s > 0
     await sweep_loop.sweeper.reclaim()
     settling = asyncio.create_task(Loop("settle", settler.step, random.Random(1)).run())
@@ -185,7 +187,9 @@ async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, j
 
 
 @pytest.mark.usefixtures("at_once")
-async def test_one_step_reclaims_many_jobs(store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_one_sweep_step_reclaims_several_batches_of_jobs(
+    store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sweep_module, "_RECLAIM_BATCH_SIZE", 2)
     ids = [job.id for job in await expired(store, jobs, "a", lanes=5)]
     sweep_loop = SweepLoop(store, "a")
@@ -193,7 +197,7 @@ async def test_one_step_reclaims_many_jobs(store: Store, jobs: Jobs, monkeypatch
     assert sweep_loop.reclaimed == ids
 
 
-async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
+async def test_repairing_a_stranded_lane_logs_an_error_and_wakes_the_destination(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     await jobs.add_many(2, "e", status="blocked")
@@ -209,7 +213,7 @@ async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
     assert len(relay_records(caplog)) == 1
 
 
-async def test_another_batch_of_blocked_lanes_follows_soon(
+async def test_lane_repair_runs_again_soon_after_unblocking_a_batch_of_lanes(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     await blocked_by_dead(store, jobs, 3)
@@ -219,7 +223,7 @@ async def test_another_batch_of_blocked_lanes_follows_soon(
     assert logged(caplog) == [("standing_lanes_released", logging.INFO)] * 2
 
 
-async def test_a_locked_dead_job_keeps_no_other_lane_blocked(store: Store, jobs: Jobs, database: str) -> None:
+async def test_locked_dead_job_does_not_prevent_unblocking_other_lanes(store: Store, jobs: Jobs, database: str) -> None:
     locked, *_ = await blocked_by_dead(store, jobs, 3)
     sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -230,7 +234,9 @@ async def test_a_locked_dead_job_keeps_no_other_lane_blocked(store: Store, jobs:
     assert await jobs.statuses() == ["dead", "pending"] * 3
 
 
-async def test_a_locked_holder_keeps_no_other_lane_blocked(store: Store, jobs: Jobs, database: str) -> None:
+async def test_locked_lane_holder_does_not_prevent_unblocking_other_lanes(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     late = await jobs.skip_id()
     locked, *_ = await blocked_by_dead(store, jobs, 5)
     await jobs.add("e0", id=late)
@@ -245,7 +251,9 @@ async def test_a_locked_holder_keeps_no_other_lane_blocked(store: Store, jobs: J
     assert (await jobs.row(locked))["holds_lane"] is False
 
 
-async def test_a_locked_stranded_job_keeps_no_other_lane_stranded(store: Store, jobs: Jobs, database: str) -> None:
+async def test_locked_stranded_job_does_not_prevent_repairing_other_lanes(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     locked, *_ = [(await jobs.add_many(2, f"e{lane}", status="blocked"))[0] for lane in range(5)]
     sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -256,11 +264,13 @@ async def test_a_locked_stranded_job_keeps_no_other_lane_stranded(store: Store, 
 
 
 @pytest.mark.usefixtures("at_once")
-async def test_a_locked_next_job_delays_no_other_reclaim(store: Store, jobs: Jobs, database: str) -> None:
+async def test_locked_successor_job_does_not_delay_reclaims_in_other_lanes(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     running = await expired(store, jobs, "a", lanes=5)
     locked = await jobs.add(running[0].entity_key, status="blocked")
     [elsewhere] = await expired(store, jobs, "b")
-    # More than `max_attempts`: the jobs become dead, and their lanes advance.
+    # The attempts exceed `max_attempts`, so the reclaim makes the jobs dead and advances their lanes.
     await jobs.connection.execute("UPDATE outbox.job SET attempts = 2, claims = 2 WHERE status = 'running'")
     sweep_loop = SweepLoop(store, "a", "b")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -273,7 +283,7 @@ async def test_a_locked_next_job_delays_no_other_reclaim(store: Store, jobs: Job
 
 
 async def expired(store: Store, jobs: Jobs, destination: str, *, lanes: int = 1) -> list[Job]:
-    """One running job in each of this many lanes, all with expired leases."""
+    """Creates one running job with an expired lease in each of `lanes` lanes, and returns the jobs."""
     for lane in range(lanes):
         await jobs.add(f"e{lane}", destination)
     running = await claim(store, destination)
@@ -283,7 +293,7 @@ async def expired(store: Store, jobs: Jobs, destination: str, *, lanes: int = 1)
 
 
 async def blocked_by_dead(store: Store, jobs: Jobs, lanes: int) -> list[int]:
-    """Adds lanes of two jobs, blocked by the first one, which is dead. Returns the ids of the dead jobs."""
+    """Creates lanes in which a dead job blocks a second job. Returns the ids of the dead jobs."""
     for lane in range(lanes):
         await jobs.add_many(2, f"e{lane}")
     first = await claim(store)
