@@ -1,4 +1,4 @@
-"""Finds out which sessions of PostgreSQL a pool uses."""
+"""Helpers that identify which PostgreSQL sessions a connection pool uses."""
 
 import contextlib
 
@@ -9,13 +9,13 @@ SESSIONS = "SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name
 
 
 async def one_session(pool: Database) -> int:
-    """Runs a statement. Returns the process id of its session."""
+    """Runs one statement and returns the backend process id of the session that ran it."""
     [[(pid, _)]] = await pool.transact(("session", {}))
     return int(pid)
 
 
 async def all_sessions(pool: Database) -> set[int]:
-    """Uses all connections at once. Returns the process ids of their sessions."""
+    """Uses all of the pool's connections concurrently and returns their backend process ids."""
     async with contextlib.AsyncExitStack() as stack:
         transactions = [await stack.enter_async_context(pool.transaction()) for _ in range(SIZE)]
         return {pid for each in transactions for pid, _ in await each.fetch("session", {})}

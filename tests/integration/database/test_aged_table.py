@@ -1,4 +1,4 @@
-"""An aged job table is reported to a reader, with statements that end the finding. A healthy one is not."""
+"""Findings about job table bloat and transaction id age, and whether the suggested SQL clears the finding."""
 
 import re
 
@@ -30,7 +30,7 @@ DELIVERED = (
 
 @pytest.fixture(scope="module")
 async def server():
-    """Its autovacuum is on, and always between two runs."""
+    """A dedicated server on which autovacuum is enabled but never runs during the tests."""
     options = OPTIONS | NO_AUTOVACUUM_RUNS
     with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options) as postgres:
         await migrate(postgres.create_database("empty"))
@@ -45,12 +45,12 @@ async def dsn(server):
 
 
 async def findings(dsn):
-    """Returns the findings about vacuum and the table by their codes, as a reader gets them."""
+    """Returns the findings that a read-only user gets, keyed by code. Ignores `no_replica`."""
     async with Database(make_conninfo(dsn, user="support"), name="status") as reader:
         return {each.code: each for each in (await diagnose(reader, NOTHING)).findings if each.code != "no_replica"}
 
 
-async def visit_looks_closer(dsn):
+async def precheck_reports_findings(dsn):
     async with Database(dsn, name="visit") as visitor:
         [(may,)] = await visitor.fetch(*precheck_statement(NOTHING))
         return may
@@ -59,15 +59,15 @@ async def visit_looks_closer(dsn):
 async def assert_reported_until_the_remedy(dsn, cause):
     found = (await findings(dsn))["table_aged"]
     assert cause in found.cause
-    assert await visit_looks_closer(dsn)
+    assert await precheck_reports_findings(dsn)
     await execute(dsn, *re.findall(r"run `([^`]+)`", found.remedy))
     await until_counted(dsn, "n_dead_tup < 50000")
     assert await findings(dsn) == {}
-    assert not await visit_looks_closer(dsn)
+    assert not await precheck_reports_findings(dsn)
 
 
 async def until_counted(dsn, condition):
-    """The statistics follow a change only after a moment."""
+    """Waits until the job table's statistics, which PostgreSQL updates with a delay, satisfy `condition`."""
     async with connected(dsn) as connection:
         await until(connection, f"SELECT {condition} FROM pg_stat_user_tables WHERE relname = 'job'")  # noqa: S608
 
@@ -77,12 +77,12 @@ async def leave_dead_rows(dsn):
     await until_counted(dsn, "n_dead_tup >= 50000")
 
 
-async def leave_spare_indexes(dsn):
+async def leave_bloated_indexes(dsn):
     await execute(dsn, WIDE_ROWS, "DELETE FROM outbox.job", "VACUUM outbox.job")
     await until_counted(dsn, "vacuum_count = 1 AND n_live_tup = 0")
 
 
-async def test_dead_rows_are_reported_if_the_table_has_autovacuum_off(dsn):
+async def test_dead_rows_are_reported_if_autovacuum_is_disabled_for_the_job_table(dsn):
     await execute(dsn, AUTOVACUUM_OFF)
     assert await findings(dsn) == {}
     await leave_dead_rows(dsn)
@@ -90,14 +90,14 @@ async def test_dead_rows_are_reported_if_the_table_has_autovacuum_off(dsn):
     assert await run(dsn, "SELECT FROM pg_class WHERE 'autovacuum_enabled=off' = ANY (reloptions)") == []
 
 
-async def test_dead_rows_are_not_reported_between_two_runs_of_autovacuum(dsn):
+async def test_dead_rows_are_not_reported_between_two_autovacuum_runs(dsn):
     await run(dsn, DELIVERED, "-3 h")
     await execute(dsn, "VACUUM outbox.job")
     await leave_dead_rows(dsn)
     assert await findings(dsn) == {}
 
 
-async def test_changes_are_old_if_their_hour_began_after_the_last_vacuum_and_ended_an_hour_ago(dsn):
+async def test_old_changes_counts_hours_that_began_after_the_last_vacuum_and_ended_an_hour_ago(dsn):
     for began in ("-25 h", "-3 h", "-90 min"):
         await run(dsn, DELIVERED, began)
     [(yesterday,)] = await run(dsn, "SELECT now() - interval '1 d'")
@@ -109,7 +109,7 @@ async def test_changes_are_old_if_their_hour_began_after_the_last_vacuum_and_end
 
 
 @pytest.mark.long
-async def test_dead_rows_are_not_reported_while_their_vacuum_runs(dsn):
+async def test_dead_rows_are_not_reported_while_vacuum_is_running(dsn):
     await execute(dsn, AUTOVACUUM_OFF)
     await leave_dead_rows(dsn)
     async with connected(dsn) as owner, connected(dsn) as watcher:
@@ -121,7 +121,7 @@ async def test_dead_rows_are_not_reported_while_their_vacuum_runs(dsn):
 
 
 @pytest.mark.long
-async def test_dead_rows_that_a_snapshot_holds_have_only_its_finding(dsn, monkeypatch):
+async def test_dead_rows_pinned_by_a_snapshot_are_reported_only_as_vacuum_held_back(dsn, monkeypatch):
     monkeypatch.setattr(vacuum, "_HELD_TRANSACTIONS", 1)
     await execute(dsn, AUTOVACUUM_OFF)
     async with connected(dsn) as holder:
@@ -130,21 +130,21 @@ async def test_dead_rows_that_a_snapshot_holds_have_only_its_finding(dsn, monkey
         assert list(await findings(dsn)) == ["vacuum_held_back"]
 
 
-async def test_the_indexes_of_a_deleted_backlog_are_reported(dsn):
-    await leave_spare_indexes(dsn)
+async def test_index_bloat_left_by_a_deleted_backlog_is_reported(dsn):
+    await leave_bloated_indexes(dsn)
     await assert_reported_until_the_remedy(dsn, "for 0 rows")
 
 
 @pytest.mark.long
-async def test_indexes_are_not_reported_for_a_week_after_an_hour_has_needed_them(dsn):
-    await leave_spare_indexes(dsn)
+async def test_index_bloat_is_not_reported_for_a_week_after_a_traffic_peak(dsn):
+    await leave_bloated_indexes(dsn)
     await run(dsn, DELIVERED, "-9 d")
     assert list(await findings(dsn)) == ["table_aged"]
     await run(dsn, DELIVERED, "-7 d")
     assert await findings(dsn) == {}
 
 
-async def test_a_large_insert_with_the_longest_keys_is_not_reported_whatever_the_statistics_know(dsn):
+async def test_large_insert_with_long_keys_is_not_reported_as_bloat_even_with_stale_statistics(dsn):
     async with await psycopg.AsyncConnection.connect(dsn) as producer:
         await producer.execute(WIDE_ROWS)
         assert "table_aged" not in await findings(dsn)
@@ -155,7 +155,7 @@ async def test_a_large_insert_with_the_longest_keys_is_not_reported_whatever_the
         assert "table_aged" not in await findings(dsn)
 
 
-async def test_a_table_that_is_a_billion_transactions_old_is_reported(dsn):
+async def test_job_table_is_reported_at_a_transaction_id_age_of_one_billion(dsn):
     await run(dsn, SET_AGE, 900_000_000)
     assert await findings(dsn) == {}
     await run(dsn, SET_AGE, 1_000_000_000)

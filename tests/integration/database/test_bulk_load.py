@@ -1,4 +1,4 @@
-"""Every job is delivered, refused or reported, even if a tool has switched triggers off to load it."""
+"""Jobs that a bulk load inserts with triggers disabled are still routed, rejected or reported."""
 
 import pytest
 from psycopg import errors
@@ -28,7 +28,7 @@ async def pool(database, connection):
 
 
 async def without_triggers(connection, statement):
-    """Leaves the triggers as the migrations make them."""
+    """Runs `statement` with the routing trigger disabled, then restores the trigger's default state."""
     switch = "ALTER TABLE outbox.job {} TRIGGER job_route"
     await connection.execute(f"{switch.format('DISABLE')}; {statement}; {switch.format('ENABLE')}")
 
@@ -41,7 +41,7 @@ def by_topic(jobs):
 
 
 @pytest.mark.usefixtures("pool")
-async def test_a_job_that_is_loaded_as_a_replica_is_routed_at_once(connection):
+async def test_job_inserted_with_session_replication_role_replica_is_routed_immediately(connection):
     await connection.execute(LOADING)
     await connection.execute(by_topic(2))
     assert await rows(connection, LANES) == [("one", ["1", "2"]), ("two", ["1", "2"])]
@@ -58,7 +58,7 @@ async def test_a_job_that_is_loaded_as_a_replica_is_routed_at_once(connection):
         ({"status": "running", "claims": 1}, "job_running_has_a_lease"),
     ],
 )
-async def test_an_invalid_job_that_is_loaded_as_a_replica_is_refused(connection, columns, rule):
+async def test_invalid_job_inserted_with_session_replication_role_replica_is_rejected(connection, columns, rule):
     await connection.execute(LOADING)
     with pytest.raises(errors.CheckViolation) as refused:
         await insert(connection, **columns)
@@ -66,7 +66,7 @@ async def test_an_invalid_job_that_is_loaded_as_a_replica_is_refused(connection,
 
 
 @pytest.mark.usefixtures("pool")
-async def test_a_replicated_row_stays_as_it_is(connection):
+async def test_replicated_row_with_an_old_created_at_is_not_routed(connection):
     await connection.execute(LOADING)
     await insert(connection, destination=None, **EARLIER)
     assert await rows(connection, "SELECT status, destination FROM outbox.job") == [("pending", None)]
@@ -76,7 +76,7 @@ async def test_a_replicated_row_stays_as_it_is(connection):
 @pytest.mark.parametrize(
     "change", ["ENABLE TRIGGER ALL", f"ENABLE ALWAYS TRIGGER job_route; {LOADING}"], ids=["restored", "always"]
 )
-async def test_a_job_is_routed_once_if_both_triggers_are_enabled(connection, change):
+async def test_job_is_routed_only_once_if_both_routing_triggers_are_enabled(connection, change):
     async with connection.transaction(force_rollback=True):
         await connection.execute(f"ALTER TABLE outbox.job {change}")
         await connection.execute(by_topic(1))
@@ -84,7 +84,7 @@ async def test_a_job_is_routed_once_if_both_triggers_are_enabled(connection, cha
         assert await rows(connection, LANES) == [("one", ["1"]), ("two", ["1"]), (None, ["2"])]
 
 
-async def test_a_replica_routes_jobs_that_fired_no_trigger_in_their_order(connection, pool):
+async def test_router_routes_jobs_that_bypassed_the_trigger_in_order(connection, pool):
     await without_triggers(connection, by_topic(450))
     fleet = FleetStore(pool, ServedDestinations([]), name="pod-1")
     await fleet.heartbeat({}, idle=False)
@@ -96,7 +96,7 @@ async def test_a_replica_routes_jobs_that_fired_no_trigger_in_their_order(connec
     assert await rows(connection, LANES) == [("one", payloads), ("two", payloads)]
 
 
-async def test_a_job_that_fired_no_trigger_counts_as_unrouted_until_the_operator_routes_it(connection, pool):
+async def test_job_that_bypassed_the_trigger_counts_as_unrouted_and_can_be_routed_manually(connection, pool):
     await without_triggers(connection, by_topic(2))
     assert await pool.transact(("unrouted", {"cap": 10})) == [[(2,)]]
     for report in (Routed(dry_run=True), Routed(dry_run=False)):
@@ -105,7 +105,7 @@ async def test_a_job_that_fired_no_trigger_counts_as_unrouted_until_the_operator
     assert await column(connection, "SELECT destination FROM outbox.job ORDER BY 1") == ["one", "one", "two", "two"]
 
 
-async def test_the_check_names_the_first_job_in_an_impossible_state(connection, pool):
+async def test_invalid_job_check_reports_the_first_job_with_an_invalid_status(connection, pool):
     await without_triggers(connection, by_topic(20))
     assert await invalid_job_problems(pool) == []
     impossible = "INSERT INTO outbox.job (destination, topic, payload, status) VALUES ('one', 't', '1', 'sent')"

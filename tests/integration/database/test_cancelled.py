@@ -1,4 +1,4 @@
-"""A task that is cancelled while it uses the database ends, even if the driver swallows the cancellation."""
+"""A task that is canceled during a database call ends, even if the driver swallows the cancellation."""
 
 import asyncio
 import contextlib
@@ -13,14 +13,14 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 
 @pytest.fixture
 async def busy(pooled: str) -> Database:
-    """Two connections for four tasks, so that some tasks wait for a connection."""
+    """A pool with two connections for four tasks, so that some tasks wait for a connection."""
     return Database(pooled, name="relay cancelled", pool_size=2, prepared_statements=not POOLER)
 
 
-async def test_a_task_can_be_cancelled_at_any_moment(busy: Database) -> None:
+async def test_task_using_the_pool_can_be_canceled_at_any_point(busy: Database) -> None:
     async def loop() -> None:
         while True:
-            # Like the relay's loops, which continue after any database error.
+            # The relay's loops also continue after any database error.
             with contextlib.suppress(*DATABASE_ERRORS):
                 await busy.transact(("now", {}))
 

@@ -1,4 +1,4 @@
-"""The time in signatures follows the database's clock."""
+"""Synchronization with the database clock, which provides the timestamps in request signatures."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ from tests.support.clock import jump_wall_clock
 from tests.support.log_records import relay_records
 
 
-async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
+async def test_slow_round_trip_does_not_change_an_existing_clock_offset(
     open_database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)
@@ -28,7 +28,9 @@ async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
     assert clock.offset_s == first_s
 
 
-async def test_a_slow_reply_is_used_after_a_jump(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_round_trip_is_accepted_after_the_wall_clock_jumps(
+    open_database, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)
     database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
@@ -38,7 +40,9 @@ async def test_a_slow_reply_is_used_after_a_jump(open_database, monkeypatch: pyt
     assert not clock.has_jumped()
 
 
-async def test_a_jump_during_a_comparison_needs_another_one(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_wall_clock_jump_during_synchronization_requires_another_synchronization(
+    open_database, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The database may have read its clock before the machine was suspended."""
     database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
@@ -47,7 +51,7 @@ async def test_a_jump_during_a_comparison_needs_another_one(open_database, monke
     assert clock.has_jumped()
 
 
-async def test_clocks_that_differ_and_agree_again_are_logged_once_each(
+async def test_clock_skew_and_its_resolution_are_each_logged_once(
     open_database, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)

@@ -1,4 +1,4 @@
-"""Periodic work costs no more with many endpoints, whether they are idle or wait in an outage with a backlog."""
+"""The cost of periodic statements does not grow with the number of endpoints, whether idle or failing."""
 
 from contextlib import closing
 from typing import get_args
@@ -54,15 +54,15 @@ def explained(planner: Planner, name: str, statistics: Statistics):
 
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_fifty_times_the_endpoints_do_not_add_to_a_statements_cost(planners, name, statistics):
+def test_statement_cost_stays_bounded_with_50_times_as_many_endpoints(planners, name, statistics):
     few, many = (explained(each, name, statistics) for each in planners)
 
     assert not seq_scanned_tables(many) & {"job", "endpoint"}
     assert buffers(many) <= 2 * buffers(few) + 20
 
 
-def test_the_scout_and_the_status_skip_the_endpoints_and_no_destination(planners):
+def test_poll_and_status_queries_return_configured_destinations_but_not_endpoints(planners):
     _, many = planners
     for name in ("first_due", "status"):
-        # The scout has a last row for the next due time.
+        # The poll query, `first_due`, returns one extra row with the next due time.
         assert explained(many, name, "analysed")["Actual Rows"] == 3 + (name == "first_due")

@@ -1,4 +1,4 @@
-"""Warnings that the relay hides by their text stay hidden, and the libraries still give them."""
+"""The relay filters some psycopg warnings by their text. These tests fail if psycopg changes that text."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ from tests.support.proxies.silencing import SilencingProxy
 
 
 class Warnings(logging.Filter):
-    """Sees the warnings of psycopg and its pool before the relay's filters do."""
+    """Records the warnings of psycopg and its pool before the relay's log filters drop them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -42,19 +42,21 @@ def shown(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [each.getMessage() for each in caplog.records if each.name.startswith("psycopg")]
 
 
-async def test_failed_attempts_to_connect_leave_no_warning(warned: list[str], caplog: pytest.LogCaptureFixture) -> None:
+async def test_psycopg_warnings_about_failed_connection_attempts_are_suppressed(
+    warned: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         dsn = f"host=127.0.0.1 port={refusing.getsockname()[1]} user=relay dbname=absent"
         async with Database(dsn, name="absent", connect_timeout_s=0.2) as pool:
-            # One warning is about an attempt, and another about a series of them.
+            # psycopg logs one warning for a failed attempt, and a different warning when it gives up reconnecting.
             while len(set(warned)) < 2:
                 with pytest.raises(UNAVAILABLE_ERRORS):
                     await pool.transact(("now", {}))
     assert shown(caplog) == []
 
 
-async def test_a_statement_that_is_cancelled_twice_leaves_no_warning(
+async def test_psycopg_warnings_about_a_statement_canceled_twice_are_suppressed(
     database: str, warned: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     async with SilencingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
@@ -71,6 +73,6 @@ async def test_a_statement_that_is_cancelled_twice_leaves_no_warning(
             borrower = asyncio.create_task(borrow())
             await sent.wait()
             await cancel([borrower])
-    # One warning is about the cancellation, and another about the connection that it has closed.
+    # psycopg logs one warning for the cancellation, and another for the connection that was closed as a result.
     assert len(set(warned)) >= 2
     assert shown(caplog) == []

@@ -1,4 +1,4 @@
-"""How many connections a pool keeps when it has little to do."""
+"""When the connection pool opens and closes connections under low load."""
 
 import asyncio
 
@@ -12,37 +12,37 @@ from tests.support.waiting import eventually
 LOOPS = 6
 
 
-async def meet(pool: Database) -> set[int]:
-    """Runs statements at the same moment, as the loops of an idle replica do. Returns their sessions."""
+async def run_concurrent_statements(pool: Database) -> set[int]:
+    """Runs concurrent statements, as an idle replica's loops do. Returns the backend process ids used."""
     return set(await asyncio.gather(*(one_session(pool) for _ in range(LOOPS))))
 
 
-async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_meet(database: str, jobs: Jobs) -> None:
+async def test_idle_pool_shrinks_to_one_connection_despite_concurrent_statements(database: str, jobs: Jobs) -> None:
     async with (
         Database(database, name="lent", pool_size=SIZE, prefer_single=True, idle_s=0.2) as pool,
         asyncio.timeout(60),
     ):
         assert len(await all_sessions(pool)) == SIZE
-        # A slow machine may make the pool grow again, so the count starts anew until five rounds in a row needed one.
+        # The pool may grow again on a slow machine, so repeat until five consecutive rounds use only one connection.
         rounds = 0
         while rounds < 5:
-            used = await meet(pool)
+            used = await run_concurrent_statements(pool)
             rounds = rounds + 1 if len(used) == 1 and used == set(await jobs.value(SESSIONS)) else 0
-            await asyncio.sleep(0.03)  # the pause of the loops
+            await asyncio.sleep(0.03)  # simulates the pause between loop steps
 
 
-async def test_the_first_borrower_waits_for_the_connection_that_is_being_opened(database: str) -> None:
+async def test_first_statement_waits_for_the_initial_connection_instead_of_opening_another(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         await one_session(pool)
         assert pool.pool_stats()["pool_size"] == 1
 
 
-async def test_a_pool_reports_its_limit_before_it_may_grow(database: str) -> None:
+async def test_pool_stats_report_the_configured_maximum_before_the_pool_grows(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         assert pool.pool_stats()["pool_max"] == SIZE
 
 
-async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
+async def test_busy_pool_uses_all_its_connections(database: str) -> None:
     used: set[int] = set()
 
     async def work() -> None:
@@ -54,22 +54,22 @@ async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
     assert len(used) == SIZE
 
 
-async def test_a_long_transaction_does_not_hold_back_the_other_borrowers_of_a_quiet_pool(database: str) -> None:
+async def test_long_transaction_does_not_block_other_statements_in_an_idle_pool(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE, prefer_single=True) as pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})
-        assert own not in await meet(pool)
+        assert own not in await run_concurrent_statements(pool)
 
 
-async def test_a_pool_that_warms_up_opens_no_connection_for_a_statement_behind_a_slow_one(database: str) -> None:
+async def test_pool_does_not_grow_during_warm_up_while_a_statement_waits(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=60) as pool:
         own = await one_session(pool)
         async with pool.transaction():
             waiter = asyncio.create_task(one_session(pool))
-            await asyncio.wait([waiter], timeout=0.3)  # longer than the patience of a warm pool
+            await asyncio.wait([waiter], timeout=0.3)  # after warm-up, the pool would grow within this time
         assert await waiter == own
 
 
-async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them(database: str) -> None:
+async def test_canceling_tasks_that_wait_for_a_connection_does_not_leak_the_connection(database: str) -> None:
     async with Database(database, name="lent", pool_size=1, prefer_single=True) as pool:
         async with pool.transaction():
             waiters = [asyncio.create_task(one_session(pool)) for _ in range(3)]
@@ -79,9 +79,7 @@ async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them
         assert await waiters[2] == await one_session(pool)
 
 
-async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_each_use(
-    database: str, jobs: Jobs
-) -> None:
+async def test_pool_without_stay_connected_closes_all_connections_when_idle(database: str, jobs: Jobs) -> None:
     lazy = Database(database, name="lent", pool_size=SIZE, stay_connected=False, idle_s=0.2)
     async with lazy as pool, asyncio.timeout(60):
         for _ in range(2):
@@ -91,11 +89,13 @@ async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_
 
 
 @pytest.mark.parametrize(("warm_up_s", "sessions"), [(0.001, 1), (0.0, 2)], ids=["sleeps", "never sleeps"])
-async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_slow(database, warm_up_s, sessions):
+async def test_pool_for_a_database_that_can_sleep_does_not_grow_when_all_transactions_are_slow(
+    database, warm_up_s, sessions
+):
     async with Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=warm_up_s) as pool:
         for _ in range(5):
             async with pool.transaction():
-                await asyncio.sleep(0.1)  # as on a machine without free CPU time
+                await asyncio.sleep(0.1)  # simulates an overloaded machine
         async with pool.transaction():
             waiting = asyncio.ensure_future(one_session(pool))
             await asyncio.wait([waiting], timeout=0.5)
@@ -103,7 +103,7 @@ async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_s
         assert pool.pool_stats()["pool_size"] == sessions
 
 
-async def test_a_pool_of_a_sleeping_database_grows_beside_a_transaction_that_does_not_end(database):
+async def test_pool_for_a_database_that_can_sleep_grows_if_a_transaction_stays_open(database):
     pool = Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=0.001)
     async with pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})

@@ -1,4 +1,4 @@
-"""A session that the server has ended because it was idle."""
+"""How the pool handles a session that the server terminates for being idle in a transaction."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.support.engine.jobs import Jobs
 from tests.support.waiting import eventually
 
 ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"
-# The short limit applies only to this transaction, so no other has to beat it.
+# The 1 ms timeout applies only to this transaction, so it cannot make other transactions fail.
 SHORTEN = b"""
 SELECT current_setting('idle_in_transaction_session_timeout'),
        set_config('idle_in_transaction_session_timeout', '1ms', true)
@@ -25,7 +25,7 @@ async def stay_silent(database: Database, jobs: Jobs) -> None:
         await transaction.fetch("now", {})
 
 
-async def test_a_session_that_the_server_ended_counts_as_unavailable(database: str, jobs: Jobs, monkeypatch) -> None:
+async def test_idle_in_transaction_timeout_raises_an_unavailable_error(database: str, jobs: Jobs, monkeypatch) -> None:
     monkeypatch.setitem(SQL, "shorten", SHORTEN)
     async with Database(database, name="silent", pool_size=1, statement_timeout_s=45) as silent:
         with pytest.raises(UNAVAILABLE_ERRORS):

@@ -1,4 +1,4 @@
-"""Which connection of the pool runs a statement."""
+"""The LIFO connection cache: which connection runs a statement, and how broken connections are replaced."""
 
 import asyncio
 
@@ -25,7 +25,7 @@ async def test_consecutive_statements_use_one_connection(database: str) -> None:
         assert len({await one_session(pool) for _ in range(10)}) == 1
 
 
-async def test_a_busy_task_does_not_keep_the_only_connection(database: str) -> None:
+async def test_two_busy_tasks_take_turns_on_a_single_connection(database: str) -> None:
     turns: list[str] = []
 
     async def work(name: str) -> None:
@@ -45,7 +45,7 @@ async def test_idle_connections_count_as_available(database: str) -> None:
             assert pool.pool_stats()["pool_available"] == SIZE - 1
 
 
-async def test_after_all_sessions_have_ended_one_statement_fails(database: str, jobs: Jobs) -> None:
+async def test_only_one_statement_fails_after_all_sessions_are_terminated(database: str, jobs: Jobs) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         ended = await all_sessions(pool)
         await jobs.value(TERMINATE)
@@ -62,8 +62,10 @@ async def test_old_connections_are_replaced_even_if_unused(database: str, jobs: 
         assert not old & await all_sessions(pool)
 
 
-async def test_a_lost_prepared_statement_names_the_setting(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A pooler in transaction mode loses it in this way, or by lending another session."""
+async def test_lost_prepared_statement_error_suggests_disabling_prepared_statements(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A transaction-mode pooler loses prepared statements by deallocating them or by switching sessions."""
     monkeypatch.setitem(SQL, "forget", b"DEALLOCATE ALL")
     async with Database(database, name="lent", pool_size=1) as pool:
         first = await one_session(pool)
@@ -73,10 +75,10 @@ async def test_a_lost_prepared_statement_names_the_setting(database: str, monkey
         assert await one_session(pool) != first
 
 
-async def test_a_transaction_that_a_proxy_began_is_committed(
+async def test_transaction_left_open_after_a_single_statement_is_committed(
     database: str, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """pgpool-II leaves the connection in this state after some single statements."""
+    """pgpool-II leaves a transaction open after some single statements."""
     monkeypatch.setitem(SQL, "begin", b"BEGIN")
     async with Database(database, name="proxied", pool_size=1) as pool:
         await pool.transact(("begin", {}))
@@ -84,8 +86,8 @@ async def test_a_transaction_that_a_proxy_began_is_committed(
 
 
 @pytest.mark.parametrize("turns", range(6))
-async def test_a_cancelled_task_still_returns_its_connection(database: str, turns: int) -> None:
-    """The pool can be locked by a borrower that is just giving up."""
+async def test_task_canceled_while_releasing_a_connection_still_returns_it(database: str, turns: int) -> None:
+    """The release may have to wait for the pool's lock, which a canceled waiter can still be holding."""
     login = {"login": Login(database)}
     async with AsyncConnectionPool(
         kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=30
@@ -104,7 +106,9 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
         await pool.putconn(only)
 
 
-async def test_closing_the_pool_breaks_a_statement_that_waits(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_closing_the_pool_aborts_a_statement_that_waits_for_a_lock(
+    database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("relay.database.connection.lifo_cache._GRACE_S", 0.0)
     async with (
         AsyncConnectionPool(

@@ -1,4 +1,4 @@
-"""Statements work behind a pooler that manages prepared statements."""
+"""The relay's statements work behind poolers that manage prepared statements themselves."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -22,18 +22,18 @@ async def behind(pooler: Pooler, dsn: str) -> AsyncIterator[str]:
 
 
 @pytest.mark.parametrize(("pooler", "prepares"), [("pgbouncer", True), ("pgcat", False), ("supavisor", False)])
-async def test_statements_are_prepared_only_if_the_pooler_answers_in_turn(
+async def test_statements_are_prepared_only_if_the_pooler_responds_in_request_order(
     migrated: str, pooler: Pooler, *, prepares: bool
 ) -> None:
     async with behind(pooler, migrated) as dsn, Database(dsn, name="relay pooled", pool_size=1) as database:
         [[_], [_]] = await database.transact(("now", {}), ("session", {}))
         async with database._connection() as connection:
             [(count,)] = await (await connection.execute(PREPARED)).fetchall()
-    # The pooler keeps the one statement by which it was examined.
+    # One prepared statement always remains: the statement that the relay used to identify the pooler's behavior.
     assert (count > 1) is prepares
 
 
-async def test_another_pooler_that_answers_out_of_turn_gets_a_remedy_that_works(migrated: str) -> None:
+async def test_unknown_pooler_that_reorders_responses_works_with_the_suggested_setting(migrated: str) -> None:
     async with behind("unknown", migrated) as dsn:
         async with Database(dsn, name="relay pooled", pool_size=1) as database:
             with pytest.raises(psycopg.OperationalError, match=r"set database\.prepared_statements to false"):
@@ -42,7 +42,7 @@ async def test_another_pooler_that_answers_out_of_turn_gets_a_remedy_that_works(
             assert len(await database.fetch("now", {})) == 1
 
 
-async def test_a_statement_that_an_error_skipped_is_prepared_under_another_name(migrated: str) -> None:
+async def test_statement_skipped_after_an_error_can_be_run_later_behind_pgbouncer(migrated: str) -> None:
     async with (
         behind("pgbouncer", migrated) as dsn,
         await psycopg.AsyncConnection.connect(dsn, autocommit=True, prepare_threshold=None) as connection,

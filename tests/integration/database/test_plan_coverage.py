@@ -1,4 +1,4 @@
-"""Every statement that reads a growing table has a test of its plan."""
+"""Every statement that reads a growing table has a query plan test."""
 
 import re
 
@@ -15,12 +15,12 @@ def test_every_statement_on_a_growing_table_has_a_plan_test() -> None:
     pinned |= {statement for statement, _, _ in cancel.PLANS.values()}
     pinned |= {statement for statement, _ in lists.PLANS.values()}
     pinned |= set(tenants.CASES) | set(endpoints.CASES)
-    # Their cost grows with the backlog, so they have tests of their own.
+    # The cost of these statements grows with the backlog, so they have a separate test in test_plans.py.
     pinned |= set(engine.SEARCHES)
-    # It needs the optional index; see tests/integration/replay/test_entity_plan.py.
+    # This statement needs the optional entity index; see tests/integration/replay/test_entity_plan.py.
     pinned.add("replay_entity")
-    # Each has a case in test_timeline_plans.py.
+    # These statements are tested in test_timeline_plans.py.
     pinned |= {name for name in reads if name.startswith("timeline_")}
-    # It runs once, before a migration that reads the whole table too.
+    # `finite_times` is exempt because it runs only once, before a migration that also reads the whole table.
     assert reads - pinned == {"finite_times"}
     assert {"claim", "settle", "attempts", "operations"} <= reads

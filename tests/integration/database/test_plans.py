@@ -1,4 +1,4 @@
-"""No statement scans a whole table or costs more in a larger one, whatever the planner's statistics are."""
+"""No statement scans a whole table or gets much more expensive as the table grows, with any planner statistics."""
 
 import re
 from collections.abc import Iterator
@@ -30,11 +30,11 @@ pytestmark = pytest.mark.slow
 MANY, FEW = 30_000, 200
 UNSEEN = 20_000
 _EXTREME = re.compile(rb"SELECT (min|max)\(\w\.\w+\)\s+FROM outbox")
-#: Only commands run these, so their plans do not outlive an empty table.
-_OF_COMMANDS = {"script_check_version", "sequences"}
-WITH_EXTREMES = sorted({name for name, text in SQL.items() if _EXTREME.search(text)} - _OF_COMMANDS)
+#: Only CLI commands run these statements, so a plan made for an empty table is never reused once it has grown.
+_CLI_ONLY = {"script_check_version", "sequences"}
+WITH_EXTREMES = sorted({name for name, text in SQL.items() if _EXTREME.search(text)} - _CLI_ONLY)
 modes = pytest.mark.parametrize("mode", get_args(Mode))
-knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
+every_statistics_state = pytest.mark.parametrize("statistics", get_args(Statistics))
 
 
 every_case = pytest.mark.parametrize("name", CASES)
@@ -42,7 +42,7 @@ every_case = pytest.mark.parametrize("name", CASES)
 
 @pytest.fixture(scope="session")
 def small(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """A session on a table of a few thousand jobs."""
+    """A planner for a table with a few thousand jobs."""
     dsn = postgres.create_database("small", template=template)
     fill(dsn, FEW)
     with closing(Planner(dsn)) as planner:
@@ -51,7 +51,7 @@ def small(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.fixture(scope="session")
 def large(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """A session on a table of 300,000 pending jobs and 120,000 others."""
+    """A planner for a table with 300,000 pending jobs and 120,000 other jobs."""
     dsn = postgres.create_database("large", template=template)
     fill(dsn, MANY)
     with closing(Planner(dsn)) as planner:
@@ -60,7 +60,7 @@ def large(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.fixture(scope="session")
 def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """A session that made its plans while the table was empty, like a relay that starts before its producers."""
+    """A planner that cached its plans while the table was empty, like a relay started before its producers."""
     dsn = postgres.create_database("surprised", template=template)
     with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
         disable_autovacuum(producer)
@@ -73,7 +73,7 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @pytest.fixture(scope="session")
 def emptied(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """A session on tables that are known to be empty."""
+    """A planner for empty tables whose statistics are up to date."""
     dsn = postgres.create_database("emptied", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute("VACUUM ANALYZE")
@@ -83,13 +83,13 @@ def emptied(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 @cache
 def parameters_of(case: Case, planner: Planner) -> Parameters:
-    """Returns the parameters of a case. They are looked up once, since that scans the table and no test changes it."""
+    """Returns a case's parameters. They are cached because the lookup scans the table, which no test changes."""
     return case.parameters(planner)
 
 
 @cache
 def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> int:
-    """Returns the pages that a second execution touches."""
+    """Runs the statement twice and returns the number of buffers that the second execution accessed."""
     parameters = parameters_of(case, planner)
     for _ in range(2):
         with planner.use_statistics(statistics):
@@ -99,8 +99,8 @@ def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> in
 
 @every_case
 @modes
-@knowledge
-def test_a_statement_scans_no_whole_table_and_uses_only_the_indexes_in_its_header(
+@every_statistics_state
+def test_statement_avoids_seq_scans_and_uses_only_the_indexes_listed_in_its_header(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
@@ -113,8 +113,8 @@ def test_a_statement_scans_no_whole_table_and_uses_only_the_indexes_in_its_heade
 
 @every_case
 @modes
-@knowledge
-def test_300_000_waiting_jobs_do_not_add_to_a_statements_cost(
+@every_statistics_state
+def test_statement_cost_stays_bounded_with_300_000_waiting_jobs(
     small: Planner, large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
@@ -123,35 +123,35 @@ def test_300_000_waiting_jobs_do_not_add_to_a_statements_cost(
 
 
 @every_case
-def test_a_plan_made_for_an_empty_table_suits_a_full_one(small: Planner, surprised: Planner, name: str) -> None:
+def test_plan_cached_for_an_empty_table_stays_cheap_once_the_table_is_full(
+    small: Planner, surprised: Planner, name: str
+) -> None:
     case = CASES[name]
     ordinary = cost(small, case, "generic", "analysed")
     assert cost(surprised, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
 
 
 @pytest.mark.parametrize("name", WITH_EXTREMES)
-def test_a_plan_made_for_an_empty_table_reads_no_whole_index_for_its_first_or_last_entry(
-    emptied: Planner, name: str
-) -> None:
-    """For min() or max() of a table without rows, PostgreSQL 14 and 15 find it as cheap to read them all."""
+def test_min_or_max_planned_for_an_empty_table_does_not_scan_a_whole_index(emptied: Planner, name: str) -> None:
+    """On an empty table, PostgreSQL 14 and 15 estimate that a full index scan is just as cheap for min() or max()."""
     with emptied.use_statistics("analysed"):
         plan = emptied.explain(name, dict.fromkeys(numbered_statement(name)[1]), "generic")
     aggregated = [child for node in nodes(plan) if node.get("Strategy") == "Plain" for child in node["Plans"]]
     whole = {each["Index Name"] for each in aggregated if "Index Name" in each and "Index Cond" not in each}
-    # The slots of the replicas limit the running jobs.
+    # job_running is exempt because the replicas' concurrency limits keep it small.
     assert whole <= {"job_running"}
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_a_claim_of_64_touches_few_pages_a_job(large: Planner, mode: Mode) -> None:
+def test_claim_reads_at_most_20_pages_per_unordered_job_and_40_per_ordered_job(large: Planner, mode: Mode) -> None:
     assert cost(large, CASES["claim, no entity"], mode, "analysed") <= 64 * 20
     assert cost(large, CASES["claim, 64 lanes"], mode, "analysed") <= 64 * 40
 
 
 @pytest.mark.parametrize("name", SEARCHES)
 @modes
-@knowledge
-def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
+@every_statistics_state
+def test_search_of_unfinished_jobs_uses_only_the_indexes_listed_in_its_header(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     with large.use_statistics(statistics):
@@ -162,7 +162,7 @@ def test_a_search_of_all_unfinished_jobs_reads_their_indexes(
     assert used <= named_indexes(name)
 
 
-def test_the_longest_wait_reads_few_pages(large: Planner) -> None:
-    for _ in range(2):  # the first one plans the function, which reads the catalog
+def test_longest_wait_s_function_reads_few_pages(large: Planner) -> None:
+    for _ in range(2):  # the first execution plans the function, which reads the catalog
         [[[explained]]] = large.fetch("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT outbox.longest_wait_s()")
     assert buffers(explained["Plan"]) <= 2 * cost(large, CASES["first_due"], "generic", "analysed") + 20

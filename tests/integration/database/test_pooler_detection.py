@@ -1,4 +1,4 @@
-"""The relay tells a shared session from its own, and keeps LISTEN and prepared statements away from a shared one."""
+"""The relay detects sessions that a pooler shares between clients, and avoids LISTEN and PREPARE on them."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -20,19 +20,19 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.needs("pgbouncer")
 
 
-async def judged(dsn: str, timeout_s: float = 30) -> bool | None:
+async def detect_shared_session(dsn: str, timeout_s: float = 30) -> bool | None:
     async with await Connection.connect(login=Login(dsn), autocommit=True, prepare_threshold=None) as connection:
         return await is_shared(connection, dsn, timeout_s)
 
 
 async def has_waiting_client(console) -> bool:
-    """Whether a client of PgBouncer waits for a session."""
+    """Returns whether a PgBouncer client is waiting for a server connection."""
     return "waiting" in {row[3] for row in await (await console.execute("SHOW CLIENTS")).fetchall()}
 
 
 @asynccontextmanager
 async def listening(dsn: str, producers_dsn: str, heard: asyncio.Queue[str]) -> AsyncIterator[bool]:
-    """Listens within the context, and yields whether notifications arrive."""
+    """Runs a listener for the duration of the context, and yields whether it can receive notifications."""
     ready, send = asyncio.Queue[bool](), partial(notifications.send_probe, producers_dsn, 30)
     task = asyncio.create_task(
         notifications.listen(
@@ -52,8 +52,8 @@ async def listening(dsn: str, producers_dsn: str, heard: asyncio.Queue[str]) -> 
     await asyncio.wait([task])
 
 
-async def test_a_direct_session_is_not_shared(migrated: str) -> None:
-    assert await judged(migrated) is False
+async def test_direct_connection_is_not_detected_as_shared(migrated: str) -> None:
+    assert await detect_shared_session(migrated) is False
 
 
 @pytest.mark.parametrize(
@@ -66,32 +66,32 @@ async def test_a_direct_session_is_not_shared(migrated: str) -> None:
         ("session", TWO_SESSIONS, False),
     ],
 )
-async def test_only_a_pooler_in_transaction_mode_shares_a_session(
+async def test_session_is_detected_as_shared_only_in_pgbouncer_transaction_mode(
     sandbox: Sandbox, migrated: str, mode: str, further: str, *, expected: bool
 ) -> None:
     with pgbouncer(sandbox, migrated, mode=mode, further=further) as pooled:
         if further == TWO_SESSIONS:
-            await leaked_session_state(pooled)  # opens both
-        assert await judged(pooled) is expected
+            await leaked_session_state(pooled)  # opens both server connections
+        assert await detect_shared_session(pooled) is expected
 
 
 @pytest.mark.long
-async def test_a_pooler_without_a_free_session_is_not_judged(sandbox: Sandbox, migrated: str) -> None:
+async def test_detection_is_inconclusive_if_the_pooler_has_no_free_session(sandbox: Sandbox, migrated: str) -> None:
     with pgbouncer(sandbox, migrated, mode="session", further="default_pool_size = 1\n") as pooled:
-        assert await judged(pooled, timeout_s=0.5) is None
+        assert await detect_shared_session(pooled, timeout_s=0.5) is None
 
 
-async def test_a_shared_session_gets_no_listen(sandbox: Sandbox, migrated: str) -> None:
+async def test_listener_leaves_no_listen_on_a_shared_session(sandbox: Sandbox, migrated: str) -> None:
     with pgbouncer(sandbox, migrated, further=TWO_SESSIONS) as pooled:
         async with listening(pooled, migrated, asyncio.Queue()) as arrives:
             assert (arrives, await leaked_session_state(pooled)) == (False, [[], []])
 
 
-async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandbox, migrated: str) -> None:
+async def test_stopping_the_listener_sends_no_cancel_request_to_pgbouncer(sandbox: Sandbox, migrated: str) -> None:
     port, further = free_port(), "default_pool_size = 1\nadmin_users = postgres\nverbose = 1\n"
     with pgbouncer(sandbox, migrated, mode="session", further=further, port=port) as pooled:
         async with connected(pooled) as application, connected(pooled.replace("/pooled", "/pgbouncer")) as console:
-            console.prepare_threshold = None  # it knows only simple queries
+            console.prepare_threshold = None  # the admin console supports only simple queries
             await application.execute("SELECT")
             task = asyncio.create_task(notifications.can_receive_notify(pooled, migrated, 30))
             # The listener's first statement waits for the only session.
@@ -101,10 +101,12 @@ async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandb
     assert "cancel request" not in (sandbox.path / f"pgbouncer-{port}.log").read_text()
 
 
-async def test_a_listen_on_a_pooler_that_was_not_recognised_is_undone(sandbox: Sandbox, migrated: str) -> None:
+async def test_listen_is_undone_on_a_transaction_pooler_that_could_not_be_detected(
+    sandbox: Sandbox, migrated: str
+) -> None:
     with pgbouncer(sandbox, migrated, further=f"{TWO_SESSIONS}max_client_conn = 2\n") as pooled:
-        await leaked_session_state(pooled)  # opens both
-        # With this client and the listener, the pooler refuses the connection by which it would be recognised.
+        await leaked_session_state(pooled)  # opens both server connections
+        # This client and the listener use up max_client_conn, so the pooler rejects the connection needed to detect it.
         async with (
             await Connection.connect(login=Login(pooled)),
             listening(pooled, migrated, asyncio.Queue()) as arrives,
@@ -113,7 +115,9 @@ async def test_a_listen_on_a_pooler_that_was_not_recognised_is_undone(sandbox: S
         assert await leaked_session_state(pooled) == [[], []]
 
 
-async def test_a_pooler_in_session_mode_passes_notifications_on(sandbox: Sandbox, migrated: str) -> None:
+async def test_listener_receives_notifications_through_a_pooler_in_session_mode(
+    sandbox: Sandbox, migrated: str
+) -> None:
     heard = asyncio.Queue[str]()
     with pgbouncer(sandbox, migrated, mode="session") as pooled:
         async with (
@@ -125,7 +129,7 @@ async def test_a_pooler_in_session_mode_passes_notifications_on(sandbox: Sandbox
 
 
 @pytest.mark.parametrize(("mode", "prepares"), [("transaction", False), ("session", True)])
-async def test_statements_are_prepared_only_in_a_session_that_is_not_shared(
+async def test_statements_are_prepared_in_session_mode_but_not_in_transaction_mode(
     sandbox: Sandbox, migrated: str, mode: str, *, prepares: bool
 ) -> None:
     with pgbouncer(sandbox, migrated, mode=mode) as pooled:

@@ -19,27 +19,27 @@ async def alter(dsn: str, target: str, value: str) -> None:
 
 
 @pytest.mark.parametrize(("value", "expected"), [("on", True), ("'T'", True), ("off", False)])
-async def test_an_open_connection_sees_a_new_database_default(new_database, value, expected):
+async def test_open_connection_detects_a_changed_read_only_default_of_the_database(new_database, value, expected):
     async with Database(new_database, name="test", pool_size=1) as pool:
         assert not await is_read_only(pool)
         await alter(new_database, "DATABASE", value)
         assert await is_read_only(pool) is expected
 
 
-async def test_a_role_default_does_not_count(new_database):
+async def test_read_only_default_of_a_role_is_ignored(new_database):
     await alter(new_database, "ROLE CURRENT_USER IN DATABASE", "on")
     async with Database(new_database, name="test") as pool:
         assert not await is_read_only(pool)
 
 
-async def test_a_connection_string_default_does_not_count_and_stays_overridden(database):
+async def test_read_only_default_in_the_connection_string_is_ignored_and_overridden(database):
     dsn = make_conninfo(database, options="-c default_transaction_read_only=on")
     async with Database(dsn, name="test", pool_size=1) as pool:
         assert not await is_read_only(pool)
         await pool.fetch("leave", {"name": "nobody"})
 
 
-async def test_renewal_replaces_idle_and_busy_connections_without_aborting_transactions(database):
+async def test_recycle_replaces_idle_and_busy_connections_without_aborting_transactions(database):
     async with Database(database, name="test", pool_size=2) as pool:
         async with pool.transaction() as busy:
             before = await pool.fetch("session", {})

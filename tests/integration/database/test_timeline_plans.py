@@ -1,4 +1,4 @@
-"""The statements of a story cost the same beside ten times as many jobs, timers and operations."""
+"""The cost of the job timeline statements stays bounded with ten times as many jobs, timers and operations."""
 
 from contextlib import closing
 from typing import get_args
@@ -51,7 +51,7 @@ def cost(planner, name, mode, statistics):
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_a_statement_costs_at_most_twice_as_much_beside_ten_times_the_rows(planners, name, mode):
+def test_timeline_statement_costs_at_most_twice_as_much_with_ten_times_the_rows(planners, name, mode):
     for statistics in get_args(Statistics):
         small, large = (cost(each, name, mode, statistics) for each in planners)
         assert large <= 2 * small + 10, statistics

@@ -1,4 +1,4 @@
-"""What the findings and the commands read of the timers does not grow with their number."""
+"""The cost of the timer queries in findings and CLI commands does not grow with the number of timers."""
 
 from contextlib import closing
 
@@ -47,5 +47,5 @@ async def test_no_statement_reads_all_timers(connection, database):
             for _ in range(2):
                 with planner.use_statistics("analysed"):
                     read[name] = buffers(planner.explain(name, parameters, "generic", analyze=True))
-    # The table and each of its two full indexes have more pages than this.
+    # The table and each of its two non-partial indexes have more than 70 pages, so a full scan would fail the test.
     assert {name: pages for name, pages in read.items() if pages > 70} == {}

@@ -1,4 +1,4 @@
-"""Behind a pooler, the role's transaction_timeout has started its timer before the relay makes its settings."""
+"""Behind a pooler, the role's `transaction_timeout` is already running when the relay applies its own settings."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from relay.database.connection.pool import settings_statement
 from tests.support.queries import rows
 
 
-async def test_the_relays_transaction_timeout_replaces_one_that_is_running(connection):
+async def test_relays_transaction_timeout_overrides_a_timeout_that_is_already_running(connection):
     if connection.info.server_version < 170_000:
         pytest.skip("transaction_timeout needs PostgreSQL 17")
     await connection.execute("SET transaction_timeout = '1s'")

@@ -1,4 +1,4 @@
-"""The settings of the relay's transactions, whatever the defaults of its role are."""
+"""The PostgreSQL settings in effect in the relay's transactions, whatever the database role's defaults."""
 
 import contextlib
 from collections.abc import AsyncIterator
@@ -28,7 +28,7 @@ CREATE TRIGGER note BEFORE UPDATE ON outbox.job FOR EACH ROW EXECUTE FUNCTION pu
 
 @pytest.fixture
 async def noted(connection: Connection) -> AsyncIterator[Jobs]:
-    """Jobs whose updates record the settings of their transaction."""
+    """A `Jobs` helper, with a trigger that records the transaction's settings whenever a job is updated."""
     await connection.execute(NOTE.encode())
     yield Jobs(connection)
     await connection.execute("DROP TRIGGER note ON outbox.job")
@@ -36,19 +36,19 @@ async def noted(connection: Connection) -> AsyncIterator[Jobs]:
 
 
 async def settings(jobs: Jobs, *names: str) -> list[str | None]:
-    """Returns the recorded values of these settings."""
+    """Returns the recorded values of these settings, and clears the record."""
     found = [await jobs.value("SELECT DISTINCT value FROM public.setting WHERE name = %s", name) for name in names]
     await jobs.connection.execute("TRUNCATE public.setting")
     return found
 
 
-async def test_a_claim_is_read_committed_and_may_write(store: Store, noted: Jobs) -> None:
+async def test_claim_transaction_is_read_committed_and_read_write(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
 
 
-async def test_a_settle_is_read_committed_and_may_write(store: Store, noted: Jobs) -> None:
+async def test_settle_transaction_is_read_committed_and_read_write(store: Store, noted: Jobs) -> None:
     await noted.add()
     [job] = await claim(store)
     await settings(noted)
@@ -56,13 +56,13 @@ async def test_a_settle_is_read_committed_and_may_write(store: Store, noted: Job
     assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
 
 
-async def test_a_claim_waits_at_most_100_ms_for_a_lock(store: Store, noted: Jobs) -> None:
+async def test_claim_has_a_lock_timeout_of_100_ms(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     assert await settings(noted, "lock_timeout") == ["100ms"]
 
 
-async def test_a_settle_waits_up_to_500_ms_for_a_lock(store: Store, noted: Jobs) -> None:
+async def test_settle_has_a_lock_timeout_of_500_ms(store: Store, noted: Jobs) -> None:
     await noted.add()
     [job] = await claim(store)
     await settings(noted)
@@ -70,14 +70,14 @@ async def test_a_settle_waits_up_to_500_ms_for_a_lock(store: Store, noted: Jobs)
     assert await settings(noted, "lock_timeout") == ["500ms"]
 
 
-async def test_a_transaction_has_a_statement_timeout(store: Store, noted: Jobs) -> None:
+async def test_statement_and_idle_in_transaction_timeouts_are_30_s(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     names = "statement_timeout", "idle_in_transaction_session_timeout"
     assert await settings(noted, *names) == ["30s", "30s"]
 
 
-async def test_a_transaction_has_a_transaction_timeout(store: Store, noted: Jobs) -> None:
+async def test_transaction_timeout_is_32_s_where_supported(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     has_it = noted.connection.info.server_version >= 170_000
@@ -90,26 +90,26 @@ async def test_jit_is_off(store: Store, noted: Jobs) -> None:
     assert await settings(noted, "jit") == ["off"]
 
 
-async def test_plans_may_use_index_scans_only(store: Store, noted: Jobs) -> None:
+async def test_seq_scans_and_bitmap_scans_are_disabled(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     names = "enable_indexscan", "enable_nestloop", "enable_seqscan", "enable_bitmapscan"
     assert await settings(noted, *names) == ["on", "on", "off", "off"]
 
 
-async def test_nulls_in_arrays_and_errors_mean_the_same_for_every_role(store: Store, noted: Jobs) -> None:
+async def test_array_nulls_is_on_and_exit_on_error_is_off_for_every_role(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     assert await settings(noted, "array_nulls", "exit_on_error") == ["on", "off"]
 
 
-async def test_the_search_path_is_pg_catalog(store: Store, noted: Jobs) -> None:
+async def test_search_path_is_pg_catalog(store: Store, noted: Jobs) -> None:
     await noted.add()
     await claim(store)
     assert await settings(noted, "search_path") == ["pg_catalog"]
 
 
-async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) -> None:
+async def test_settings_are_reapplied_after_a_reconnect(store: Store, noted: Jobs) -> None:
     await noted.add()
     await noted.value("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename LIKE 'relay_%'")
     running: list[Job] = []
@@ -119,8 +119,8 @@ async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) 
     assert await settings(noted, "transaction_isolation", "jit") == ["read committed", "off"]
 
 
-async def test_a_settle_is_durable_and_a_claim_starts_asynchronous(store: Store, noted: Jobs) -> None:
-    """A claim becomes durable if it starts a job; see test_crash_durability.py."""
+async def test_synchronous_commit_is_on_for_a_settle_and_initially_off_for_a_claim(store: Store, noted: Jobs) -> None:
+    """A claim switches to a synchronous commit if it starts a job; see test_crash_durability.py."""
     await noted.add()
     [job] = await claim(store)
     assert await settings(noted, "synchronous_commit") == ["off"]

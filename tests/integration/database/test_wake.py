@@ -1,4 +1,7 @@
-"""Whatever makes jobs due without an INSERT wakes the replicas, in a transaction that waits for no disk."""
+"""Operations that make jobs due without an INSERT wake the replicas with a NOTIFY.
+
+The NOTIFY is sent after the change has committed, in a separate transaction that does not wait for the WAL flush.
+"""
 
 from collections.abc import Awaitable, Callable
 
@@ -29,18 +32,18 @@ pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mo
 
 @pytest.fixture
 async def operator(open_database: Callable[..., Awaitable[Database]]) -> Database:
-    """The connections of an operator's command."""
+    """The connection pool of a CLI command."""
     return await open_database("operator")
 
 
-async def test_a_released_job_wakes_them(wakes: Wakes, store: Store, jobs: Jobs) -> None:
+async def test_releasing_a_job_wakes_the_replicas(wakes: Wakes, store: Store, jobs: Jobs) -> None:
     await jobs.add_many(2)
     first, second = await claim(store)
     assert not await wakes(store.settle([done(first)]))
     assert await wakes(store.settle([Settlement(second, "pending", counts_as_attempt=False)]))
 
 
-async def test_a_redrive_wakes_them(wakes: Wakes, store: Store, jobs: Jobs, operator: Database) -> None:
+async def test_redrive_wakes_the_replicas(wakes: Wakes, store: Store, jobs: Jobs, operator: Database) -> None:
     await jobs.add()
     [job] = await claim(store)
     await store.settle([dead(job, blocks=False)])
@@ -49,7 +52,7 @@ async def test_a_redrive_wakes_them(wakes: Wakes, store: Store, jobs: Jobs, oper
     assert not await wakes(redrive(Selection(destination="other")))
 
 
-async def test_a_discard_that_unblocks_a_lane_wakes_them(
+async def test_discard_that_unblocks_a_lane_wakes_the_replicas(
     wakes: Wakes, store: Store, jobs: Jobs, operator: Database
 ) -> None:
     await jobs.add_many(2, "lane")
@@ -59,7 +62,7 @@ async def test_a_discard_that_unblocks_a_lane_wakes_them(
     assert await wakes(DeadLetters(operator, actor="ada").discard(Selection(ids=(job.id,))))
 
 
-async def test_a_cancel_that_unblocks_a_lane_wakes_them(
+async def test_cancel_that_unblocks_a_lane_wakes_the_replicas(
     wakes: Wakes, store: Store, jobs: Jobs, operator: Database
 ) -> None:
     first = await jobs.add("lane")
@@ -69,16 +72,18 @@ async def test_a_cancel_that_unblocks_a_lane_wakes_them(
     assert await wakes(WaitingJobs(operator, actor="ada").cancel(Selection(entity_key="lane", limit=1)))
 
 
-async def test_a_resume_wakes_them(wakes: Wakes, operator: Database) -> None:
+async def test_resuming_a_destination_wakes_the_replicas(wakes: Wakes, operator: Database) -> None:
     await Destinations(operator).pause("a", why="a test")
     assert await wakes(Destinations(operator).resume("a"))
 
 
-async def test_the_end_of_all_waits_wakes_their_beat(wakes: Wakes, operator: Database) -> None:
+async def test_resume_now_sends_the_resume_notification(wakes: Wakes, operator: Database) -> None:
     assert await wakes(Destinations(operator).resume("a", now=True), NotifyCommand.RESUME)
 
 
-async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Database, connection: Connection) -> None:
+async def test_expiry_of_a_timed_pause_wakes_the_replicas(
+    wakes: Wakes, operator: Database, connection: Connection
+) -> None:
     fleet = FleetStore(operator, ServedDestinations(), name="one")
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
@@ -87,26 +92,28 @@ async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Dat
     assert not await wakes(fleet.heartbeat({}, idle=False))
 
 
-async def test_a_route_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+async def test_route_command_wakes_the_replicas_only_if_it_routes_a_job(
+    wakes: Wakes, jobs: Jobs, operator: Database
+) -> None:
     await jobs.add(destination=None)
     assert not await wakes(route(operator, Routed(dry_run=False), actor="ada"))
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
     assert await wakes(route(operator, Routed(dry_run=False), actor="ada"))
 
 
-async def test_a_late_routing_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+async def test_background_routing_of_a_job_wakes_the_replicas(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
     unrouted = await jobs.add(destination=None)
     await jobs.connection.execute("INSERT INTO outbox.routing_failure (job_id) VALUES (%s)", [unrouted])
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{*}')")
     assert await wakes(Router(operator, actor="one").step())
 
 
-async def test_the_repair_of_a_lane_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
+async def test_repairing_a_stranded_lane_wakes_the_replicas(wakes: Wakes, jobs: Jobs, operator: Database) -> None:
     await jobs.change(await jobs.add("lane"), "status = 'blocked'")
     assert await wakes(unblock_stranded(operator, [("a", "lane")]))
 
 
-async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
+async def test_starting_advancing_and_stopping_a_replay_each_wake_the_replicas(
     wakes: Wakes, store: Store, jobs: Jobs, operator: Database
 ) -> None:
     await jobs.add()
@@ -124,7 +131,7 @@ async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
     assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), NotifyCommand.REPLAY)
 
 
-async def test_a_notify_that_fails_does_not_fail_the_change(store: Store, jobs: Jobs) -> None:
+async def test_failed_notify_does_not_fail_the_settle(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     await jobs.connection.execute("REVOKE EXECUTE ON FUNCTION pg_notify FROM PUBLIC")
