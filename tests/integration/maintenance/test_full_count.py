@@ -1,4 +1,4 @@
-"""The full count goes in steps, is shared while it is under way, and is not repeated while nothing changes."""
+"""The full backlog count runs in batches, is shared between replicas, and is reused while no job changes."""
 
 import random
 from dataclasses import asdict, replace
@@ -34,7 +34,11 @@ async def pool(database):
 
 
 async def add(connection, jobs):
-    """Inserts jobs as they are: destination, entity key, status, attempts, priority, hours, and whether it is later."""
+    """Inserts jobs with triggers disabled.
+
+    Each job is a tuple of destination, entity key, status, attempts, priority, age in hours, and a flag that puts
+    `run_at` that many hours into the future instead of the past.
+    """
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(_ADD, [list(column) for column in zip(*jobs, strict=True)])
@@ -55,8 +59,8 @@ def random_jobs(rng, *, at_rest=False):
     return jobs
 
 
-def in_minutes(count):
-    """Returns what a count has found, without the moments between two counts."""
+def comparable(count):
+    """Returns a count's results with times rounded to 10 minutes, so that two consecutive counts can be compared."""
 
     def rounded(value):
         if isinstance(value, dict):
@@ -76,18 +80,18 @@ async def refreshed(pool, for_s=60.0):
 
 
 @pytest.mark.parametrize(("seed", "step"), [(1, 1), (2, 2), (3, 7), (4, 20)])
-async def test_steps_of_any_size_find_what_one_step_finds(pool, connection, monkeypatch, seed, step):
+async def test_batched_count_equals_a_single_batch_count_for_any_batch_size(pool, connection, monkeypatch, seed, step):
     monkeypatch.setattr(full_count, "BUSY_THRESHOLD", 3)
     await add(connection, random_jobs(random.Random(seed)))
     whole = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
     monkeypatch.setattr(full_count, "BATCH_SIZE", step)
     stepped = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
     assert whole.jobs == 150
-    assert in_minutes(stepped) == in_minutes(whole)
+    assert comparable(stepped) == comparable(whole)
 
 
 @pytest.mark.parametrize("entity_key", [None, "one"])
-async def test_a_count_that_is_cut_short_has_a_share_of_each_large_backlog(pool, connection, monkeypatch, entity_key):
+async def test_truncated_count_covers_part_of_each_large_backlog(pool, connection, monkeypatch, entity_key):
     monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [(name, entity_key, "pending", 0, 1, 1, False) for name in "amz" for _ in range(200)])
     count = await count_with_timeout(pool, None, max_jobs=300, timeout_s=60.0)
@@ -96,8 +100,8 @@ async def test_a_count_that_is_cut_short_has_a_share_of_each_large_backlog(pool,
 
 
 @pytest.mark.parametrize("step", [1, 100])
-async def test_a_count_has_the_destinations_that_sort_after_z(pool, connection, monkeypatch, step):
-    """In Estonian, `users` does, and in Danish `aarhus`. The embedded server has neither collation."""
+async def test_count_includes_destination_names_that_sort_after_z(pool, connection, monkeypatch, step):
+    """`users` sorts after `z` in Estonian, and `aarhus` in Danish. The embedded server has neither collation."""
     monkeypatch.setattr(full_count, "BATCH_SIZE", step)
     names = ("a", "~")
     await add(
@@ -107,7 +111,7 @@ async def test_a_count_has_the_destinations_that_sort_after_z(pool, connection, 
     assert [(count.for_destination(name).due, count.for_destination(name).dead) for name in names] == [(2, 2), (2, 2)]
 
 
-async def test_another_replica_shows_the_progress_of_a_count_and_begins_none(pool, connection, monkeypatch):
+async def test_second_replica_reads_a_count_in_progress_instead_of_starting_its_own(pool, connection, monkeypatch):
     monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [("a", None, "pending", 0, 1, 1, False)] * 100)
     first = await refreshed(pool, for_s=0.0)
@@ -122,7 +126,7 @@ async def test_another_replica_shows_the_progress_of_a_count_and_begins_none(poo
 
 
 @pytest.mark.parametrize(("before", "stays"), [(15, True), (5, False)])
-async def test_the_last_count_stays_during_the_next_unless_it_is_far_too_low(
+async def test_previous_count_is_used_during_a_recount_unless_it_is_far_too_low(
     pool, connection, monkeypatch, before, stays
 ):
     monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
@@ -135,7 +139,7 @@ async def test_the_last_count_stays_during_the_next_unless_it_is_far_too_low(
     assert shared.count.for_destination("a").blocked == (before if stays else 20)
 
 
-async def test_a_step_that_times_out_keeps_what_the_earlier_ones_found(database, connection, monkeypatch):
+async def test_count_keeps_the_results_of_earlier_batches_when_a_batch_times_out(database, connection, monkeypatch):
     monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [("a", None, "pending", 0, 1, 1, False)] * 100)
     async with Database(database, name="relay first") as pool:
@@ -151,7 +155,7 @@ async def test_a_step_that_times_out_keeps_what_the_earlier_ones_found(database,
 
 @pytest.fixture
 async def at_rest(pool, connection, monkeypatch):
-    """A count of jobs that all wait, which a replica has found unchanged."""
+    """Inserts jobs that are neither due nor running, and waits until the count is reused as unchanged."""
     monkeypatch.setattr(counting, "MIN_JOBS_TO_REUSE", 0)
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 0)
     inserted = "SELECT pg_stat_get_tuples_inserted('outbox.job'::regclass)"
@@ -165,7 +169,7 @@ async def at_rest(pool, connection, monkeypatch):
 
 
 @pytest.mark.usefixtures("at_rest")
-async def test_a_count_that_is_renewed_has_the_ages_of_a_new_one(pool, connection):
+async def test_reused_count_adjusts_its_ages_for_the_elapsed_time(pool, connection):
     before = (await refreshed(pool)).count.for_destination("a")
     await connection.execute("UPDATE outbox.backlog SET counted_at = counted_at - interval '30 min'")
     after = (await refreshed(pool)).count.for_destination("a")
@@ -183,18 +187,18 @@ async def test_a_count_that_is_renewed_has_the_ages_of_a_new_one(pool, connectio
     ],
     ids=["a new job", "by hand"],
 )
-async def test_a_change_ends_the_rest(pool, connection, change):
+async def test_inserting_or_updating_a_job_triggers_a_recount(pool, connection, change):
     await connection.execute(change)
 
     async def is_counted():
-        await connection.execute("SELECT")  # a session reports its statistics between two statements
+        await connection.execute("SELECT")  # a session flushes its statistics only between statements
         return (await refreshed(pool)).count.for_destination("a").due
 
     await eventually(is_counted)
 
 
 @pytest.mark.usefixtures("at_rest")
-async def test_a_job_whose_time_has_come_ends_the_rest(pool, connection):
+async def test_scheduled_job_becoming_due_triggers_a_recount(pool, connection):
     count = (await refreshed(pool)).count
     [first_s] = await (
         await connection.execute("SELECT date_part('epoch', min(run_at)) FROM outbox.job WHERE status = 'pending'")
@@ -209,12 +213,14 @@ async def test_a_job_whose_time_has_come_ends_the_rest(pool, connection):
 
 
 @pytest.mark.parametrize(("first", "is_ruled_out"), [("pending", True), ("running", True), ("blocked", False)])
-async def test_a_count_tells_whether_a_lane_is_stranded(pool, connection, first, is_ruled_out):
+async def test_count_rules_out_stranded_lanes_unless_a_lanes_first_job_is_blocked(
+    pool, connection, first, is_ruled_out
+):
     await add(connection, [("a", "e", status, 0, 1, 1, False) for status in (first, "blocked")])
     assert (await refreshed(pool)).rules_out_stranded() == is_ruled_out
 
 
-async def test_a_count_of_an_earlier_release_rules_out_no_stranded_lane(pool, connection):
+async def test_count_stored_by_an_earlier_release_does_not_rule_out_stranded_lanes(pool, connection):
     await refreshed(pool)
     await connection.execute("UPDATE outbox.backlog SET counts = '{}', took_s = 100")
     assert not (await refreshed(pool)).rules_out_stranded()

@@ -1,4 +1,4 @@
-"""Which findings become `relay.job.delayed` and `relay.job.recovered`, and what the checks cost."""
+"""Which findings emit `relay.job.delayed` and `relay.job.recovered` events, and what the incident checks cost."""
 
 import asyncio
 import json
@@ -79,7 +79,7 @@ async def sample(pool, times=3):
 
 
 @pytest.mark.parametrize("code", sorted(INCIDENT_CODES - {"capture_broken"}))
-async def test_the_sampler_reports_a_lasting_finding_once(connection, pool, code):
+async def test_sampler_emits_one_delayed_event_for_a_persistent_finding(connection, pool, code):
     subject, *statements = CAUSES[code]
     await prepare(connection, healthy=True)
     await connection.execute(";".join(statements))
@@ -87,7 +87,7 @@ async def test_the_sampler_reports_a_lasting_finding_once(connection, pool, code
     assert await events(connection) == [("delayed", subject, code)]
 
 
-async def test_a_broken_capture_is_reported_although_no_job_waits(connection, pool):
+async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connection, pool):
     await prepare(connection, healthy=True)
     await connection.execute("CREATE TABLE public.item (id integer PRIMARY KEY)")
     try:
@@ -101,7 +101,7 @@ async def test_a_broken_capture_is_reported_although_no_job_waits(connection, po
     assert await events(connection) == expected
 
 
-async def test_the_event_names_the_topic_and_the_database_but_quotes_no_response(connection, pool):
+async def test_delayed_event_includes_the_topic_and_database_but_no_response_text(connection, pool):
     await prepare(connection)
     await connection.execute("UPDATE outbox.attempt SET detail = '500 payments_2027'")
     await check_twice(pool, "north")
@@ -130,7 +130,7 @@ ESCALATIONS = {
 
 
 @pytest.mark.parametrize("code", ESCALATIONS)
-async def test_an_escalation_is_not_a_recovery(connection, pool, code):
+async def test_escalation_to_a_more_severe_finding_emits_no_recovered_event(connection, pool, code):
     await prepare(connection)
     await check_twice(pool)
     await connection.execute(ESCALATIONS[code])
@@ -144,7 +144,7 @@ async def test_an_escalation_is_not_a_recovery(connection, pool, code):
 
 
 @pytest.mark.parametrize("code", ESCALATIONS)
-async def test_a_finding_with_its_own_event_opens_no_incident(connection, pool, code):
+async def test_finding_that_has_its_own_event_type_opens_no_incident(connection, pool, code):
     await prepare(connection)
     await connection.execute(ESCALATIONS[code])
     await check_twice(pool)
@@ -152,7 +152,7 @@ async def test_a_finding_with_its_own_event_opens_no_incident(connection, pool, 
 
 
 @pytest.mark.parametrize("attempts", [0, 3], ids=["overdue", "failing"])
-async def test_late_relay_events_open_no_incident_but_other_jobs_of_their_destination_do(connection, pool, attempts):
+async def test_overdue_relay_events_open_no_incident_but_overdue_ordinary_jobs_do(connection, pool, attempts):
     await prepare(connection, healthy=True)
     jobs, late = Jobs(connection), {"created_at": HOUR_AGO, "run_at": HOUR_AGO, "attempts": attempts, "claims": 3}
     await jobs.add(None, "search", topic="relay.job.dead", **late)
@@ -166,7 +166,9 @@ async def test_late_relay_events_open_no_incident_but_other_jobs_of_their_destin
 
 @pytest.mark.parametrize("attempts", [0, 3], ids=["import", "retries after an outage"])
 @pytest.mark.parametrize(("arriving", "expected"), [(0, 0), (2, 1)], ids=["shrinking", "growing"])
-async def test_only_a_backlog_that_does_not_shrink_is_reported(connection, pool, attempts, arriving, expected):
+async def test_growing_backlog_opens_an_incident_but_a_shrinking_backlog_does_not(
+    connection, pool, attempts, arriving, expected
+):
     await prepare(connection, healthy=True)
     jobs = Jobs(connection)
     ids = await jobs.add_many(9, None, "search", created_at=HOUR_AGO, run_at=HOUR_AGO, attempts=attempts, claims=3)
@@ -179,7 +181,7 @@ async def test_only_a_backlog_that_does_not_shrink_is_reported(connection, pool,
     assert len(await events(connection)) == expected
 
 
-async def test_incidents_are_forgotten_with_the_last_subscriber(connection, pool):
+async def test_incident_state_is_cleared_when_the_last_subscriber_unsubscribes(connection, pool):
     await prepare(connection)
     await check_twice(pool)
     await connection.execute("UPDATE outbox.destination SET topics = '{}' WHERE name = 'ops'")
@@ -187,7 +189,7 @@ async def test_incidents_are_forgotten_with_the_last_subscriber(connection, pool
     assert await rows(connection, "SELECT incidents, next_check_at FROM outbox.incident_state") == [({}, None)]
 
 
-async def test_a_failed_check_is_logged_and_does_not_fail_the_sample(connection, pool, caplog):
+async def test_failed_incident_check_is_logged_and_does_not_fail_the_sampler(connection, pool, caplog):
     await prepare(connection)
     await connection.execute("ALTER TABLE outbox.incident_state ADD CONSTRAINT never CHECK (false)")
     try:
@@ -210,7 +212,7 @@ def executed(monkeypatch):
     return found
 
 
-async def test_a_healthy_database_costs_no_additional_statement(connection, pool, executed):
+async def test_sampler_runs_no_incident_queries_on_a_healthy_database(connection, pool, executed):
     await prepare(connection, healthy=True)
     await Jobs(connection).add_many(5, None, "search")
     await sample(pool)
@@ -219,7 +221,7 @@ async def test_a_healthy_database_costs_no_additional_statement(connection, pool
     assert not {"incident_read", "finding_outbox"} & set(executed)
 
 
-async def test_the_topic_gauge_and_the_incidents_share_one_read(connection, pool, executed):
+async def test_failing_topic_gauge_and_incident_check_share_one_findings_query(connection, pool, executed):
     await prepare(connection)
     one = sampler(pool, every_s=3_600)
     await one.force_sample()

@@ -1,4 +1,4 @@
-"""What retention deletes and what it keeps, and that it blocks nobody."""
+"""Which jobs and attempts the retention statements delete, and how they avoid waiting for locks."""
 
 import asyncio
 from collections import Counter
@@ -23,15 +23,15 @@ HOUR_S = 3600.0
 
 
 async def finished(jobs: Jobs, status: str, age_s: float, count: int = 1, entity_key: str | None = None) -> list[int]:
-    """Inserts finished jobs of this age."""
+    """Inserts `count` jobs with this status that finished `age_s` seconds ago, and returns their ids."""
     ids = await jobs.add_many(count, entity_key)
     for id_ in ids:
         await jobs.change(id_, f"status = '{status}', holds_lane = false, finished_at = now() - interval '{age_s} s'")
     return ids
 
 
-async def buried(jobs: Jobs, age_s: float, entity_key: str) -> int:
-    """Inserts a dead job of this age that blocks its lane."""
+async def add_blocking_dead_job(jobs: Jobs, age_s: float, entity_key: str) -> int:
+    """Inserts a job that became dead `age_s` seconds ago and blocks its lane. Returns its id."""
     [id_] = await finished(jobs, "dead", age_s, entity_key=entity_key)
     await jobs.change(id_, "holds_lane = true")
     return id_
@@ -45,7 +45,7 @@ async def test_finished_jobs_are_deleted_after_their_retention(store: Store, job
     assert await jobs.statuses() == ["done", "discarded"]
 
 
-async def test_retention_of_finished_jobs_keeps_dead_ones(store: Store, jobs: Jobs) -> None:
+async def test_pruning_finished_jobs_keeps_dead_jobs(store: Store, jobs: Jobs) -> None:
     await finished(jobs, "dead", 1_000_000)
     assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 0
     assert await jobs.statuses() == ["dead"]
@@ -73,8 +73,8 @@ async def test_retention_deletes_the_oldest_jobs_first_in_batches(store: Store, 
     assert await prune_jobs(store.database, HOUR_S, limit=3, after=first.up_to) == (0, None)
 
 
-async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs: Jobs, database: str) -> None:
-    """An open transaction keeps vacuum from removing 5,000 deleted rows. The next batch does not read them."""
+async def test_prune_cursor_skips_the_dead_tuples_of_earlier_batches(store: Store, jobs: Jobs, database: str) -> None:
+    """An open transaction keeps vacuum from removing 5,000 deleted rows. The next batch must not read them."""
     await finished(jobs, "done", HOUR_S + 60)
     await jobs.connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, finished_at)"
@@ -122,7 +122,7 @@ async def test_dead_jobs_are_deleted_after_their_retention(store: Store, jobs: J
 
 
 async def test_deleting_a_dead_job_unblocks_its_lane(store: Store, jobs: Jobs) -> None:
-    await buried(jobs, HOUR_S + 60, "e")
+    await add_blocking_dead_job(jobs, HOUR_S + 60, "e")
     following = await jobs.add_many(2, "e")
     assert await claim_ids(store) == []
     assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 1}
@@ -130,15 +130,19 @@ async def test_deleting_a_dead_job_unblocks_its_lane(store: Store, jobs: Jobs) -
     assert await jobs.stranded() == []
 
 
-async def test_a_locked_dead_job_does_not_keep_others_from_deletion(store: Store, jobs: Jobs, database: str) -> None:
-    locked, *_ = [await buried(jobs, HOUR_S + 60, f"e{n}") for n in range(3)]
+async def test_locked_dead_job_does_not_prevent_deleting_other_dead_jobs(
+    store: Store, jobs: Jobs, database: str
+) -> None:
+    locked, *_ = [await add_blocking_dead_job(jobs, HOUR_S + 60, f"e{n}") for n in range(3)]
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
         assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 2}
     assert await prune_dead(store.database, HOUR_S, limit=10) == {"a": 1}
 
 
-async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, jobs: Jobs, database: str) -> None:
+async def test_nonblocking_dead_jobs_are_deleted_even_while_their_lane_is_locked(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     await finished(jobs, "dead", HOUR_S + 60, 3, "e")
     holder = await jobs.add("e")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -147,10 +151,10 @@ async def test_a_dead_job_that_blocks_no_lane_needs_no_lane_lock(store: Store, j
     assert await jobs.statuses() == ["pending"]
 
 
-async def test_a_dead_job_whose_lane_is_not_locked_is_kept(
+async def test_prune_dead_keeps_a_blocking_dead_job_unless_its_lane_was_locked_first(
     jobs: Jobs, open_database: Callable[..., Awaitable[Database]]
 ) -> None:
-    dead = await buried(jobs, HOUR_S + 60, "e")
+    dead = await add_blocking_dead_job(jobs, HOUR_S + 60, "e")
     async with (await open_database()).transaction() as transaction:
         await transaction.fetch("prune_dead", {"ids": [dead], "holding_ids": [], "age_s": HOUR_S})
     assert await jobs.statuses() == ["dead"]
@@ -167,11 +171,11 @@ async def test_retention_skips_locked_attempts(store: Store, jobs: Jobs, databas
 
 @pytest.fixture
 async def careless(open_database: Callable[..., Awaitable[Database]]) -> Store:
-    """A store that deletes delivered jobs."""
+    """A store with `keep_done=False`, which deletes jobs on delivery."""
     return Store(await open_database("careless"), locked_by="careless", lease_s=LEASE_S, keep_done=False)
 
 
-async def test_without_keep_done_a_settle_deletes_only_delivered_jobs(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_deletes_only_delivered_jobs(careless: Store, jobs: Jobs) -> None:
     delivered, failed, given_up = await jobs.add_many(3)
     by_id = {job.id: job for job in await claim(careless)}
     batch = [done(by_id[delivered]), retry(by_id[failed]), dead(by_id[given_up], blocks=False)]
@@ -180,7 +184,7 @@ async def test_without_keep_done_a_settle_deletes_only_delivered_jobs(careless: 
     assert await jobs.value("SELECT array_agg(trace_id) FROM outbox.attempt") == [TRACE, TRACE]
 
 
-async def test_without_keep_done_a_settle_still_advances_the_lane(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_still_advances_the_lane(careless: Store, jobs: Jobs) -> None:
     _, second, third = await jobs.add_many(3, "e")
     [job] = await claim(careless)
     [started] = (await careless.settle([done(job, chain=True)])).started
@@ -190,7 +194,7 @@ async def test_without_keep_done_a_settle_still_advances_the_lane(careless: Stor
     assert await jobs.stranded() == []
 
 
-async def test_without_keep_done_a_late_result_deletes_nothing(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_deletes_nothing_for_a_stale_outcome(careless: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [late] = await claim(careless)
     await jobs.change(id_, "claims = claims + 1")

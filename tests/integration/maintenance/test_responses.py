@@ -1,4 +1,7 @@
-"""A stored response can repeat the payload, so it does not outlive its job. The attempt's row does."""
+"""The response body of a failed attempt can echo the payload, so it is cleared when the job is deleted.
+
+The rest of the attempt's row is kept.
+"""
 
 import random
 
@@ -39,7 +42,7 @@ def retainer(store, **options):
 
 @pytest.fixture
 async def deleting(open_database):
-    """A replica with `retention.done_s: 0`."""
+    """A store for a replica with `retention.done_s: 0`, which deletes jobs on delivery."""
     return Store(await open_database("deleting"), locked_by="deleting", lease_s=LEASE_S, keep_done=False)
 
 
@@ -68,7 +71,7 @@ async def test_deleting_a_job_on_delivery_clears_its_responses(deleting, jobs):
     assert await jobs.value(RESPONSES) == [b""]
 
 
-async def test_a_job_that_never_failed_needs_no_additional_work(store, deleting, jobs, monkeypatch):
+async def test_deleting_a_job_that_never_failed_skips_the_response_cleanup(store, deleting, jobs, monkeypatch):
     monkeypatch.setitem(SQL, "clear_responses", b"SELECT 1 / 0")
     # The trigger would clear these responses if it fired.
     for each in (store, deleting):
@@ -79,7 +82,7 @@ async def test_a_job_that_never_failed_needs_no_additional_work(store, deleting,
 
 
 @pytest.mark.parametrize("replication_role", ["origin", "replica"])
-async def test_a_manual_delete_clears_the_responses(store, jobs, replication_role):
+async def test_manually_deleting_a_job_clears_its_responses(store, jobs, replication_role):
     await fail_once(store, jobs)
     async with jobs.connection.transaction():
         await jobs.connection.execute("SELECT set_config('session_replication_role', %s, true)", [replication_role])
@@ -87,7 +90,7 @@ async def test_a_manual_delete_clears_the_responses(store, jobs, replication_rol
     assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b""], 0)
 
 
-async def test_a_delete_queues_a_locked_response_for_retention(store, jobs, database):
+async def test_response_locked_during_a_job_delete_is_queued_and_cleared_by_retention(store, jobs, database):
     await fail_once(store, jobs)
     retaining = retainer(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -99,13 +102,13 @@ async def test_a_delete_queues_a_locked_response_for_retention(store, jobs, data
     assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b""], 0)
 
 
-async def test_a_slow_delete_only_queues_the_job(store, jobs):
+async def test_slow_delete_statement_queues_the_response_cleanup_instead_of_running_it(store, jobs):
     await fail_once(store, jobs)
     await jobs.connection.execute("DELETE FROM outbox.job WHERE (SELECT true FROM pg_sleep(1))")
     assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b"echo"], 1)
 
 
-async def test_the_queue_is_cleared_in_bounded_steps(store, jobs):
+async def test_orphan_queue_is_processed_in_batches(store, jobs):
     await jobs.connection.execute("INSERT INTO outbox.orphan_queue SELECT generate_series(1, 150)")
     assert (await orphaned_responses.clear_queued(store.database, 100), await jobs.value(QUEUED)) == (True, 50)
     assert (await orphaned_responses.clear_queued(store.database, 100), await jobs.value(QUEUED)) == (False, 0)
@@ -122,7 +125,7 @@ async def test_responses_that_are_already_orphaned_are_cleared_in_batches(store,
 
 
 @pytest.mark.parametrize(("every_s", "response"), [(3_600.0, b"echo"), (0.0, b"")])
-async def test_the_scan_is_repeated_after_its_interval(store, jobs, monkeypatch, every_s, response):
+async def test_orphaned_response_scan_repeats_only_after_its_interval(store, jobs, monkeypatch, every_s, response):
     monkeypatch.setattr(retention, "_ORPHAN_SCAN_S", every_s)
     retaining = retainer(store)
     await retaining.step()
@@ -131,7 +134,7 @@ async def test_the_scan_is_repeated_after_its_interval(store, jobs, monkeypatch,
     assert await jobs.value(RESPONSES) == [response]
 
 
-async def test_the_scan_queues_a_locked_response(store, jobs, database):
+async def test_locked_response_found_by_the_orphan_scan_is_cleared_once_unlocked(store, jobs, database):
     await jobs.connection.execute(ATTEMPTS, [100, 1])
     retaining = retainer(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
@@ -141,7 +144,7 @@ async def test_the_scan_queues_a_locked_response(store, jobs, database):
     assert await jobs.value(RESPONSES) == [b""]
 
 
-async def test_the_scan_does_not_keep_a_sleeping_database_awake(store, jobs, monkeypatch):
+async def test_unfinished_orphan_scan_does_not_keep_a_database_from_sleeping(store, jobs, monkeypatch):
     monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
     for job_id in range(100, 105):
         await jobs.connection.execute(ATTEMPTS, [job_id, 1])

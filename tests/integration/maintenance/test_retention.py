@@ -1,4 +1,4 @@
-"""Retention deletes old rows batch by batch."""
+"""The retention loop (`Pruner`), which deletes old jobs in batches."""
 
 import random
 from collections.abc import Callable
@@ -27,17 +27,17 @@ SWEEP_S = 100.0
 def retainer(
     connections: Database, *, dead_s: float | None = None, wake: Callable[[str], None] = lambda _: None
 ) -> Pruner:
-    """Deletes finished jobs of any age, three at a time."""
+    """Returns a pruner that deletes finished jobs of any age in batches of three."""
     retention = RetentionSection(done_s=0.0, dead_s=dead_s, batch=3, sweep_s=SWEEP_S)
     return Pruner(connections, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
 
 
 async def left(connection: Connection) -> list[int]:
-    """The ids of the remaining jobs; a higher id is older."""
+    """Returns the ids of the remaining jobs. In these tests, a higher id means an older job."""
     return [row[0] for row in await (await connection.execute("SELECT id FROM outbox.job ORDER BY id")).fetchall()]
 
 
-async def test_a_full_batch_is_soon_followed_by_the_next_one(connections: Database, connection: Connection) -> None:
+async def test_pruner_runs_again_soon_after_a_full_batch(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     retaining = retainer(connections)
     assert await retaining.step() < 0.5 * SWEEP_S
@@ -46,7 +46,7 @@ async def test_a_full_batch_is_soon_followed_by_the_next_one(connections: Databa
     assert await left(connection) == []
 
 
-async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(
+async def test_destination_can_have_a_shorter_retention_than_the_default(
     connections: Database, connection: Connection
 ) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
@@ -61,7 +61,7 @@ async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(
     assert await left(connection) == [1, 2, 3]
 
 
-async def test_the_next_step_uses_changed_ages(connections: Database, connection: Connection) -> None:
+async def test_changed_retention_settings_apply_to_the_next_step(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     served, ages = ServedDestinations(), RetentionSection(done_s=4.5 * 3600)
     retaining = Pruner(connections, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
@@ -74,7 +74,7 @@ async def test_the_next_step_uses_changed_ages(connections: Database, connection
     assert await left(connection) == [1]
 
 
-async def test_the_pause_is_longer_if_nothing_was_deleted(connections: Database, connection: Connection) -> None:
+async def test_pruner_pauses_longer_if_nothing_was_deleted(connections: Database, connection: Connection) -> None:
     retaining = retainer(connections)
     await connection.execute(OLD, {"status": "done", "count": 1})
     assert await retaining.step() <= 1.2 * SWEEP_S
@@ -82,7 +82,7 @@ async def test_the_pause_is_longer_if_nothing_was_deleted(connections: Database,
 
 
 @pytest.mark.parametrize("restart_s", [600.0, 0.0])
-async def test_a_locked_row_is_deleted_after_the_next_restart(
+async def test_job_skipped_because_it_was_locked_is_deleted_once_the_scan_restarts(
     connections: Database, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, restart_s: float
 ) -> None:
     monkeypatch.setattr(retention_module, "_RESTART_S", restart_s)
@@ -96,7 +96,7 @@ async def test_a_locked_row_is_deleted_after_the_next_restart(
     assert await left(connection) == ([] if restart_s == 0.0 else [5])
 
 
-async def test_old_dead_letters_are_deleted_logged_and_unblock_lanes(
+async def test_deleting_old_dead_letters_is_logged_and_wakes_their_destination(
     connections: Database, connection: Connection, caplog: pytest.LogCaptureFixture
 ) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 5})
@@ -110,15 +110,13 @@ async def test_old_dead_letters_are_deleted_logged_and_unblock_lanes(
     assert woken == ["a"]
 
 
-async def test_dead_letters_are_kept_unless_they_have_an_age(connections: Database, connection: Connection) -> None:
+async def test_dead_letters_are_kept_if_dead_s_is_not_set(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 5})
     await retainer(connections).step()
     assert len(await left(connection)) == 5
 
 
-async def test_a_backlog_of_several_batches_is_deleted_oldest_first(
-    connections: Database, connection: Connection
-) -> None:
+async def test_jobs_are_deleted_oldest_first_across_batches(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 8})
     retaining = retainer(connections)
     for remaining in ([1, 2, 3, 4, 5], [1, 2], []):
@@ -127,7 +125,7 @@ async def test_a_backlog_of_several_batches_is_deleted_oldest_first(
 
 
 @pytest.mark.parametrize(("serves_endpoints", "spared"), [(True, [1]), (False, [1, 5])])
-async def test_dead_letters_of_another_deployment_are_spared(
+async def test_dead_letters_of_destinations_served_by_another_deployment_are_kept(
     connections: Database, connection: Connection, *, serves_endpoints: bool, spared: list[int]
 ) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 5})
@@ -142,7 +140,7 @@ async def test_dead_letters_of_another_deployment_are_spared(
     assert await left(connection) == spared
 
 
-async def test_a_backlog_of_spared_dead_letters_is_passed_in_batches(
+async def test_pruner_scans_past_another_deployments_dead_letters_in_batches(
     connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(deletion, "MAX_SKIPPED_DEAD", 1)
@@ -160,7 +158,7 @@ async def test_a_backlog_of_spared_dead_letters_is_passed_in_batches(
     assert await left(connection) == [2, 3, 4, 5, 7]
 
 
-async def test_a_backfill_that_starts_during_a_batch_keeps_its_dead_letters(
+async def test_dead_letter_is_kept_if_a_backfill_starts_between_selection_and_deletion(
     connections: Database, connection: Connection
 ) -> None:
     await connection.execute(OLD, {"status": "dead", "count": 1})

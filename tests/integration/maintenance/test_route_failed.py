@@ -1,4 +1,4 @@
-"""A job whose routing failed is routed by a replica, before the later jobs of its entity."""
+"""If routing fails on insert, a replica routes the job later, before any newer job of the same entity."""
 
 import contextlib
 import math
@@ -33,7 +33,7 @@ async def by_topic(connection, entity_key="order-1", **columns):
     return await insert(connection, destination=None, entity_key=entity_key, **columns)
 
 
-async def test_every_subscriber_gets_the_jobs_of_the_entity_in_order(connection, router):
+async def test_subscribers_get_an_entitys_jobs_in_order_after_a_routing_failure(connection, router):
     async with broken_routing(connection):
         await by_topic(connection, payload="1")
     await by_topic(connection, payload="2")
@@ -47,21 +47,21 @@ async def test_every_subscriber_gets_the_jobs_of_the_entity_in_order(connection,
 
 @pytest.mark.usefixtures("router")
 @pytest.mark.parametrize(("failed", "later"), [("order-1", "order-2"), (None, None), ("order-1", None)])
-async def test_other_jobs_do_not_wait_for_it(connection, failed, later):
+async def test_routing_failure_does_not_delay_unordered_jobs_or_other_entities(connection, failed, later):
     async with broken_routing(connection):
         await by_topic(connection, failed)
     await by_topic(connection, later)
     assert await column(connection, STATUSES) == ["unrouted", "pending", "pending"]
 
 
-async def test_a_job_that_had_no_subscriber_is_left_to_the_operator(connection, router):
+async def test_router_leaves_a_job_unrouted_if_it_had_no_subscriber_on_insert(connection, router):
     await by_topic(connection, topic="invoice.sent")
     await subscribe(connection, "three", "invoice.*")
     assert await router.step() == math.inf
     assert await column(connection, STATUSES) == ["unrouted"]
 
 
-async def test_a_failed_job_without_a_subscriber_holds_back_no_other(connection, router):
+async def test_routing_failure_of_a_job_without_subscribers_does_not_block_later_jobs(connection, router):
     async with broken_routing(connection):
         await by_topic(connection, topic="invoice.sent")
     await router.step()
@@ -69,7 +69,7 @@ async def test_a_failed_job_without_a_subscriber_holds_back_no_other(connection,
     assert await column(connection, STATUSES) == ["unrouted", "pending", "pending"]
 
 
-async def test_a_job_that_an_operator_has_routed_holds_back_no_other_and_is_not_routed_again(connection, router):
+async def test_manually_routed_job_is_not_routed_again_and_does_not_block_later_jobs(connection, router):
     async with broken_routing(connection):
         job = await by_topic(connection)
     await connection.execute("SELECT outbox.route_unrouted(%s::bigint[])", [[job]])
@@ -79,7 +79,7 @@ async def test_a_job_that_an_operator_has_routed_holds_back_no_other_and_is_not_
     assert await rows(connection, "TABLE outbox.routing_failure") == []
 
 
-async def test_a_locked_job_stays_with_the_later_jobs_of_its_entity(connection, database, router):
+async def test_locked_job_and_later_jobs_of_its_entity_stay_unrouted_until_unlocked(connection, database, router):
     async with broken_routing(connection):
         locked, _, _ = [await by_topic(connection, key) for key in ("order-1", "order-1", "order-2")]
     async with connected(database) as other, other.transaction():
@@ -90,7 +90,7 @@ async def test_a_locked_job_stays_with_the_later_jobs_of_its_entity(connection, 
     assert await column(connection, STATUSES) == ["pending"] * 6
 
 
-async def test_a_job_that_a_backfill_may_copy_stays_until_its_end(connection, router):
+async def test_job_that_a_backfill_may_copy_stays_unrouted_until_the_backfill_ends(connection, router):
     async with broken_routing(connection):
         before, _ = await by_topic(connection, "order-1"), await by_topic(connection, "order-2")
     backfill = (
@@ -105,7 +105,7 @@ async def test_a_job_that_a_backfill_may_copy_stays_until_its_end(connection, ro
 
 
 @pytest.mark.usefixtures("router")
-async def test_an_insert_succeeds_even_if_its_failure_cannot_be_recorded(connection):
+async def test_insert_succeeds_even_if_its_routing_failure_cannot_be_recorded(connection):
     warnings = []
     connection.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
     async with connection.transaction(force_rollback=True):

@@ -1,4 +1,4 @@
-"""The first sync of a database hands its unrouted jobs to the replicas, in steps."""
+"""A database's first sync queues its unrouted jobs, in batches, for the replicas to route."""
 
 from relay.database.connection.pool import Database
 from relay.operator.multidb import missed_sync
@@ -7,7 +7,7 @@ from tests.support.queries import column
 from tests.support.schema.rows import insert
 
 
-async def test_every_unrouted_job_is_handed_over_although_they_need_several_steps(database, connection, monkeypatch):
+async def test_first_sync_queues_all_unrouted_jobs_across_several_batches(database, connection, monkeypatch):
     monkeypatch.setattr(missed_sync, "ROUTE_BATCH_SIZE", 2)
     for _ in range(7):
         await insert(connection, destination=None)

@@ -1,4 +1,4 @@
-"""`relay status` and the sample name who holds back vacuum, also for a role that may not see other users' queries."""
+"""`relay status` and the metrics identify what blocks vacuum, even if the role cannot see other users' queries."""
 
 import asyncio
 import random
@@ -30,20 +30,23 @@ Named = Callable[[str], Awaitable[Status]]
 
 @pytest.fixture
 async def pool(open_database: Callable[..., Awaitable[Database]]) -> Database:
-    """The connections of a replica."""
+    """A replica's connection pool."""
     return await open_database()
 
 
 @pytest.fixture
 async def holder(database: str) -> AsyncIterator[Connection]:
-    """A session of another user, whose application name has a terminal's escape sequence."""
+    """A session of another user, with a terminal escape sequence in its application name."""
     async with await psycopg.AsyncConnection.connect(database, application_name="report\x1b[2J") as connection:
         yield connection
 
 
 @pytest.fixture
 def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
-    """Returns the status once it names this holder. Autovacuum may have an older snapshot for a moment."""
+    """A function that polls the status until the vacuum blocker has the given label, and returns that status.
+
+    Polling is needed because autovacuum may briefly hold an older snapshot.
+    """
     monkeypatch.setattr(vacuum, "_HELD_TRANSACTIONS", 1)
     monkeypatch.setattr(table_rules, "MIN_DEAD_ROWS", 0)
 
@@ -58,14 +61,16 @@ def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
     return named_
 
 
-async def test_a_young_transaction_is_not_named(pool: Database, holder: Connection, jobs: Jobs) -> None:
+async def test_recent_transaction_is_not_reported_as_blocking_vacuum(
+    pool: Database, holder: Connection, jobs: Jobs
+) -> None:
     await holder.execute(SNAPSHOT)
     await jobs.add()
     assert (await diagnose(pool, ExpectedConfig({}, 0))).vacuum_holder is None
 
 
 @pytest.mark.parametrize("statement", [SNAPSHOT, WRITE])
-async def test_a_session_is_named_with_the_statement_that_ends_it(
+async def test_status_shows_the_session_that_blocks_vacuum_and_how_to_terminate_it(
     named: Named, holder: Connection, statement: bytes
 ) -> None:
     await holder.execute(statement)
@@ -76,7 +81,7 @@ async def test_a_session_is_named_with_the_statement_that_ends_it(
     assert "\x1b[2J" not in text
 
 
-async def test_a_long_backup_beside_few_dead_rows_is_no_finding(
+async def test_long_pg_dump_with_few_dead_rows_causes_no_vacuum_held_back_finding(
     named: Named, holder: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(table_rules, "MIN_DEAD_ROWS", USUAL_DEAD_ROWS)
@@ -88,7 +93,7 @@ async def test_a_long_backup_beside_few_dead_rows_is_no_finding(
     assert found.vacuum_holder.remedy.startswith("let the backup finish")
 
 
-async def test_a_writer_in_another_database_is_named_before_the_snapshots_that_it_holds_back(
+async def test_older_writer_in_another_database_is_reported_as_the_vacuum_blocker(
     named: Named, holder: Connection, database: str
 ) -> None:
     async with await psycopg.AsyncConnection.connect(make_conninfo(database, dbname="postgres")) as writer:
@@ -97,7 +102,9 @@ async def test_a_writer_in_another_database_is_named_before_the_snapshots_that_i
         assert (await named(f"session {writer.info.backend_pid}")).vacuum_holder is not None
 
 
-async def test_the_remedy_for_a_prepared_transaction_can_be_run(named: Named, connection: Connection) -> None:
+async def test_status_shows_a_valid_rollback_for_a_prepared_transaction_that_blocks_vacuum(
+    named: Named, connection: Connection
+) -> None:
     await connection.execute("BEGIN")
     xid = await Jobs(connection).value("SELECT pg_current_xact_id()::xid::text")
     await connection.execute("PREPARE TRANSACTION 'it''s {name}'")
@@ -109,7 +116,9 @@ async def test_the_remedy_for_a_prepared_transaction_can_be_run(named: Named, co
         await connection.execute(rollback)
 
 
-async def test_the_sample_has_the_holder_as_a_label(named: Named, pool: Database, holder: Connection) -> None:
+async def test_vacuum_holder_gauge_is_labeled_with_the_blocking_session(
+    named: Named, pool: Database, holder: Connection
+) -> None:
     await holder.execute(SNAPSHOT)
     await named(label := f"session {holder.info.backend_pid}")
     one = Sampler(

@@ -1,4 +1,7 @@
-"""The buffers that maintenance reads beside jobs that wait. tests/stress/cost_regression has the same for whole replicas."""
+"""How many buffers the maintenance loops read when many jobs are waiting.
+
+tests/stress/cost_regression measures the same for whole replicas.
+"""
 
 import asyncio
 import contextlib
@@ -29,7 +32,7 @@ pytestmark = pytest.mark.slow
 
 
 class Maintenance:
-    """The loops of a replica that read waiting jobs. Its pool has only one connection."""
+    """The maintenance loops that read waiting jobs, on a pool with a single connection."""
 
     def __init__(self, pool, connection):
         self.pool, self.connection, rng = pool, connection, random.Random(1)
@@ -57,7 +60,10 @@ class Maintenance:
         await eventually(look)
 
     async def read_by(self, *steps):
-        """Returns the buffers of these steps. Each is repeated while it has more to do at once."""
+        """Runs these steps and returns the buffers that they read.
+
+        Each step, except the sampler's, is repeated until it asks for a pause.
+        """
         before = await self._buffers()
         for step in steps:
             while await step() == 0 and step != self.sampler.step:
@@ -73,7 +79,7 @@ class Maintenance:
 
 @pytest.fixture
 async def maintained(several, connection, monkeypatch):
-    """Returns the maintenance of a new database in which so many jobs wait."""
+    """A factory that creates a database with `jobs` waiting jobs and returns its `Maintenance` loops."""
     if connection.info.server_version < 150000:
         pytest.skip("PostgreSQL 14 cannot be told to report its buffers")
     monkeypatch.setattr("relay.rules.cooldown._FACTOR", 0)
@@ -90,15 +96,15 @@ async def maintained(several, connection, monkeypatch):
         yield maintain
 
 
-async def test_maintenance_reads_as_little_beside_ten_times_the_scheduled_jobs(maintained):
-    async def of_a_round(jobs):
+async def test_maintenance_reads_at_most_twice_as_much_with_ten_times_the_scheduled_jobs(maintained):
+    async def buffers_per_round(jobs):
         it = await maintained(jobs, "7 d")
         await it.sample_until(lambda: it.sampler.shared_count.is_unchanged)
         read = await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded, it.discarder.scan)
         assert ("relay.backlog.scheduled", "large", "", jobs) in it.sampler.gauges
         return read
 
-    few, many = await of_a_round(1_000), await of_a_round(10_000)
+    few, many = await buffers_per_round(1_000), await buffers_per_round(10_000)
     assert 0 < many <= 2 * few < 2_000
 
 
@@ -113,7 +119,7 @@ async def test_scheduled_jobs_stay_exempt_from_scans_while_the_count_is_reread(m
     assert is_exempt
 
 
-async def test_a_sample_reads_little_of_a_large_backlog_that_is_already_counted(maintained, monkeypatch):
+async def test_sampler_reads_little_of_a_large_backlog_that_is_already_counted(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
     it = await maintained(12_000)
     await it.sample_until(lambda: it.sampler.shared_count.count and it.sampler.shared_count.count.period_s)
@@ -123,7 +129,7 @@ async def test_a_sample_reads_little_of_a_large_backlog_that_is_already_counted(
     assert ("relay.backlog.due", "large", "", 12_000) in it.sampler.gauges
 
 
-async def test_no_replica_walks_the_lanes_until_the_count_finds_one_stranded(maintained, monkeypatch):
+async def test_lane_repair_skips_its_scan_until_the_full_count_finds_a_stranded_lane(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 0)
     first = await maintained(2_000, "7 d")
     await first.sample_until(lambda: first.sampler.shared_count.is_unchanged)
@@ -140,14 +146,15 @@ async def test_no_replica_walks_the_lanes_until_the_count_finds_one_stranded(mai
     await eventually(is_repaired)
 
 
-async def test_under_a_snapshot_a_backlog_makes_maintenance_read_no_dead_entry_of_others(maintained, monkeypatch):
+async def test_maintenance_cost_stays_bounded_with_a_large_backlog_while_vacuum_is_blocked(maintained, monkeypatch):
     monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", 100)
     monkeypatch.setattr(gauges, "COUNT_CAP", 100)
     monkeypatch.setattr(gauges, "MIN_DEAD_TUPLES", 1)
-    # The full count passes the dead entries too. It takes 2 % of the time, with a backlog or without one.
+    # Keep the full count from repeating, because it also reads the dead index entries. In production, it takes 2% of
+    # the time with or without a backlog.
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
 
-    async def of_a_round(waiting, delivered):
+    async def buffers_per_round(waiting, delivered):
         it = await maintained(waiting)
         async with await psycopg.AsyncConnection.connect(it.connection.info.dsn) as holder:
             await holder.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -163,5 +170,5 @@ async def test_under_a_snapshot_a_backlog_makes_maintenance_read_no_dead_entry_o
             await it.sampler.step()
             return await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded)
 
-    small, large = await of_a_round(1_000, 500), await of_a_round(10_000, 5_000)
+    small, large = await buffers_per_round(1_000, 500), await buffers_per_round(10_000, 5_000)
     assert 0 < large <= 2 * small
