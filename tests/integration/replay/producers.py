@@ -1,4 +1,4 @@
-"""Producers with open transactions, and the jobs that a backfill must leave for them."""
+"""Helpers for the backfill tests: producers with open transactions, and queries to insert and compare jobs."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
@@ -10,7 +10,7 @@ from psycopg import IsolationLevel
 from tests.support.queries import Connection
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
-# What a destination has of each entity, in the order in which it is delivered.
+# Returns a destination's payloads for each entity, in delivery order.
 CONTENT = """
 SELECT jsonb_object_agg(e.entity_key, e.events)
   FROM (SELECT entity_key, array_agg(payload::text ORDER BY id) AS events
@@ -23,7 +23,7 @@ Begin = Callable[..., Awaitable[Connection]]
 
 @pytest.fixture
 async def begin(database: str) -> AsyncIterator[Begin]:
-    """Opens a transaction of a producer that has taken its snapshot."""
+    """A factory that opens a producer's transaction and makes it take a snapshot."""
     async with AsyncExitStack() as stack:
 
         async def open_(level: IsolationLevel = IsolationLevel.READ_COMMITTED) -> Connection:
@@ -36,4 +36,4 @@ async def begin(database: str) -> AsyncIterator[Begin]:
 
 
 class SimulatedCrashError(Exception):
-    """The process has ended."""
+    """Raised to interrupt a backfill as if its process had crashed."""

@@ -1,4 +1,4 @@
-"""A new destination gets every event of another one exactly once, in order, while producers go on."""
+"""A backfill copies each event to a new destination exactly once and in order, while producers keep inserting."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -29,16 +29,16 @@ from tests.support.retention import prune_dead
 
 
 class Backfilling:
-    """Backfills a destination from `m`."""
+    """Runs backfills from destination `m` to the destination `name`."""
 
     def __init__(self, database: Database, name: str) -> None:
         self.database = database
         self.name = name
-        # What it says each time that it waits, once it knows for which transactions.
+        # The backfill's progress messages. Each message lists the open transactions that the backfill is waiting for.
         self._said: asyncio.Queue[str] = asyncio.Queue()
 
     async def run(self, **selection: Any) -> int:
-        """Runs it to its end. Returns the number of copies."""
+        """Runs the backfill to completion and returns the number of copied jobs."""
         backfiller = Backfiller(self.database, actor="ada", report=self._said.put_nowait)
         selected = Selection(**{"destination": "m", **selection})
         return (
@@ -46,12 +46,13 @@ class Backfilling:
         ).copied
 
     async def waits_for(self, *producers: Connection) -> None:
-        """Waits until it knows that it has to wait for these transactions."""
+        """Waits for the next progress message, and asserts that the backfill is waiting for these transactions."""
         said = await self._said.get()
         assert all(f"pid {each.info.backend_pid}, " in said for each in producers)
 
 
-# The first destination by name gets an id that is drawn before the look-up of subscribers, the others a later one.
+# The first subscriber by name gets the job id that was drawn before the subscribers were looked up. The other
+# subscribers get later ids, so test both orders.
 @pytest.fixture(params=["a", "z"])
 async def backfilling(
     request: pytest.FixtureRequest,
@@ -59,13 +60,13 @@ async def backfilling(
     connection: Connection,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Backfilling:
-    """A registered destination `m`, and a new one that comes before or after it by name."""
+    """A backfill from the registered destination `m` to a new destination whose name sorts before or after `m`."""
     monkeypatch.setattr("relay.operator.replay.backfill_steps._REPORT_WAIT_AFTER_S", -1)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
 
 
-async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_ends(
+async def test_backfill_copies_each_event_once_and_in_order_despite_concurrent_transactions(
     jobs: Jobs, store: Store, backfilling: Backfilling, begin: Begin
 ) -> None:
     async def insert(entity_key: str, event: str) -> None:
@@ -81,7 +82,8 @@ async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_en
     before_ids = await begin()
     task = asyncio.create_task(backfilling.run())
     await backfilling.waits_for(before_ids)
-    # These two do not see the registration, though they are committed after it.
+    # The snapshots of these two transactions do not include the new destination, although they end after it is
+    # registered.
     blind, rolled_back = await begin(IsolationLevel.SERIALIZABLE), await begin(IsolationLevel.REPEATABLE_READ)
     await before_ids.execute(ENQUEUE, ["e", "before the ids"])
     await before_ids.commit()
@@ -106,7 +108,7 @@ async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_en
     assert len(await claim(store, backfilling.name)) == 2
 
 
-async def test_events_with_equal_keys_are_all_copied_wherever_a_step_or_the_range_ends(
+async def test_backfill_keeps_events_with_equal_idempotency_keys_across_batch_boundaries(
     jobs: Jobs, backfilling: Backfilling, begin: Begin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 1)
@@ -128,7 +130,7 @@ async def test_events_with_equal_keys_are_all_copied_wherever_a_step_or_the_rang
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1", "2", "3"]}
 
 
-async def test_a_job_that_is_discarded_at_the_source_meanwhile_keeps_its_place(
+async def test_job_discarded_at_the_source_during_a_backfill_keeps_its_position(
     jobs: Jobs, backfilling: Backfilling, begin: Begin
 ) -> None:
     before = await begin()
@@ -148,7 +150,9 @@ async def test_a_job_that_is_discarded_at_the_source_meanwhile_keeps_its_place(
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"1"', '"2"', '"3"']}
 
 
-async def test_a_timer_that_fires_meanwhile_is_not_doubled(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
+async def test_timer_that_fires_during_a_backfill_is_not_duplicated(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin
+) -> None:
     await jobs.connection.execute("SELECT outbox.schedule('t', 'a', now(), '1', entity_key => 'e')")
     before = await begin()
     task = asyncio.create_task(backfilling.run())
@@ -162,7 +166,7 @@ async def test_a_timer_that_fires_meanwhile_is_not_doubled(jobs: Jobs, backfilli
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1"]}
 
 
-async def test_a_backfill_that_dies_after_every_step_ends_the_same(
+async def test_backfill_that_crashes_after_every_step_resumes_and_completes(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 3)
@@ -189,7 +193,7 @@ async def test_a_backfill_that_dies_after_every_step_ends_the_same(
     assert await jobs.value("SELECT paused_at IS NULL FROM outbox.destination WHERE name = %s", backfilling.name)
 
 
-async def test_a_backfill_copies_what_is_selected_and_not_given_up(
+async def test_backfill_copies_only_selected_jobs_that_were_not_discarded(
     jobs: Jobs, store: Store, backfilling: Backfilling
 ) -> None:
     old, scheduled, discarded, other = await jobs.add_many(4, destination="m")
@@ -203,7 +207,7 @@ async def test_a_backfill_copies_what_is_selected_and_not_given_up(
     assert await claim(store, backfilling.name) == []
 
 
-async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
+async def test_jobs_delivered_during_a_backfill_are_retained_until_it_ends(
     jobs: Jobs, backfilling: Backfilling, begin: Begin
 ) -> None:
     await jobs.connection.execute(ENQUEUE, ["e", "past"])
@@ -219,7 +223,7 @@ async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
     assert (await prune_jobs(store.database, 0, limit=10)).rows == 1
 
 
-async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
+async def test_aborted_backfill_removes_its_jobs_and_can_be_started_again(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 2)
@@ -258,7 +262,7 @@ async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     assert await backfilling.run() == 4
 
 
-async def test_an_abort_ends_a_backfill_that_runs(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
+async def test_abort_stops_a_running_backfill(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
     await jobs.connection.execute(ENQUEUE, ["e", "past"])
     producer = await begin()
     task = asyncio.create_task(backfilling.run())
@@ -274,7 +278,7 @@ async def test_an_abort_ends_a_backfill_that_runs(jobs: Jobs, backfilling: Backf
     assert await jobs.value("SELECT array_agg(name) FROM outbox.destination") == ["m"]
 
 
-async def test_what_would_break_the_seam_is_refused_meanwhile(
+async def test_conflicting_operations_are_rejected_during_a_backfill(
     jobs: Jobs, store: Store, backfilling: Backfilling, begin: Begin
 ) -> None:
     name, database = backfilling.name, backfilling.database
@@ -309,7 +313,7 @@ async def test_what_would_break_the_seam_is_refused_meanwhile(
     [dead_letter] = await jobs.add_many(1, destination="u")
     await jobs.change(dead_letter, "status = 'dead', holds_lane = false, finished_at = now() - interval '1 d'")
     assert await prune_dead(store.database, 1, limit=10) == {}
-    # It adds the destination without topics.
+    # Pausing registers the destination, without any topics.
     assert (await registry.pause(name, "too early", for_s=0)).changed
     assert "is itself being backfilled" in await refusal(Backfilling(database, "x").run(destination=name))
     assert "while a backfill copies" in await refusal(Replays(database).plan(Selection(destination="m")))

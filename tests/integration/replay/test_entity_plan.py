@@ -1,4 +1,4 @@
-"""With the optional index, the search for a replay's jobs reads only those of its entity."""
+"""With the optional entity index, a replay of one entity reads only that entity's jobs."""
 
 from contextlib import closing
 from typing import get_args
@@ -22,7 +22,7 @@ def planner(postgres, template):
 
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_the_entity_is_found_by_its_index_and_scanned_by_id(planner, mode, statistics):
+def test_entity_replay_uses_the_entity_index_and_then_the_primary_key(planner, mode, statistics):
     with planner.use_statistics(statistics):
         found = planner.explain("replay_entity", {"entity_key": "e1", "batch_size": 10}, mode)
         scanned = planner.explain("replay_scan", {**SCAN, "ids": [1, 2]}, mode)

@@ -1,4 +1,7 @@
-"""A destination that is registered already gets each event that it lacks once, and in order or marked."""
+"""Backfilling an already registered destination (a merge).
+
+The destination gets each missing event once, either in order or marked as a redrive.
+"""
 
 import asyncio
 from collections import Counter
@@ -28,7 +31,7 @@ PAUSE = "SELECT paused_why FROM outbox.destination WHERE name = %s"
 
 
 class Merging:
-    """A destination `m`, and a new one that `sync` registers."""
+    """Runs backfills from destination `m` to a new destination, which `sync` can register first."""
 
     def __init__(self, database: Database, jobs: Jobs, store: Store, name: str) -> None:
         self.database, self.jobs, self.store, self.name = database, jobs, store, name
@@ -38,7 +41,7 @@ class Merging:
         self.backfiller = Backfiller(database, actor="ada", report=self.said.put_nowait)
 
     async def insert(self, *events: str) -> None:
-        """Inserts events such as `e1`, whose first letter is their entity."""
+        """Inserts events with names such as `e1`, where the first letter is the entity key."""
         for event in events:
             await self.jobs.connection.execute(ENQUEUE, [event[0], event])
 
@@ -47,12 +50,12 @@ class Merging:
         await self.registry.sync([self.new], generation=1, retire=[])
 
     async def run(self, since: timedelta | None = None, **options: Any) -> Backfill:
-        """Runs the backfill to its end."""
+        """Runs the backfill to completion."""
         selection = Selection(destination="m", since=since)
         return await self.backfiller.run(self.new, selection, generation=1, why=None, **options)
 
     async def deliver(self) -> dict[str, list[str]]:
-        """Delivers what is due for the new destination. Returns the events by entity, marked ones with a `!`."""
+        """Delivers the new destination's due jobs. Returns the events by entity, with `!` appended to redrives."""
         sent: dict[str, list[str]] = {}
         while claimed := await claim(self.store, self.name):
             for job in claimed:
@@ -62,12 +65,12 @@ class Merging:
         return sent
 
     async def is_complete(self) -> bool:
-        """Whether both destinations have the same events in the same order, and no note is left."""
+        """Returns whether both destinations have the same events in the same order, and `backfill_job` is empty."""
         same = await self.jobs.value(CONTENT, self.name) == await self.jobs.value(CONTENT, "m")
         return same and not await self.jobs.value("SELECT count(*) FROM outbox.backfill_job")
 
     def die_after(self, monkeypatch: pytest.MonkeyPatch, steps: int) -> None:
-        """Ends the backfill as a crash would, after some more of its steps."""
+        """Makes the backfill crash after `steps` more steps."""
         left = iter(range(steps))
 
         def check_stop() -> bool:
@@ -86,14 +89,14 @@ async def merging(
     store: Store,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Merging:
-    """The new destination comes before or after `m` by name, which decides the order of an event's ids."""
+    """A merge into a destination whose name sorts before or after `m`, which determines the order of job ids."""
     monkeypatch.setattr("relay.operator.replay.backfill_steps._REPORT_WAIT_AFTER_S", -1)
     monkeypatch.setattr("relay.operator.replay.backfill_merge._BATCH_SIZE", 3)
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Merging(await open_database("merging"), jobs, store, request.param)
 
 
-async def test_past_jobs_come_before_those_that_wait_since_the_sync(merging: Merging) -> None:
+async def test_backfilled_jobs_are_delivered_before_jobs_inserted_after_the_sync(merging: Merging) -> None:
     await merging.insert("e1", "f1", "e2")
     await merging.sync()
     await merging.insert("e3", "g1")
@@ -105,7 +108,7 @@ async def test_past_jobs_come_before_those_that_wait_since_the_sync(merging: Mer
     assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4", "e5", "e6"], "f": ["f1"], "g": ["g1"]}
 
 
-async def test_a_backfill_that_copied_nothing_can_be_repeated_with_a_wider_selection(merging: Merging) -> None:
+async def test_backfill_that_copied_nothing_can_be_repeated_with_a_wider_selection(merging: Merging) -> None:
     await merging.insert("e1")
     await merging.sync()
     assert (await merging.run(timedelta(0))).copied == 0
@@ -113,9 +116,9 @@ async def test_a_backfill_that_copied_nothing_can_be_repeated_with_a_wider_selec
     assert await merging.deliver() == {"e": ["e1"]}
 
 
-async def test_ids_may_have_gaps_of_any_size(merging: Merging) -> None:
+async def test_merge_handles_a_very_large_gap_in_job_ids(merging: Merging) -> None:
     await merging.insert("e1")
-    # As after `relay advance-ids`.
+    # Simulates `relay advance-ids`.
     await merging.jobs.connection.execute("SELECT setval('outbox.job_id_seq', 1e15::bigint)")
     await merging.insert("e2")
     await merging.sync()
@@ -125,7 +128,7 @@ async def test_ids_may_have_gaps_of_any_size(merging: Merging) -> None:
     assert await merging.jobs.value("SELECT last_value FROM outbox.job_id_seq") < 1e15 + 2e7
 
 
-async def test_deliveries_of_entities_without_a_past_are_no_obstacle(merging: Merging) -> None:
+async def test_merge_is_allowed_if_only_entities_without_older_events_were_delivered(merging: Merging) -> None:
     await merging.insert("e1")
     await merging.sync()
     await merging.insert("f1")
@@ -135,7 +138,7 @@ async def test_deliveries_of_entities_without_a_past_are_no_obstacle(merging: Me
     assert await merging.deliver() == {"e": ["e1", "e2"], "f": ["f2"]}
 
 
-async def test_late_jobs_are_refused_without_a_change_and_marked_with_force(merging: Merging) -> None:
+async def test_out_of_order_merge_requires_force_and_marks_the_late_jobs_as_redrives(merging: Merging) -> None:
     await merging.insert("e1", "e2", "f1")
     await merging.sync()
     await merging.insert("e3")
@@ -151,11 +154,11 @@ async def test_late_jobs_are_refused_without_a_change_and_marked_with_force(merg
     ended = await merging.run(force=True)
     assert (ended.copied, ended.late) == (3, 2)
     assert await merging.deliver() == {"e": ["e1!", "e2!", "e4"], "f": ["f1", "f2"]}
-    # The delivered job was moved too, so a replay has the order of the source.
+    # The delivered job was also given a new id, so a replay would use the same order as the source.
     assert await merging.is_complete()
 
 
-async def test_a_moved_job_keeps_its_state_and_attempts(merging: Merging) -> None:
+async def test_job_renumbered_by_a_merge_keeps_its_state_and_attempts(merging: Merging) -> None:
     jobs, store = merging.jobs, merging.store
     await merging.insert("e1", "f1")
     await merging.sync()
@@ -181,7 +184,7 @@ async def test_a_moved_job_keeps_its_state_and_attempts(merging: Merging) -> Non
     assert await jobs.stranded() == []
 
 
-async def test_a_request_in_flight_is_awaited_and_counts_as_sent(merging: Merging) -> None:
+async def test_merge_waits_for_a_running_job_and_treats_it_as_delivered(merging: Merging) -> None:
     await merging.insert("e1")
     await merging.sync()
     await merging.insert("e2", "e3")
@@ -194,7 +197,7 @@ async def test_a_request_in_flight_is_awaited_and_counts_as_sent(merging: Mergin
     assert await merging.deliver() == {"e": ["e1!", "e3"]}
 
 
-async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: Merging, begin: Begin) -> None:
+async def test_merge_delivers_each_event_once_despite_concurrent_transactions(merging: Merging, begin: Begin) -> None:
     async def waits_for(producer: Any) -> None:
         while f"pid {producer.info.backend_pid}, " not in await merging.said.get():
             pass
@@ -210,7 +213,7 @@ async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: M
     await blind.execute(ENQUEUE, ["e", "e3"])
     await blind.commit()
     await waits_for(late)
-    # The ids are reserved by now. This event has one job below them and one above.
+    # The backfill has now reserved its id range. Give this event one job below that range and one above it.
     await late.execute(
         "WITH below AS (DELETE FROM outbox.job WHERE destination = %s AND entity_key = 'f' RETURNING *)"
         " INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload)"
@@ -223,7 +226,7 @@ async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: M
     assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4"], "f": ["f1"]}
 
 
-async def test_events_with_equal_keys_are_told_apart_and_cancelled_ones_stay_cancelled(merging: Merging) -> None:
+async def test_merge_distinguishes_equal_idempotency_keys_and_does_not_revive_canceled_jobs(merging: Merging) -> None:
     jobs = merging.jobs
     await jobs.add("e", None, idempotency_key="k", payload='"e1"')
     await merging.sync()
@@ -238,13 +241,16 @@ async def test_events_with_equal_keys_are_told_apart_and_cancelled_ones_stay_can
     assert await merging.deliver() == {"e": ["e1", "e2"]}
 
 
-async def test_a_merge_that_dies_at_every_step_ends_the_same(merging: Merging, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_merge_that_crashes_at_every_step_resumes_and_completes(
+    merging: Merging, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await merging.insert("e1", "f1")
     await merging.sync()
     await merging.insert("e2", "f2", "e3", "f3")
     phases, steps, state = set[str | None](), 0, None
     while state is None or not state.ended:
-        # The earlier phases begin anew, so each run gets further. A move continues where it was.
+        # The check and copy phases restart after a crash, so each run must be allowed one more step. The move phase
+        # resumes where it stopped.
         steps = 2 if state and state.phase == "move" else steps + 1
         merging.die_after(monkeypatch, steps)
         with suppress(SimulatedCrashError):
@@ -260,7 +266,7 @@ async def test_a_merge_that_dies_at_every_step_ends_the_same(merging: Merging, m
     assert await merging.is_complete()
 
 
-async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_aborting_a_merge_removes_only_the_copied_jobs(merging: Merging, monkeypatch: pytest.MonkeyPatch) -> None:
     await merging.insert("e1", "e2")
     await merging.sync()
     await merging.insert("e3")
@@ -274,7 +280,7 @@ async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: p
             merging.die_after(patched, runs[phase])
             with suppress(SimulatedCrashError):
                 await merging.run()
-    # The steps of an older release, which would copy jobs twice or remove the destination.
+    # The table must reject these statements of an older release, which would copy jobs twice or remove the destination.
     for statement in ("backfill_cutoff", "backfill_abort"):
         with pytest.raises(psycopg.errors.CheckViolation):
             await merging.database.transact((statement, {"destination": merging.name, "actor": "ada", "why": None}))
@@ -288,7 +294,7 @@ async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: p
     assert await merging.is_complete()
 
 
-async def test_the_jobs_that_an_aborted_backfill_discarded_are_copied_after_a_sync(
+async def test_jobs_discarded_by_an_aborted_backfill_are_copied_by_a_later_merge(
     merging: Merging, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patched, suppress(SimulatedCrashError):
@@ -301,7 +307,7 @@ async def test_the_jobs_that_an_aborted_backfill_discarded_are_copied_after_a_sy
     assert await merging.deliver() == {"e": ["e1"]}
 
 
-async def test_a_merge_is_refused_where_retention_may_have_deleted_what_was_delivered(merging: Merging) -> None:
+async def test_merge_is_rejected_if_retention_may_have_deleted_delivered_jobs(merging: Merging) -> None:
     await merging.sync()
     await merging.jobs.connection.execute("UPDATE outbox.operation SET at = at - interval '2 d'")
     with pytest.raises(RelayError, match="could send duplicates; pass --since 23h"):
@@ -309,7 +315,7 @@ async def test_a_merge_is_refused_where_retention_may_have_deleted_what_was_deli
     assert (await merging.run(timedelta(hours=23), retention_s=86_400)).ended
 
 
-async def test_a_source_that_was_backfilled_later_is_refused(merging: Merging) -> None:
+async def test_merge_is_rejected_if_the_source_was_backfilled_after_the_sync(merging: Merging) -> None:
     await merging.sync()
     await merging.jobs.connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id, ended_at) VALUES ('m', 'x', 1, 2, now())"
@@ -320,7 +326,7 @@ async def test_a_source_that_was_backfilled_later_is_refused(merging: Merging) -
 
 @pytest.mark.parametrize("registered", [False, True])
 @pytest.mark.parametrize(("for_s", "resumed", "stays"), [(None, False, True), (0, False, False), (None, True, False)])
-async def test_the_last_pause_or_resume_during_a_backfill_holds_after_it(
+async def test_last_pause_or_resume_during_a_backfill_applies_after_it_ends(
     merging: Merging,
     monkeypatch: pytest.MonkeyPatch,
     *,
@@ -338,7 +344,7 @@ async def test_the_last_pause_or_resume_during_a_backfill_holds_after_it(
     if resumed:
         with pytest.raises(RelayError, match="will resume when the backfill finishes"):
             await merging.registry.resume(merging.name)
-    # A replica would end a pause that has an end.
+    # During the backfill, the pause must have no end time, or a replica would resume the destination too early.
     assert await merging.jobs.value(f"{PAUSE} AND paused_until IS NULL", merging.name)
     await merging.run()
     assert await merging.jobs.value(PAUSE, merging.name) == ("incident" if stays else None)

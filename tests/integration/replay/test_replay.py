@@ -1,4 +1,4 @@
-"""A replay sends delivered jobs again, in the order of each entity, and a stopped one leaves no trace."""
+"""A replay resends delivered jobs in per-entity order. Stopping a replay restores the jobs that it has not sent."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -44,20 +44,20 @@ class Replaying:
 
 @pytest.fixture
 async def replaying(open_database: Callable[..., Awaitable[Database]]) -> Replaying:
-    """Replays by a replica of their own."""
+    """Runs replays on a separate connection pool, as another replica would."""
     return Replaying(await open_database("replaying"))
 
 
 @pytest.fixture
 async def gate(connection: Connection) -> AsyncIterator[Gate]:
-    """A gate that is removed after the test."""
+    """A `Gate`, which pauses statements at a chosen status change. It is removed after the test."""
     gate = Gate(connection)
     yield gate
     await gate.remove()
 
 
 async def deliver(store: Store) -> list[Job]:
-    """Delivers every due job, and those that follow them; returns all in the order of delivery."""
+    """Delivers jobs until none is due, and returns them in delivery order."""
     delivered: list[Job] = []
     while claimed := await claim(store):
         delivered += claimed
@@ -66,7 +66,7 @@ async def deliver(store: Store) -> list[Job]:
 
 
 @pytest.mark.parametrize("width", [2, 100], ids=["more than a step", "in one step"])
-async def test_the_optional_index_finds_the_same_jobs_of_an_entity(
+async def test_replay_with_the_optional_entity_index_selects_only_the_matching_jobs(
     store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch, width: int
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.replays._BATCH_SIZE", width)
@@ -84,7 +84,7 @@ async def test_the_optional_index_finds_the_same_jobs_of_an_entity(
     assert await column(connection, "SELECT id FROM outbox.job WHERE status <> 'done' ORDER BY id") == own
 
 
-async def test_a_plan_tells_its_progress(
+async def test_replay_planning_reports_progress_after_each_batch(
     store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.replays._BATCH_SIZE", 2)
@@ -96,7 +96,9 @@ async def test_a_plan_tells_its_progress(
     assert told == [(2, 5), (4, 5), (5, 5)]
 
 
-async def test_a_replay_sends_the_same_jobs_in_order_and_marked(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+async def test_replay_resends_the_same_jobs_in_order_and_marks_them_as_redrives(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
     first = [await jobs.add(key) for key in ("e", "f", "e", None)]
     before = await deliver(store)
     waiting = await jobs.add("e")
@@ -111,10 +113,10 @@ async def test_a_replay_sends_the_same_jobs_in_order_and_marked(store: Store, jo
     assert (ended.state, ended.jobs, ended.delivered, ended.dead) == ("done", 4, 4, 0)
 
 
-async def test_no_job_passes_between_replayed_ones_whatever_began_before(
+async def test_claim_that_began_before_a_replay_cannot_interleave_new_and_replayed_jobs(
     store: Store, other: Store, jobs: Jobs, replaying: Replaying, gate: Gate
 ) -> None:
-    """A claim that began before the replay does not see its jobs, and starts the entity's next job."""
+    """A claim that began before the replay does not see the replayed jobs, and starts the entity's next new job."""
     replayed = await jobs.add_many(2, "e")
     await deliver(store)
     next_ = await jobs.add_many(2, "e")
@@ -123,7 +125,7 @@ async def test_no_job_passes_between_replayed_ones_whatever_began_before(
     await gate.stopped("second")
     await replaying.start()
     assert await jobs.statuses(*replayed) == ["pending", "pending"]
-    # The first job could otherwise be delivered now, and the paused claim would start another one before the second.
+    # The first replayed job must wait. Otherwise the paused claim could start a new job between the two replayed jobs.
     assert await claim_ids(store) == []
     await gate.open()
     [passed] = await older
@@ -133,10 +135,10 @@ async def test_no_job_passes_between_replayed_ones_whatever_began_before(
     assert await jobs.stranded() == []
 
 
-async def test_a_replica_that_dies_leaves_nothing_that_another_does_not_finish(
+async def test_replay_is_completed_by_another_replica_after_a_crash(
     store: Store, jobs: Jobs, replaying: Replaying
 ) -> None:
-    """The first steps of a replay are of a replica that dies before it releases the first job of the entity."""
+    """The first replica crashes after making the jobs pending, but before it releases the entity's first job."""
     added = await jobs.add_many(3, "e")
     await deliver(store)
     plan = await replaying.replays.plan(Selection(destination="a"))
@@ -151,7 +153,9 @@ async def test_a_replica_that_dies_leaves_nothing_that_another_does_not_finish(
     assert (await replaying.replays.show(replay.id)).state == "done"
 
 
-async def test_a_stopped_replay_restores_what_it_has_not_sent(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+async def test_stopping_a_replay_restores_the_jobs_that_were_not_redelivered(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
     delivered = [*await jobs.add_many(3, "e"), await jobs.add(priority=0)]
     await deliver(store)
     await jobs.connection.execute("UPDATE outbox.job SET locked_by = '204'")
@@ -175,8 +179,8 @@ async def test_a_stopped_replay_restores_what_it_has_not_sent(store: Store, jobs
     assert await jobs.stranded() == []
 
 
-async def test_a_stopped_replay_undoes_no_redrive(store: Store, jobs: Jobs, replaying: Replaying) -> None:
-    """Neither of a job that the replay has sent, nor of one whose turn had not come."""
+async def test_stopping_a_replay_does_not_undo_a_manual_redrive(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    """This holds both for a job that the replay has sent and for a job that it has not reached yet."""
     sent, unsent, _ = await jobs.add_many(3)
     await deliver(store)
     replay = await replaying.start(rate_per_s=0.01)
@@ -189,7 +193,9 @@ async def test_a_stopped_replay_undoes_no_redrive(store: Store, jobs: Jobs, repl
     assert await jobs.statuses() == ["pending", "pending", "done"]
 
 
-async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+async def test_replay_step_schedules_all_jobs_of_an_entity_together(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
     await jobs.add_many(3, "e")
     await jobs.add("f")
     await deliver(store)
@@ -199,7 +205,7 @@ async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: 
     assert [(at - due[0]).total_seconds() for at in due] == [0, 100, 200]
 
 
-async def test_an_entity_with_too_many_jobs_is_refused_by_name(
+async def test_replay_skips_and_reports_an_entity_with_too_many_jobs(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.replay.replays.MAX_JOBS_PER_ENTITY", 2)
@@ -213,7 +219,9 @@ async def test_an_entity_with_too_many_jobs_is_refused_by_name(
     assert [job.id for job in await deliver(store)] == small
 
 
-async def test_retention_keeps_what_a_replay_may_still_send(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+async def test_retention_keeps_jobs_that_a_replay_may_still_send(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
     for key in ("e", "f"):
         await jobs.add(key)
         await deliver(store)
@@ -225,7 +233,7 @@ async def test_retention_keeps_what_a_replay_may_still_send(store: Store, jobs: 
     assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 1
 
 
-async def test_a_replayed_job_that_dies_with_its_replica_blocks_nothing(
+async def test_replayed_job_made_dead_by_a_reclaim_does_not_block_its_lane(
     replica: Callable[..., Awaitable[Store]], store: Store, jobs: Jobs, replaying: Replaying
 ) -> None:
     replayed = await jobs.add("e")
@@ -239,7 +247,9 @@ async def test_a_replayed_job_that_dies_with_its_replica_blocks_nothing(
     assert await claim_ids(store) == [next_]
 
 
-async def test_what_cannot_be_replayed_is_refused_in_a_sentence(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+async def test_invalid_replay_requests_are_rejected_with_an_explanation(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
     replays = replaying.replays
 
     async def refusal(attempt: Awaitable[object]) -> str:
@@ -263,7 +273,7 @@ async def test_what_cannot_be_replayed_is_refused_in_a_sentence(store: Store, jo
     assert await refusal(replays.plan(Selection(destination="a"))) == "a is retired: no replica sends to it"
 
 
-async def test_a_locked_job_of_one_replay_delays_no_other_replay(
+async def test_locked_job_in_one_replay_does_not_delay_another_replay(
     store: Store, jobs: Jobs, replaying: Replaying, database: str
 ) -> None:
     locked, free = await jobs.add(destination="a"), await jobs.add(destination="b")
@@ -278,7 +288,7 @@ async def test_a_locked_job_of_one_replay_delays_no_other_replay(
         assert await jobs.statuses(locked, free) == ["done", "pending"]
 
 
-async def test_a_replay_counts_the_delivered_jobs_behind_a_full_batch_of_open_ones(
+async def test_replay_counts_a_delivered_job_that_follows_a_full_batch_of_unfinished_jobs(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.replay.replayer._CLOSE_BATCH_SIZE", 2)
