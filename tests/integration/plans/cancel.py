@@ -1,4 +1,4 @@
-"""The statements that cancel many jobs, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests of the bulk cancel statements."""
 
 from relay.database.statements import Parameters
 from relay.operator.jobs.search.query import JobQuery

@@ -1,4 +1,4 @@
-"""The statements for dead jobs, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests of the statements for dead letters and other bulk operations."""
 
 from relay.database.statements import Parameters
 

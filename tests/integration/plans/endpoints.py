@@ -1,4 +1,4 @@
-"""A replica's statements for endpoints, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests of the statements that a replica runs for endpoints."""
 
 from relay.engine.claim.store import claim_parameters
 from relay.model.claim import ClaimRange

@@ -1,4 +1,4 @@
-"""A replica's statements, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests in test_plans.py, mostly for the statements that a replica runs."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -70,21 +70,21 @@ ALL_HELD: Parameters = {**VISIT, "held": list(DESTINATIONS), "held_retries": lis
 
 @dataclass(frozen=True)
 class Case:
-    """One statement in one situation, with its parameters for a table of any size."""
+    """A statement to test, and a function that returns its parameters for a given table."""
 
     statement: str
     parameters: Callable[[Planner], Parameters]
-    # The allowed pages for the large table are 1.5 times those for a small table, plus this.
+    # In the large table, the statement may access 1.5 times as many pages as in the small table, plus this number.
     extra: int = 60
 
 
-# For a statement that writes 64 rows. The indexes of the large table have one more level, and earlier tests left dead
-# row versions. A scan would touch thousands of pages.
+# The `extra` page allowance for a statement that writes 64 rows. The large table's indexes have one more level, and
+# earlier tests leave dead tuples. A full scan would still exceed it by thousands of pages.
 WRITES = 640
 
 
 def claim(*asked: ClaimRange) -> Case:
-    """Returns a claim of 64 jobs."""
+    """Returns a test case for a claim of these index ranges."""
     parameters = {**claim_parameters(asked, single_row=False), **LEASE, "payload_bytes": 1 << 28}
     return Case("claim", lambda _: parameters, WRITES)
 
@@ -103,7 +103,7 @@ def in_flight(planner: Planner, destination: str) -> list[Job]:
 
 
 def settle(destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *, keep_done: bool = True) -> Case:
-    """Returns a settle of 64 jobs."""
+    """Returns a test case for settling 64 jobs."""
 
     def parameters(planner: Planner) -> Parameters:
         batch = [outcomes[job.id % len(outcomes)](job) for job in in_flight(planner, destination)]
@@ -114,7 +114,7 @@ def settle(destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *,
 
 
 def settle_lanes(*, chain: bool) -> Case:
-    """Returns the second statement of a settle, for 64 lanes."""
+    """Returns a test case for the second statement of a settle, which advances 64 lanes."""
 
     def parameters(planner: Planner) -> Parameters:
         touched = {(job.destination, str(job.entity_key)): chain for job in in_flight(planner, "flight")}
@@ -160,7 +160,7 @@ def one_of_each(planner: Planner) -> Parameters:
 
 
 def open_breakers(planner: Planner) -> Parameters:
-    """Also records a visit, since the statement reads no job without one."""
+    """Returns the parameters for `visit_breakers`. Also records a visit, without which it would read no jobs."""
     planner.fetch(
         """INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)
            VALUES ('r', '1', 300, '{}', false) ON CONFLICT DO NOTHING RETURNING true"""
@@ -175,13 +175,13 @@ def one_blocked(planner: Planner) -> Parameters:
 
 
 def discard_one(planner: Planner) -> Parameters:
-    """Returns the parameters for cancelling that job."""
+    """Returns the parameters for canceling the last blocked job of the `hot` lane."""
     cancel = {"verb": "cancel", "statuses": ["pending", "blocked", "unrouted", "dead"], "actor": "test", "why": None}
     return {"ids": [one_blocked(planner)["id"]], "destinations": ["hot"], **cancel}
 
 
 def superseded(planner: Planner) -> list[Settlement]:
-    """Returns the discards of 64 running jobs, each in favour of the blocked job behind it."""
+    """Returns settlements that discard 64 running jobs, each superseded by the next job in its lane."""
     return [
         Settlement(job, "discarded", discard=Discard(job.id, "flight", job.entity_key, "superseded", job.id + 64))
         for job in in_flight(planner, "flight")
@@ -189,18 +189,18 @@ def superseded(planner: Planner) -> list[Settlement]:
 
 
 def behind_superseded(planner: Planner) -> Parameters:
-    """Returns the parameters for discarding the blocked jobs behind those."""
+    """Returns the parameters for discarding the blocked job that follows each job from `superseded`."""
     return discard_parameters([Discard(s.job.id + 64, "flight", None, "superseded", 1) for s in superseded(planner)])
 
 
 def look_ahead(planner: Planner) -> Parameters:
-    """Returns the parameters for a look at the last jobs of one hot lane."""
+    """Returns the parameters for a `look_ahead` scan of the last jobs in the `hot` lane."""
     last = one_blocked(planner)["id"]
     return {"destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100], "batch_size": 64}
 
 
 def given(name: str, parameters: Parameters, *, extra: int = 60) -> Case:
-    """Returns a statement whose parameters do not depend on the table."""
+    """Returns a test case whose parameters do not depend on the table's contents."""
     return Case(name, lambda _: parameters, extra)
 
 
@@ -236,7 +236,7 @@ CASES = {
     "settle_lanes, queued": settle_lanes(chain=False),
     "settle_lanes, one hot lane": given("settle_lanes", {**lane_parameters({("hot", "hot"): True}), **LEASE}),
     "renew": Case("renew", leases, WRITES),
-    # In a small table the 64 rows are on few pages of the primary key.
+    # The allowance is larger because, in the small table, the 64 rows share a few pages of the primary key.
     "lost_leases": Case("lost_leases", leases, extra=256),
     "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
     "unacked_jobs": given("unacked_jobs", {"locked_by": ["one 1"]}),
@@ -277,7 +277,8 @@ CASES = {
     "orphaned_responses_by_id": Case("orphaned_responses_by_id", dead_letters),
     "clear_responses": Case("clear_responses", dead_letters, WRITES),
     "prune_dead": Case("prune_dead", dead_letters, WRITES),
-    # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
+    # This statement runs interactively, and its plan depends on ANALYZE's random sample. Measured costs range from 300
+    # to 1,100 pages.
     "status": given("status", {"cap": 10, "running": True, "left_out": None, "large": []}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
@@ -294,7 +295,7 @@ CASES = {
     "route_skipped": given("route_skipped", {"batch_size": 64}),
     "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
     "newest_keys": given("newest_keys", {"limit": 64, "destinations": ["shop"]}),
-    # The sequence of the large table is behind, so the 1,000 highest jobs are read.
+    # The large table's id sequence is behind its highest id, so the statement reads the 1,000 highest jobs.
     "overtaking_jobs": given("overtaking_jobs", {}, extra=200),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "validate_jobs": given("validate_jobs", {"first": 1, "last": 64}),
@@ -308,7 +309,7 @@ CASES = {
     "visit_breakers": Case("visit_breakers", open_breakers),
     "route_failed": given("route_failed", {"batch_size": 64, "actor": "test"}),
     "merge_record_jobs": given("merge_record_jobs", {**MERGE, "routed_since": SCAN["after"]}),
-    # Without statistics, it may look up the subscribers for each of the 64 jobs.
+    # Without statistics, the plan may look up the subscribers once for each of the 64 jobs.
     "merge_missing": given("merge_missing", MERGE, extra=256),
     "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
     "merge_move": given("merge_move", {**MERGE, "before": 2**62}),

@@ -1,4 +1,4 @@
-"""The statements that list jobs, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests of the statements that list jobs."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""The statements for one tenant, with the parameters for which their plans are tested."""
+"""Parameters for the query plan tests of the statements that read or change one tenant's data."""
 
 from relay.database.statements import Parameters
 from relay.operator.jobs.search.cursor import Order, Position
