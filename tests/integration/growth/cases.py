@@ -1,4 +1,4 @@
-"""What a case is, and the values that each filter is tried with."""
+"""The definition of a growth test case, and the sample values for each filter."""
 
 import enum
 from collections.abc import Callable, Iterable, Mapping
@@ -6,44 +6,44 @@ from dataclasses import dataclass, field
 
 
 class GrowthLimit(enum.Enum):
-    """How many times as much all statements of a case may cost beside an incident of ten times the size."""
+    """The factor by which a case's total cost may grow when the dataset is ten times as large."""
 
-    #: One job, one entity or one request of a page. An index that gains a level explains up to twice the buffers.
+    #: For work on one job, one entity or one page request. An additional index level can double the buffers.
     BOUNDED = 2
-    #: Work that needs all rows.
+    #: For work that has to read all rows, in batches.
     STEPS = 12
-    #: The number of a replica's steps depends on the clock, so only single executions are compared.
+    #: For a replica's loops. Their number of steps depends on timing, so only single executions are compared.
     LOOPS = None
 
 
 @dataclass(frozen=True)
 class Case:
-    """A command, a request or a run of a replica. `line` may have the placeholders of `Names`.
+    """A command, HTTP request, statement or replica run to measure. `line` may use `incident.Placeholders`.
 
-    A case without a `story` changes nothing. The cases of a story run in their order, in a copy of the database.
+    A case without a `story` is read-only. Cases with the same `story` run in order, in a copy of the database.
     """
 
-    #: The method of `Outbox` that runs it.
+    #: Selects the `Outbox` method that runs the case.
     kind: str
     line: str
     whole: GrowthLimit = GrowthLimit.BOUNDED
     story: str = ""
-    #: The body of a request.
+    #: The request body, or the statement's parameters.
     fields: Mapping[str, object] = field(default_factory=dict, compare=False)
-    #: The exit code of a command.
+    #: The command's expected exit code.
     code: int = 0
-    #: Gets the `Outbox`. It prepares a command, or runs a replica and returns its executions.
+    #: Called with the `Outbox`, either to prepare a command or to run a replica and return its executions.
     script: Callable | None = None
-    #: The statement during whose steps a command gets SIGINT.
+    #: If set, the command gets SIGINT while it is running batches of this statement.
     interrupted_in: str = ""
-    #: Whether only `--length full` runs it, since it tries a further value of a filter.
+    #: Whether the case runs only with `--length full`, because it merely tries an additional filter value.
     is_long: bool = field(default=False, compare=False)
 
     def __str__(self) -> str:
         return " ".join(filter(None, [self.story and f"{self.story}:", self.kind, self.line]))
 
 
-#: By the name of a filter. A search for a value that few jobs match has to pass all the others.
+#: Sample values for each filter. A search for a value that matches few jobs has to scan past all the other jobs.
 _VALUES = {
     "destination": ("billing", "search", "{down}"),
     "endpoint": ("{down}", "{quiet}"),
@@ -67,5 +67,5 @@ _VALUES = {
 
 
 def filter_values(name: str, choices: Iterable[str] = ()) -> tuple[str, ...]:
-    """Returns the values for a filter; none for one that this file does not know."""
+    """Returns a filter's sample values, or `choices` if the filter has none."""
     return _VALUES.get(name.removeprefix("idempotency_")) or tuple(choices)

@@ -1,4 +1,4 @@
-"""The commands. The cases of their filters are derived from their options."""
+"""Growth test cases for CLI commands. The filter cases are generated from each command's options."""
 
 import re
 import shlex
@@ -17,7 +17,7 @@ NOT_RUN = {
     "listen": "It has no database.",
     "portal": "It serves the pages that routes.py asks for.",
 }
-#: These options do not choose jobs.
+#: These options do not filter jobs.
 NEUTRAL = {
     *("--config", "--database", "--json", "--by", "--why", "--yes", "--dry-run", "--rate", "--skip-unreachable"),
     *("--sql", "--after", "--roles", "--fail-on-findings", "--time-limit", "--for", "--once", "--user", "--column"),
@@ -37,23 +37,23 @@ COMMANDS = dict(found for name, command in main.commands.items() for found in _b
 
 
 def filter_options(name: str) -> dict[str, click.Option]:
-    """Returns the options by which a command may choose jobs."""
+    """Returns the command's options that can filter jobs."""
     options = [each for each in COMMANDS[name].params if isinstance(each, click.Option)]
     return {each.opts[0]: each for each in options if each.opts[0] not in NEUTRAL}
 
 
 def command_name(line: str) -> str:
-    """Returns the command of a line."""
+    """Returns the name of the command or subcommand that a command line runs."""
     first, second, *_ = *line.split(), ""
     return f"{first} {second}" if f"{first} {second}" in COMMANDS else first
 
 
 def _filtered(line: str, *, of_entity: GrowthLimit = BOUNDED, but: str = "") -> Iterator[Case]:
-    """Yields the line with each value of each filter. `but` has the flags to leave out."""
+    """Yields a case for each sample value of each of the command's filters, except the flags listed in `but`."""
     for flag, option in filter_options(command_name(line)).items():
         if option.is_flag or flag in {*line.split(), *but.split()}:
             continue
-        # The routes try every value with the same statements, in short requests.
+        # Only the first value runs in short mode, because the HTTP routes test every value with the same statements.
         for place, value in enumerate(filter_values(flag[2:].replace("-", "_"), getattr(option.type, "choices", ()))):
             whole = of_entity if flag == "--entity" else STEPS
             yield Case("command", f"{line} {flag} {shlex.quote(value)}", whole, is_long=place > 0)
@@ -64,7 +64,7 @@ def _lines(whole: GrowthLimit, *lines: str, story: str = "", code: int = 0) -> l
 
 
 def _build_optional_indexes(outbox) -> None:
-    """Builds them as the manual says."""
+    """Builds the optional indexes with the statements from the documentation."""
     for statement in re.findall(
         r"CREATE INDEX CONCURRENTLY .*?;", (ROOT / "docs/operate/jobs.md").read_text(), re.DOTALL
     ):
@@ -76,7 +76,7 @@ def _add_archive(outbox) -> None:
 
 
 def _vacuum(outbox) -> None:
-    """Removes the dead index entries of the last case, which the next reader of the highest id would pass once."""
+    """Removes the previous case's dead index entries, which the next query for the highest id would have to scan."""
     outbox.connection.execute("VACUUM (INDEX_CLEANUP ON) outbox.job")
 
 
@@ -130,7 +130,7 @@ READS = [
     *_filtered("timer cancel --dry-run", of_entity=STEPS),
     *_lines(STEPS, "timer list --set-aside", "timer cancel --set-aside --dry-run"),
     *_lines(STEPS, "status", "status billing", "status --details", "check", "migrate --check"),
-    # It reports the fillfactor that incident.py sets on the indexes.
+    # This command exits with 1 because it reports the fillfactor that incident.py sets on the indexes.
     *_lines(STEPS, "check --schema", code=1),
     *_lines(BOUNDED, "capture", "capture list", "operations", "replay list", "ping billing --dry-run"),
     *_filtered("operations"),

@@ -1,4 +1,4 @@
-"""Decides what has grown between two runs of a case. It does no I/O."""
+"""Compares a case's costs on the small and the large dataset, and reports excessive growth. No I/O."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -7,12 +7,13 @@ from tests.integration.growth.cases import Case, GrowthLimit
 from tests.integration.growth.meter import Cost, Execution
 from tests.support.environment import MAJOR
 
-#: Stands for all statements of a case together.
+#: The label for the total cost of all statements in a case.
 TOTAL = "in all"
-# A statement below its cap may double, as when a window ends at the table's end only in the smaller incident. A pass
-# over one part of the larger incident reads 2,000 rows, or 100 pages of an index, where that of the smaller reads 200.
+# A statement's cost may double, for example if a batch reaches the end of the table only in the small dataset. The
+# slack still exposes a scan of a whole part, which reads 2,000 rows or 100 index pages in the large dataset, compared
+# with 200 rows in the small dataset.
 _SLACK = Cost(buffers=30, rows=200)
-# The batches of a replica depend on the clock.
+# A replica's loops get more slack, because their batch sizes depend on timing.
 _SLACK_OF_LOOPS = Cost(buffers=300, rows=300)
 # Before PostgreSQL 17, `id = ANY (...)` descends the index once per id. The larger incident's index has three levels
 # instead of two, so ten times as many rows take 15 times as many buffers.
@@ -22,7 +23,7 @@ Run = Sequence[Sequence[Execution]]
 
 
 class Growth(NamedTuple):
-    """The cost of a statement, or TOTAL, beside the smaller and the larger incident."""
+    """The cost of one statement, or of all statements (`TOTAL`), on the small and the large dataset."""
 
     what: str
     small: Cost
@@ -37,18 +38,18 @@ class Growth(NamedTuple):
         return any(large > factor * small + more for small, large, factor, more in limits)
 
 
-def _most(costs: Sequence[Cost | Execution]) -> Cost:
+def _max_cost(costs: Sequence[Cost | Execution]) -> Cost:
     return Cost(max((each.buffers for each in costs), default=0), max((each.rows for each in costs), default=0))
 
 
-def dearest(run: Run, statement: str | None = None) -> Cost:
-    """Returns the most that one execution has cost, of this statement or of any."""
-    return _most([each for request in run for each in request if statement in {None, each.statement}])
+def max_execution_cost(run: Run, statement: str | None = None) -> Cost:
+    """Returns the highest cost of a single execution of `statement`, or of any statement if it is None."""
+    return _max_cost([each for request in run for each in request if statement in {None, each.statement}])
 
 
-def in_all(run: Run) -> Cost:
-    """Returns the cost of a command, or that of the dearest request."""
-    return _most([Cost(sum(each.buffers for each in one), sum(each.rows for each in one)) for one in run])
+def total_cost(run: Run) -> Cost:
+    """Returns the total cost of a command, or the highest total cost of any one request."""
+    return _max_cost([Cost(sum(each.buffers for each in one), sum(each.rows for each in one)) for one in run])
 
 
 def statements_in(run: Run) -> set[str]:
@@ -56,17 +57,17 @@ def statements_in(run: Run) -> set[str]:
 
 
 def find_growth(case: Case, small: Run, large: Run) -> list[Growth]:
-    """Returns what costs more beside the larger incident than the case allows.
+    """Returns the costs that grew more between the small and the large dataset than the case allows.
 
-    A statement that only the larger incident needs is compared with the dearest one of the smaller.
+    A statement that ran only on the large dataset is compared with the most expensive statement on the small dataset.
     """
     slack, before = _SLACK_OF_LOOPS if case.whole is GrowthLimit.LOOPS else _SLACK, statements_in(small)
     each = [
-        Growth(name, dearest(small, name if name in before else None), dearest(large, name))
+        Growth(name, max_execution_cost(small, name if name in before else None), max_execution_cost(large, name))
         for name in sorted(statements_in(large))
     ]
     found = [growth for growth in each if growth.exceeds(Cost(2, 2), slack)]
-    whole = Growth(TOTAL, in_all(small), in_all(large))
+    whole = Growth(TOTAL, total_cost(small), total_cost(large))
     factors = Cost(
         buffers=_BATCHED_BUFFERS if case.whole is GrowthLimit.STEPS else case.whole.value, rows=case.whole.value
     )

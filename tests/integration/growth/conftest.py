@@ -1,4 +1,4 @@
-"""Two incidents, of which one is ten times the other, and the runs of the cases beside both."""
+"""Provides two datasets, one ten times as large as the other, and runs the growth test cases on both."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.fixture(scope="module")
 def runs(postgres, template, sandbox, tmp_path_factory, length) -> Iterator[Runs]:
-    """RELAY_TEST_GROWTH sets the size of a part of the smaller incident."""
+    """Runs cases on both datasets. RELAY_TEST_GROWTH overrides the number of jobs per part in the small dataset."""
     n = int(os.environ.get("RELAY_TEST_GROWTH") or length(incident.MIN_PART_SIZE, 10 * incident.MIN_PART_SIZE))
     with (
         start_blocking_portal() as loop,

@@ -1,4 +1,4 @@
-"""Lowers the caps in a forked replica or command, and appends each of its executions to a file."""
+"""Lowers the caps in a forked replica or command, and logs each of its statement executions to a file."""
 
 import contextlib
 import json
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.integration.growth import caps, meter
 
-#: The variable with the arguments of `_recorded`, as JSON.
+#: The environment variable that contains the arguments of `_recorded`, as JSON.
 ARGUMENTS = "TESTS_GROWTH"
 
 

@@ -1,4 +1,4 @@
-"""An outbox in the state of incident.sql, its configuration, and the names by which a case refers to its jobs."""
+"""Builds the growth test's dataset from incident.sql, and provides its configuration and job placeholders."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,13 +12,14 @@ from tests.support.endpoints.tenants import SECRET
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 
-#: The smallest number of jobs in each of the incident's 16 large parts. It fills the longest page of a list twice.
+#: The minimum number of jobs in each of the dataset's 16 large parts (groups of similar jobs). This is twice the
+#: largest page size of any list.
 MIN_PART_SIZE = 200
 _ENDPOINTS = {"down": "acme", "quiet": "acme", "other": "globex"}
 _INDEXES = "SELECT indexrelid::regclass::text FROM pg_index WHERE indrelid = 'outbox.job'::regclass"
 _TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'"
 _NEWEST = "SELECT max(id) FROM outbox.job WHERE destination = %s AND {}"
-# The condition on each job that a case can name. The case gets the newest job that meets it at that moment.
+# The SQL condition for each job placeholder. A placeholder resolves to the newest job that currently matches.
 _JOBS = {
     "done": "status = 'done' AND entity_key LIKE 'paid-%%'",
     "dead": "status = 'dead' AND holds_lane",
@@ -31,7 +32,7 @@ _JOBS = {
 
 
 def configure(installation: Installation, receiver: Receiver, destinations: Mapping = {}, **groups: Mapping) -> None:
-    """Writes the configuration, with further destinations or further settings of one, and with further `groups`."""
+    """Writes the configuration file. `destinations` adds or changes destinations, and `groups` adds sections."""
     names = ("billing", "search", *destinations)
     usual = {name: {"url": receiver.url(f"/{name}"), "topics": ["order.*"]} for name in names}
     installation.environment["ENDPOINT_KEY"] = KEY
@@ -51,7 +52,7 @@ def add_endpoints(dsn: str, receiver: Receiver) -> dict[str, str]:
 
 
 def fill(dsn: str, n: int, endpoints: Mapping[str, str], *, sparse: bool) -> None:
-    """Inserts the jobs. With `sparse`, an index has few entries on each page, so that a small one has many pages."""
+    """Inserts the jobs. `sparse` lowers the index fillfactor, so that even a small index has many pages."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         for (table,) in connection.execute(_TABLES).fetchall():
             connection.execute(f"ALTER TABLE outbox.{table} SET (autovacuum_enabled = off)")
@@ -68,7 +69,11 @@ def fill(dsn: str, n: int, endpoints: Mapping[str, str], *, sparse: bool) -> Non
 
 @dataclass(frozen=True)
 class Placeholders:
-    """The placeholders: `{down}` is an endpoint, `{dead}` a job of billing, and `{ep_dead}` one of `down`."""
+    """Resolves the placeholders in a case.
+
+    For example, `{down}` is an endpoint's name, `{dead}` is a dead job of `billing`, and `{ep_dead}` is a dead job of
+    the endpoint `down`.
+    """
 
     connection: psycopg.Connection
     endpoints: Mapping[str, str]

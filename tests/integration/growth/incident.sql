@@ -1,8 +1,9 @@
--- The morning after a bad night. The receivers of `billing` and of acme's endpoint `down` have failed since ten hours.
+-- The growth test's dataset: an outbox during an incident. The receivers of `billing` and of acme's endpoint `down`
+-- have been failing for ten hours.
 --
--- A part with a multiple of `n` jobs grows with the incident, and the others are the same at any size. The parts follow
--- each other by id and by time, so a search from either end passes many jobs that it does not want. Each takes
--- ten minutes of its hour, so a filter of whole hours selects the same jobs for half an hour.
+-- Each row of `part` is a group of similar jobs. Parts with `n` jobs grow with the dataset, and the others have a fixed
+-- size. The parts are ordered by both id and time, so a search from either end must scan past many jobs that do not
+-- match. Each part spans ten minutes of an hour, so a filter in whole hours selects the same jobs for 30 minutes.
 WITH part (place, jobs, destination, entity, status, holds_lane, attempts, waits, error) AS (
     VALUES (1, 1, 'billing', 'one', 'done', false, 1, NULL::interval, NULL::integer),
            (1, 1, %(down)s, 'one', 'done', false, 1, NULL, NULL),

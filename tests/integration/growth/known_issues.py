@@ -1,4 +1,4 @@
-"""What is known to grow. Each entry is a fault of the relay, and the test fails once it no longer shows."""
+"""Known cases of excessive growth. Each entry is a bug in the relay, and must be removed once the bug is fixed."""
 
 import re
 from typing import NamedTuple
@@ -8,7 +8,7 @@ from tests.integration.growth.comparison import TOTAL, Growth
 
 
 class KnownIssue(NamedTuple):
-    """`what` grows in the cases whose names match `cases`. It is a statement, or TOTAL."""
+    """A statement (or `TOTAL`), named by `what`, whose cost grows in the cases that match the regex `cases`."""
 
     what: str
     cases: str

@@ -1,4 +1,4 @@
-"""Reads what each statement of the relay costs, by asking its session's own counters before and after it."""
+"""Measures the cost of each statement by reading its session's statistics counters before and after it runs."""
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
@@ -10,8 +10,8 @@ from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.statements import SQL
 from relay.engine.loops import Loop
 
-# A session resets these counters only between transactions. They include the work of functions and triggers. Of an
-# index, `tuples_returned` counts the entries that it has returned, and of a table the rows of sequential scans.
+# A session resets these counters only between transactions. They include the work of functions and triggers.
+# `tuples_returned` counts the entries returned by an index, or the rows read by sequential scans of a table.
 _COUNTERS = b"""
 SELECT sum(pg_stat_get_xact_blocks_fetched(r.oid))::bigint AS buffers,
        sum(pg_stat_get_xact_tuples_returned(r.oid))::bigint AS rows
@@ -24,7 +24,7 @@ _LOOP = ContextVar("loop", default="")
 
 
 class Cost(NamedTuple):
-    """The pages of the schema `outbox` that were touched, and the rows and index entries that were read."""
+    """The number of pages accessed, and of rows and index entries read, in the `outbox` schema."""
 
     buffers: int
     rows: int
@@ -40,13 +40,16 @@ class Execution(NamedTuple):
 
 
 def relations(connection) -> str:
-    """Returns the tables and indexes to count. A copy of the database has the same ones."""
+    """Returns the OIDs of the tables and indexes to measure. A copy of the database has the same OIDs."""
     return connection.execute(_RELATIONS).fetchone()[0]
 
 
 @contextlib.contextmanager
 def metered(statements: Iterable[str], oids: str, record: Callable[[Execution], None]) -> Iterator[None]:
-    """Records the executions in this process. Each keeps its place in its round trip and its transaction."""
+    """Records the cost of each execution of `statements` in this process.
+
+    The counter queries join the statement's own round trip and transaction, so they do not change its behavior.
+    """
     run, run_loop, counters = PipelineExecutor.run, Loop.run, (_COUNTERS, {"relations": oids})
     names = {SQL[name]: name for name in statements}
 

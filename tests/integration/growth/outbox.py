@@ -1,4 +1,7 @@
-"""Runs the cases in one database. Commands run in this process, since a fork would cost more than most of them."""
+"""Runs growth test cases against one database.
+
+Commands run in the test process, because forking would take longer than most of the commands.
+"""
 
 import contextlib
 import html
@@ -35,14 +38,15 @@ _LINK_TO_MORE = re.compile(r'href="[^"?]*\?([^"]*\b(?:cursor|after)=[^"]*)"')
 
 
 def run_command(installation: Installation, line: str, code: int = 0) -> None:
-    """Runs a command, and restores what it changes in its process."""
+    """Runs a CLI command in this process, then restores the signal handlers and log handlers that it changed."""
     handlers = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(logging.getLogger(), "handlers", [])
-        # The relay refuses variables that are no settings, such as RELAY_TEST_POSTGRES.
+        # The relay rejects RELAY_* variables that are not settings, such as RELAY_TEST_POSTGRES.
         for name in [name for name in os.environ if name.startswith("RELAY_")]:
             patch.delenv(name)
-        # The plans are generic either way, and planning each step again would take most of the test's time.
+        # Force prepared statements. The plans are generic either way, and replanning every batch would take most of the
+        # test's time.
         patch.setattr(runner, "Database", lambda *dsn, **how: Database(*dsn, **how | {"prepared_statements": True}))
         try:
             done = CliRunner().invoke(main, shlex.split(line), env=installation.environment, catch_exceptions=False)
@@ -53,7 +57,7 @@ def run_command(installation: Installation, line: str, code: int = 0) -> None:
 
 
 class Outbox:
-    """A database with its installation. The servers and their clients run in the thread of `loop`."""
+    """A test database and its relay installation. The web servers and their clients run in the thread of `loop`."""
 
     def __init__(
         self,
@@ -65,7 +69,7 @@ class Outbox:
         smaller: int,
     ) -> None:
         self.installation, self.loop, self.receiver = installation, loop, receiver
-        #: The jobs in each large part of this incident, and of the smaller one.
+        #: The number of jobs in each large part of this dataset, and of the small dataset.
         self.size, self.smaller = size, smaller
         self._stack = contextlib.ExitStack()
         self.connection = self._stack.enter_context(psycopg.connect(installation.dsn, autocommit=True))
@@ -76,7 +80,7 @@ class Outbox:
         self._stack.close()
 
     def run(self, case: Case) -> list[list[Execution]]:
-        """Returns the executions of a command, or those of each request."""
+        """Runs a case and returns its statement executions, with one list per command or HTTP request."""
         return getattr(self, f"_{case.kind}")(case)
 
     @contextlib.contextmanager
@@ -85,7 +89,7 @@ class Outbox:
 
         def record(execution: Execution) -> None:
             found.append(execution)
-            # Two steps of a backfill pass the delivered jobs of the smaller incident.
+            # A backfill needs two batches for the small dataset's delivered jobs. Scale that number with the dataset.
             is_due = execution.statement == interrupted_in
             if is_due and [each.statement for each in found].count(interrupted_in) == 2 * self.size // self.smaller:
                 signal.raise_signal(signal.SIGINT)
@@ -139,12 +143,12 @@ class Outbox:
         return {name: filled(value) for name, value in case.fields.items()}
 
     def _requests(self, send, path: str) -> list[list[Execution]]:
-        """Sends a request, and a second one for the next page if it offers one."""
+        """Sends a request, and follows the link or cursor to the second page if there is one."""
         found = []
         while path and len(found) < 2:
             with self._metered() as executions:
                 answer = self.loop.call(send, path)
-            # 409 is the answer of a search or a preview that finds nothing.
+            # A search or preview that finds nothing returns 409.
             is_empty = answer.status_code == 409 and answer.request.method == "GET" and executions
             assert answer.status_code < 400 or is_empty, f"{path}: {portal.text(answer)[-500:]}"
             found.append(executions)

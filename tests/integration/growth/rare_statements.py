@@ -1,4 +1,4 @@
-"""Statements that run only after a race or in a rare state. Their cases give them the parameters directly."""
+"""Growth test cases for statements that run only after a race or in a rare state, and so are executed directly."""
 
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig

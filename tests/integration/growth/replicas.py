@@ -1,4 +1,4 @@
-"""The runs of a replica. Each gives its loops work, and ends when the statements that it names have run."""
+"""Growth test cases that run a replica. Each gives the loops work, and ends once the expected statements have run."""
 
 import contextlib
 import json
@@ -26,12 +26,12 @@ LOOPS_NOT_AWAITED = {
     "flag": "It reads jobs only while producers are busy; rare_statements.py has that statement.",
     "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }
-#: The commands that run until they are stopped, and so run beside a replica.
+#: Long-running commands, which are started as separate processes in the replica cases.
 COMMANDS = ["run", "tail --destination search", "tail --entity one", "run --until-idle --time-limit 1m"]
 _RUN, _TAIL, _TAIL_OF_ENTITY, _UNTIL_IDLE = COMMANDS
 
 _INSERT = "INSERT INTO outbox.job (destination, entity_key, topic, payload) VALUES (%s, %s, %s, '{}')"
-# What a crashed replica, a bulk load, an erasure and a producer with `expires_at` or a timer leave behind.
+# Inserts the rows that a crashed replica, a bulk load, an erasure, a job with `expires_at` and a timer leave behind.
 _LEFTOVERS = """
 INSERT INTO outbox.job (destination, topic, payload, expires_at) VALUES ('billing', 'order.paid', '{}', now());
 SELECT outbox.schedule('order.paid', 'now', now(), '{}', destination => 'search');
@@ -47,11 +47,11 @@ INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}');
 ALTER TABLE outbox.job ENABLE TRIGGER USER;
 INSERT INTO outbox.erasure VALUES ('gone', now(), '{}');
 """
-_FEW_AT_ONCE = {"max_in_flight": 4}
+_LOW_CONCURRENCY = {"max_in_flight": 4}
 
 
-class _Watched:
-    """The executions of the processes that were started in a run."""
+class _ReplicaMonitor:
+    """Starts relay processes and collects their statement executions from a shared file."""
 
     def __init__(self, outbox: Outbox) -> None:
         self._outbox = outbox
@@ -69,7 +69,7 @@ class _Watched:
         self._outbox.loop.call(self._outbox.installation.spawn, "one", line.split())
 
     def counts(self) -> Counter[str]:
-        """Reads the new lines. Returns how often each statement has run."""
+        """Reads newly logged executions, and returns how many times each statement has run."""
         with self._file.open("rb") as lines:
             lines.seek(self._read)
             text = lines.read()
@@ -78,7 +78,7 @@ class _Watched:
         return Counter(each.statement for each in self.executions)
 
     def wait_for(self, names: str, *, times: int = 1) -> None:
-        """Waits until each of these statements has run so often."""
+        """Waits until each statement in the space-separated `names` has run at least `times` times."""
 
         def missing() -> list[str]:
             counts = self.counts()
@@ -92,18 +92,24 @@ class _Watched:
             raise AssertionError(f"{missing()} did not run; {self._outbox.installation.log_tails()}") from None
 
     def first(self, names: str, *, times: int = 1) -> list[Execution]:
-        """Waits for the first executions of these statements, and returns only them.
+        """Waits for the first `times` executions of each statement in `names`, and returns only those executions.
 
-        A run that changes many jobs needs this. Until the next vacuum, its dead index entries cost every later reader,
-        in proportion to the changes so far. tests/integration/engine/test_dead_entries.py limits that.
+        Use this for a run that changes many jobs. Until the next vacuum, its dead index entries make later executions
+        more expensive, in proportion to the changes so far. tests/integration/engine/test_dead_entries.py limits that
+        cost.
         """
         self.wait_for(names, times=times)
         return [each for name in names.split() for each in [e for e in self.executions if e.statement == name][:times]]
 
 
 @contextlib.contextmanager
-def _replica(outbox: Outbox, destinations: Mapping = {}, *, down: str = "", **groups: Mapping) -> Iterator[_Watched]:
-    """Configures a replica, whose requests fail if their path is among `down`. Kills what was started at the end."""
+def _replica(
+    outbox: Outbox, destinations: Mapping = {}, *, down: str = "", **groups: Mapping
+) -> Iterator[_ReplicaMonitor]:
+    """Configures a replica and yields its monitor. Kills all started processes on exit.
+
+    Requests to the space-separated receiver paths in `down` fail with 503.
+    """
 
     async def answer(arrival):
         if arrival.headers.get("Relay-Topic") == "order.refused":
@@ -111,11 +117,11 @@ def _replica(outbox: Outbox, destinations: Mapping = {}, *, down: str = "", **gr
         return await (status(503) if arrival.path[1:] in down.split() else accept)(arrival)
 
     groups["retention"] = {"sweep_s": 0.1, "batch": outbox.smaller // 2, **groups.get("retention", {})}
-    groups["endpoints"] = {**_FEW_AT_ONCE, **groups.get("endpoints", {})}
-    outbox.configure(destinations, defaults={**_FEW_AT_ONCE, "permanent_statuses": [422]}, **groups)
+    groups["endpoints"] = {**_LOW_CONCURRENCY, **groups.get("endpoints", {})}
+    outbox.configure(destinations, defaults={**_LOW_CONCURRENCY, "permanent_statuses": [422]}, **groups)
     run_command(outbox.installation, "sync")
     outbox.installation.heartbeat_s = 0.3
-    outbox.receiver.answer, watched = answer, _Watched(outbox)
+    outbox.receiver.answer, watched = answer, _ReplicaMonitor(outbox)
     try:
         yield watched
     finally:
@@ -207,7 +213,7 @@ def _until_idle(outbox: Outbox) -> list[Execution]:
     with _replica(outbox, down="billing down") as replica:
         run_command(outbox.installation, "endpoint pause {down}".format_map(outbox.names))
         replica.start(_UNTIL_IDLE)
-        # The machine's speed decides what else has run by then, such as a sample. The other stories have that work.
+        # Ignore other statements, such as the sampler's, because timing decides which have run. Other cases cover them.
         return replica.first("visit visit_work visit_breakers")
 
 

@@ -1,4 +1,4 @@
-"""The routes of the dashboard, the API and the portal. Every GET and its filters are derived from the applications."""
+"""Growth test cases for the dashboard, API and portal. The GET cases are generated from the route definitions."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -19,9 +19,10 @@ from tests.support.web.dashboard import ALL_TOKENS
 
 BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
-#: They need no database.
+#: These routes do not use the database.
 NOT_RUN = {"GET /login", "POST /login", "POST /logout", "GET /api/openapi.json"}
-#: A case follows the cursor of its answer. The others are further names of a filter, or do not choose jobs.
+#: Query parameters that need no case of their own. Every case follows the cursor in its response, and the other
+#: parameters are aliases of a filter or do not filter jobs.
 NEUTRAL = {
     *("cursor", "after", "entity_key", "idempotency_key", "id", "all", "now", "rate", "search"),
     *("force", "delivered", "reset_attempts", "discard"),
@@ -32,7 +33,7 @@ _CHOICES = {
     "sort": SORTS,
     "state": administration.CONDITIONS,
 }
-# What the paths name, by their start.
+# Maps patterns for path parameters to example values. The patterns are applied in order.
 _NAMED = {
     r"/destinations/\{name}": "/destinations/billing",
     r"/tenants/\{tenant}/jobs/\{id}": "/tenants/acme/jobs/{ep_dead}",
@@ -42,7 +43,7 @@ _NAMED = {
     r"/replays/\{id}": "/replays/{replay}",
     r"/events/\{event}": "/events/{ep_dead}",
 }
-# The parameters without which a route refuses.
+# The query parameters that each route requires.
 _NEEDED = {
     "/entity": {"key": "one"},
     "/replays/new": {"destination": "billing", "since": "1d"},
@@ -52,8 +53,8 @@ _NEEDED = {
 }
 
 
-def _of_admin() -> dict[str, Sequence[str]]:
-    """Returns the query parameters of each route, as the guard is told them."""
+def _admin_query_parameters() -> dict[str, Sequence[str]]:
+    """Returns the query parameters that each admin route declares to the `Guard`."""
     queries = {}
 
     def noting(wrap):
@@ -75,8 +76,8 @@ def _of_admin() -> dict[str, Sequence[str]]:
     }
 
 
-#: The query parameters, by method and path.
-ADMIN = _of_admin()
+#: The query parameters of each route, keyed by method and path.
+ADMIN = _admin_query_parameters()
 PORTAL = {
     f"{page.method} {page.path}": events._FILTERS if page.path == "/events" else ()
     for page in Portal(None, portal.policy(), POLICY).pages
@@ -98,7 +99,7 @@ def _choices(kind: str, route: str, name: str) -> Sequence[str]:
 def _queries(kind: str, route: str, names: Sequence[str]) -> Iterator[dict[str, str]]:
     yield {}
     if route == "GET /entity":
-        names = [name for name in names if name != "search"]  # it continues a search, as a cursor does
+        names = [name for name in names if name != "search"]  # `search` is a pagination cursor here
     for name in names:
         for value in filter_values(name, _choices(kind, route, name)):
             yield {name: value, **({"since": "1d"} if name == "payload" else {})}
@@ -114,12 +115,13 @@ def _gets(kind: str, routes: dict[str, Sequence[str]]) -> Iterator[Case]:
             continue
         tried = set()
         for query in _queries(kind, route, names):
-            # The previews of changes search as the lists do, and so need only one value of each filter in the gate.
+            # Previews of bulk actions use the same search as the job lists, so short mode tries only one value per
+            # filter.
             is_long = "all" in _NEEDED.get(route[4:], ()) and tuple(query) in tried
             is_long |= "status" in query and ("topic" in query or query.get("sort") == "oldest")
             tried.add(tuple(query))
             given = "&".join(f"{name}={value}" for name, value in (_NEEDED.get(route[4:], {}) | query).items())
-            # The API's results are complete, and its counts exact.
+            # The API returns complete results and exact counts, so its total cost may grow with the dataset.
             whole = STEPS if route.startswith("GET /api/") and "{id}" not in route else BOUNDED
             if route == "GET /replays/new" and "{down}" in given:  # an endpoint cannot be replayed
                 continue
@@ -130,7 +132,7 @@ def _sent(kind: str, story: str, requests: dict[str, dict[str, object]], whole: 
     return [Case(kind, line, whole, story, fields) for line, fields in requests.items()]
 
 
-# The job is older than the page's first search reaches.
+# This job is too old for the entity page's first search to find it.
 _NEAR = Case("admin", "GET /entity?key=one&job={done}")
 READS = list(dict.fromkeys([*_gets("admin", ADMIN), _NEAR, *_gets("portal", PORTAL)]))
 

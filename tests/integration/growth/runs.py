@@ -1,4 +1,4 @@
-"""Builds the two incidents, and runs each case once beside each."""
+"""Builds the small and the large dataset, and runs each case once on each."""
 
 import contextlib
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ def select_cases(length: Length) -> list[Case]:
 
 
 class Runs:
-    """The results of the cases that were asked for so far."""
+    """Runs cases on demand and caches their results."""
 
     def __init__(self, cases, postgres, sandbox, folders, loop, receiver) -> None:
         self._cases = cases
@@ -33,7 +33,7 @@ class Runs:
         self._stack.close()
 
     def build(self, template: str, n: int) -> None:
-        """Builds the incidents with `n` and with ten times as many jobs in each part."""
+        """Builds two datasets, with `n` and `10 * n` jobs in each part."""
         self._sizes = (n, 10 * n)
         empty = self._installation(self._stack.enter_context(self._database("growth", template)))
         run_command(empty, "migrate")
@@ -46,7 +46,7 @@ class Runs:
         self._unchanged = [self._stack.enter_context(self._copy(size, "read")) for size in self._sizes]
 
     def of(self, case: Case) -> tuple[Run, Run]:
-        """Returns the runs beside the smaller and the larger incident. Raises what has made one of them fail."""
+        """Returns the case's runs on the small and the large dataset. Re-raises the exception if a run failed."""
         if case not in self._results and not case.story:
             self._results[case] = [_tried(outbox, case) for outbox in self._unchanged]
         elif case not in self._results:
@@ -60,7 +60,7 @@ class Runs:
         return tuple(self._results[case])
 
     def again(self, case: Case) -> tuple[Run, Run]:
-        """Repeats a case that is alone in its story. The earlier result stays."""
+        """Reruns a case without changing its cached result. The case must be the only one with its `story`."""
         found = []
         for size in self._sizes:
             with self._copy(size, "story") as outbox:
@@ -68,7 +68,7 @@ class Runs:
         return tuple(found)
 
     def completed(self) -> Iterator[tuple[Case, Run, Run]]:
-        """Runs the remaining cases. Yields all, except those that have failed."""
+        """Runs any remaining cases, and yields every case that did not fail, with its two runs."""
         for case in self._cases:
             with contextlib.suppress(Exception):
                 yield case, *self.of(case)
@@ -100,5 +100,5 @@ class Runs:
 def _tried(outbox: Outbox, case: Case) -> Run | Exception:
     try:
         return outbox.run(case)
-    except Exception as error:  # noqa: BLE001 - the test of this case raises it, and its story goes on
+    except Exception as error:  # noqa: BLE001 - the case's own test re-raises it, and later cases still run
         return error

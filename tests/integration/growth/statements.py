@@ -1,4 +1,4 @@
-"""The statements that the test must run, and the reason for each that it does not."""
+"""Finds the SQL statements that the growth test must run, and lists the exemptions with their reasons."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ _TABLES = r"outbox\.(?:job|attempt|delivery)\b"
 _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (outbox\.\w+)\(.*?\$\$(.*?)\$\$", re.DOTALL)
 _PACKAGE = Path(relay.__file__).parent
 
-#: By the path of a folder or a file below `relay`, without the suffix.
+#: Keyed by the path of a directory or file within `relay`, without the file extension.
 NOT_RUN = {
     "database/sql/migrate": "Migrations are exempt.",
     "database/sql/endpoints/endpoint_indexes": "It reads only the catalog.",
@@ -26,7 +26,7 @@ def _code(text: str) -> str:
 
 
 def _on_jobs() -> re.Pattern[str]:
-    """Matches the job's tables, and a call of a function that uses them itself or through others."""
+    """Returns a regex that matches the job tables, or a call to a function that uses them directly or indirectly."""
     bodies = dict(_FUNCTION.findall("".join(_code(each.read_text()) for each in ROOT.glob("schema/*.sql"))))
     pattern, found = re.compile(_TABLES), set()
     while more := {name for name, body in bodies.items() if pattern.search(body)} - found:
@@ -43,7 +43,7 @@ def _paths() -> dict[str, str]:
     }
 
 
-#: The name of each statement on the job's tables, by its path.
+#: Maps the path of each statement that uses the job tables to the statement's name.
 JOB_STATEMENTS = _paths()
 MEASURED = {name for name in JOB_STATEMENTS.values() if name in SQL}
 

@@ -1,10 +1,11 @@
-"""Nothing that the relay runs grows with the outbox: every case runs beside an incident, and beside ten times that.
+"""Checks that query costs stay bounded as the outbox grows, by running each case on two datasets.
 
-incident.sql has the jobs, and comparison.py the limits. The cases are in commands.py, routes.py, replicas.py and
-rare_statements.py. A new cap on a statement's rows belongs in caps.py, or the statement seems to grow.
+Both datasets simulate an incident, and one is ten times as large as the other. incident.sql defines the jobs, and
+comparison.py defines the limits. The cases are in commands.py, routes.py, replicas.py and rare_statements.py. Add any
+new batch size or row limit to caps.py, or the statement's cost will appear to grow.
 
-`-k 'command and cancel'` runs some cases. `--length full` tries more values, beside incidents of ten times the size.
-The nightly stage `growth-14` repeats the cases on PostgreSQL 14.
+Use `-k 'command and cancel'` to run some of the cases. `--length full` tries more filter values, on datasets that are
+ten times as large. The nightly stage `growth-14` repeats the cases on PostgreSQL 14.
 """
 
 import re
@@ -18,24 +19,24 @@ from tests.integration.growth.comparison import find_growth, statements_in
 from tests.integration.growth.runs import select_cases
 from tests.support.scenario import Length
 
-IN_THE_GATE = select_cases(Length("short"))
+SHORT_CASES = select_cases(Length("short"))
 
-# A test that runs alone has to run every case first.
+# The timeout is long because a coverage test that runs alone has to run every case first.
 pytestmark = pytest.mark.timeout(1_800)
 
 
-def test_the_cost_does_not_grow(runs, case):
+def test_query_cost_stays_within_its_limit_on_a_ten_times_larger_outbox(runs, case):
     found = [each for each in find_growth(case, *runs.of(case)) if not known_issues.find_known_issue(case, each)]
     if found and case.whole is GrowthLimit.LOOPS:
-        # A stall of the machine lets a replica collect one large batch, such as a settle of 60 jobs instead of 6. The
-        # size of the outbox does that to the same statement in every run.
+        # A stalled machine can make a replica collect one large batch, such as a settle of 60 jobs instead of 6. Run
+        # the case again, because real growth affects the same statement in every run.
         repeated = {each.what for each in find_growth(case, *runs.again(case))}
         found = [each for each in found if each.what in repeated]
     if found:
         pytest.fail("; ".join(map(str, found)), pytrace=False)
 
 
-def test_every_known_fault_still_shows(runs):
+def test_every_known_growth_issue_still_reproduces(runs):
     shown = {
         known_issues.find_known_issue(case, each)
         for case, *both in runs.completed()
@@ -45,7 +46,7 @@ def test_every_known_fault_still_shows(runs):
     assert set(known_issues.KNOWN_ISSUES) - shown == set()
 
 
-def test_every_statement_on_jobs_has_run_or_has_a_reason(runs):
+def test_every_statement_on_job_tables_is_measured_or_exempt(runs):
     ran = {name for _, small, large in runs.completed() for name in statements_in(small) & statements_in(large)}
     not_run = [
         path for path, name in statements.JOB_STATEMENTS.items() if name not in ran or path.startswith("testing/")
@@ -56,15 +57,15 @@ def test_every_statement_on_jobs_has_run_or_has_a_reason(runs):
     assert set(statements.NOT_RUN) == set(map(statements.find_exemption, not_run))
 
 
-def test_every_loop_has_run_or_has_a_reason(runs):
+def test_every_replica_loop_is_measured_or_exempt(runs):
     ran = {each.loop for case in replicas.CASES for each in runs.of(case)[1][0]}
 
     missing = set(LoopName) - ran - replicas.LOOPS_NOT_AWAITED.keys()
     assert not missing, f"give these loops work in a run of replicas.py: {' '.join(missing)}"
 
 
-def test_every_command_and_option_has_a_case():
-    lines = [case.line for case in IN_THE_GATE if case.kind == "command"] + replicas.COMMANDS
+def test_every_command_and_filter_option_has_a_growth_case():
+    lines = [case.line for case in SHORT_CASES if case.kind == "command"] + replicas.COMMANDS
     tried = {(commands.command_name(line), word) for line in lines for word in ["", *line.split()]}
     needed = commands.COMMANDS.keys() - commands.NOT_RUN.keys()
 
@@ -73,8 +74,8 @@ def test_every_command_and_option_has_a_case():
 
 
 @pytest.mark.parametrize(("kind", "declared"), [("admin", routes.ADMIN), ("portal", routes.PORTAL)])
-def test_every_route_and_filter_has_a_case(kind, declared):
-    lines = [case.line.partition("?") for case in IN_THE_GATE if case.kind == kind]
+def test_every_route_and_filter_has_a_growth_case(kind, declared):
+    lines = [case.line.partition("?") for case in SHORT_CASES if case.kind == kind]
     missing = []
     for route in declared.keys() - routes.NOT_RUN:
         pattern = re.compile(re.sub(r"\{\w+}", r"(?:\\{\\w+}|acme|billing)", route))
@@ -85,9 +86,9 @@ def test_every_route_and_filter_has_a_case(kind, declared):
     assert not missing, f"add cases to routes.py, or values to cases.py: {sorted(missing)}"
 
 
-def test_no_statement_compares_the_kind_of_a_range_with_a_plain_false():
+def test_no_statement_selects_first_attempts_in_a_form_that_job_due_cannot_serve():
     assert statements.find_unindexed_ranges() == []
 
 
-def test_every_lowered_cap_exists():
+def test_every_constant_lowered_by_the_growth_test_still_exists():
     assert caps.find_outdated() == []
