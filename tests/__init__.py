@@ -1,4 +1,4 @@
-"""Every test and every program of this folder runs behind the network guard, since it imports this package first."""
+"""Installs the network guard, so that it covers every test and helper program that imports this package."""
 
 from tests.support.guard import network_guard
 

@@ -1,4 +1,4 @@
-"""One PostgreSQL for each test process, with one migrated database that is emptied before every test."""
+"""Shared fixtures: one PostgreSQL server per test process, and a migrated database that is emptied between tests."""
 
 import contextlib
 import gc
@@ -28,37 +28,40 @@ from tests.support.postgres_versions import binaries
 from tests.support.queries import RESET_SQL, Connection
 from tests.support.receiver import Receiver
 
-#: Long tests run first, so that the workers end together. The tests of receivers come late, because their replica
-#: polls until the session ends.
+#: The order in which test directories run. Slow tests run first, so that the workers finish at about the same time. The
+#: receiver tests run late, because their replica keeps polling until the session ends.
 ORDER = {"guarantees": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 STRESS = Path(__file__).with_name("stress")
 
 
-# Hypothesis tries the same examples in every run. By default it fails one that takes 200 ms, as any may under load.
+# Make Hypothesis try the same examples in every run. Also remove its default deadline of 200 ms per example, which any
+# example can exceed on a busy machine.
 settings.register_profile("repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("repeatable")
 
-# A shell starts background commands with SIGINT ignored. The tests' processes would inherit that, and not see a Ctrl-C.
+# A shell starts background commands with SIGINT ignored. Restore the default handler, or the tests' subprocesses would
+# inherit that setting and ignore Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keeps the former port of `make dev` free, since Linux may give it to any outgoing connection of the tests.
+    """Reserves the legacy port of `make dev`, which Linux could otherwise use for a test's outgoing connection.
 
-    A bound socket takes the port out of that choice. It does not listen, so the stand can still bind the port.
+    Binding a socket removes the port from ephemeral port selection. The socket does not listen, so `make dev` can still
+    bind the port.
     """
     if sys.platform == "linux":
         reserved = socket.socket()
         config.add_cleanup(reserved.close)
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        with contextlib.suppress(OSError):  # a stand is running
+        with contextlib.suppress(OSError):  # `make dev` may already be using the port.
             reserved.bind(("127.0.0.1", LEGACY_PORT))
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
-    """Keeps the garbage collector away from the modules and tests, which live until the end."""
+    """Speeds up garbage collection by excluding the collected modules and tests, which live until the session ends."""
     gc.disable()
     try:
         return (yield)
@@ -68,7 +71,7 @@ def pytest_collection() -> Iterator[None]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sorts the tests into ORDER. With a pooler, it leaves out those that would not go through it."""
+    """Sorts the tests by ORDER. If RELAY_TEST_POOLER is set, deselects the tests that would not use the pooler."""
 
     def place(item: pytest.Item) -> int:
         tier, folder, *_ = item.path.relative_to(Path(__file__).parent).parts
@@ -81,7 +84,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _templates_compiled_once() -> Iterator[None]:
-    """Each test of a page builds a new application, which would spend most of the test's time compiling templates."""
+    """Caches compiled Jinja templates across tests.
+
+    Each web test builds a new application, and would otherwise spend most of its time compiling templates.
+    """
     compiled, compile_template = {}, jinja2.Environment.compile
 
     def once(environment: jinja2.Environment, source: str, name: str | None = None, *rest: object, **more: object):
@@ -99,16 +105,17 @@ def _templates_compiled_once() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def sandbox() -> Iterator[Sandbox]:
-    """A folder and child processes that end with the session, and with a killed pytest too."""
+    """Provides a temporary directory and child processes that are cleaned up at exit, even if pytest is killed."""
     with new_sandbox() as sandbox:
         yield sandbox
 
 
 @pytest.fixture(scope="session")
 def postgres(request: pytest.FixtureRequest, sandbox: Sandbox) -> Iterator[Postgres]:
-    """The embedded one, or the major in RELAY_TEST_POSTGRES. A test that stops it starts it again.
+    """The embedded PostgreSQL server, or a server of the major version in RELAY_TEST_POSTGRES.
 
-    Its autovacuum runs only in a session that has nothing but stress tests, which want a server as users have it.
+    A test that stops the server must start it again. Autovacuum runs only if the session contains nothing but stress
+    tests, which need a realistic server.
     """
     is_stress = all(STRESS in item.path.parents for item in request.session.items)
     options = OPTIONS if is_stress else OPTIONS | NO_AUTOVACUUM_RUNS
@@ -118,7 +125,7 @@ def postgres(request: pytest.FixtureRequest, sandbox: Sandbox) -> Iterator[Postg
 
 @pytest.fixture(scope="session")
 async def template(postgres: Postgres) -> str:
-    """The name of a migrated database that nobody connects to."""
+    """The name of a migrated template database. Tests copy it and must not connect to it."""
     await migrate(postgres.create_database("template_relay"))
     return "template_relay"
 
@@ -131,7 +138,7 @@ def migrated(postgres: Postgres, template: str) -> str:
 
 @pytest.fixture(scope="session")
 async def with_indexes(postgres: Postgres, template: str) -> str:
-    """The DSN of the database that the tests of tenants share, so that the indexes for endpoints are built once."""
+    """The DSN of the database that the endpoint tests share, so that the endpoint indexes are built only once."""
     dsn = postgres.create_database("of_tenants", template=template)
     await migrate(dsn, endpoints=True)
     return dsn
@@ -157,27 +164,27 @@ async def database(migrated: str) -> str:
 
 @pytest.fixture
 async def pooled(database: str, _pooler: str | None) -> str:
-    """The DSN by which the relay reaches `database`: the same, or through the pooler of RELAY_TEST_POOLER."""
+    """The DSN that the relay uses for `database`. It goes through a pooler if RELAY_TEST_POOLER is set."""
     return _pooler or database
 
 
 @pytest.fixture
 async def connection(database: str) -> AsyncIterator[Connection]:
-    """A connection to `database`, in autocommit."""
+    """An autocommit connection to `database`."""
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
         yield connection
 
 
 @pytest.fixture
 async def _beats(database: str) -> AsyncIterator[None]:
-    """Keeps the replicas alive whose rows the test writes into `database`."""
+    """Refreshes the heartbeats of the rows that a test inserts into `outbox.replica`, so that they do not expire."""
     async with keep_replicas_alive(database):
         yield
 
 
 @pytest.fixture
 async def receiver() -> AsyncIterator[Receiver]:
-    """A receiver that accepts everything until told otherwise."""
+    """An HTTP receiver that records requests, and accepts them all unless the test sets `answer`."""
     async with Receiver() as receiver:
         yield receiver
 
@@ -189,13 +196,13 @@ def _numbers() -> Iterator[int]:
 
 @pytest.fixture
 def new_database(postgres: Postgres, _numbers: Iterator[int]) -> str:
-    """The DSN of a database of this test's own, empty and not migrated."""
+    """The DSN of a new, empty and unmigrated database that no other test uses."""
     return postgres.create_database(f"new_{next(_numbers)}")
 
 
 @pytest.fixture
 def several(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Iterator[Callable[..., dict[str, str]]]:
-    """Creates a migrated database of this test's own for each name that it is given; returns their DSNs by name."""
+    """A factory that creates a new migrated database for each given name, and returns the DSNs by name."""
     created = []
 
     def create(name: str) -> str:
@@ -203,7 +210,7 @@ def several(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Itera
         return postgres.create_database(created[-1], template=template)
 
     yield lambda *names: {name: create(name) for name in names}
-    # Left to the end of the session, the files of a hundred databases would take minutes to delete.
+    # Drop the databases now, because deleting a hundred databases at the end of the session would take minutes.
     with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
         for name in created:
             connection.execute(f'DROP DATABASE IF EXISTS "{name}" WITH (FORCE)')

@@ -1,4 +1,4 @@
-"""1. No job is lost. A committed row is delivered, or you can see why it waits or why it was discarded."""
+"""Guarantee 1: no lost jobs. A committed job is delivered, or you can see why it is waiting or was discarded."""
 
 import asyncio
 
@@ -27,9 +27,9 @@ UPDATE outbox.job
 """
 
 
-# A replica that has let go of the database does not notice its crash.
+# Some modes are excluded because a relay that has disconnected from the database would not notice the crash.
 @modes("single", without=["sleeping", "run"])
-async def test_every_committed_job_is_delivered_although_the_database_crashes(
+async def test_every_committed_job_is_delivered_despite_a_database_crash(
     mode: Mode, receiver: Receiver, database: str, postgres: Postgres
 ) -> None:
     lanes = 4
@@ -57,7 +57,7 @@ async def test_every_committed_job_is_delivered_although_the_database_crashes(
 
 
 @modes("single")
-async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_its_attempts(
+async def test_job_that_exhausts_max_attempts_is_kept_as_a_dead_letter_with_its_history(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", retry={"max_attempts": 3, "base_s": 0.05})
@@ -80,12 +80,12 @@ async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_i
     assert len(await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == later)) == 5
 
 
-# Only the database of these two modes is behind the test's proxy, and stays awake between jobs.
+# Only in these two modes does the relay connect through the latency proxy and stay connected between jobs.
 @modes("single", "endpoint", without=["several", "sleeping", "run"])
-async def test_a_job_that_commits_late_is_delivered_in_steady_traffic_from_a_distant_database(
+async def test_late_committing_job_is_delivered_under_steady_traffic_and_network_latency(
     mode: Mode, connection: Connection, receiver: Receiver, database: str
 ) -> None:
-    """The job lies more than 2 s before the last one that was claimed, which is beyond any overlap of claims."""
+    """The late job is more than 2 s older than the last claimed job, so it is outside any claim's lookback window."""
 
     async def deliver_another() -> list[int]:
         [job] = await mode.insert("shop")
@@ -115,7 +115,7 @@ async def test_a_job_that_commits_late_is_delivered_in_steady_traffic_from_a_dis
     assert await value(connection, "SELECT attempts FROM outbox.job WHERE id = %s", late) == 1
 
 
-async def test_rows_of_an_unknown_destination_stay_unchanged(
+async def test_jobs_for_an_unconfigured_destination_are_left_unchanged(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     unknown = "SELECT xmin::text, j.* FROM outbox.job j WHERE destination = 'elsewhere' ORDER BY id"

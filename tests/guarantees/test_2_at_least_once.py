@@ -1,6 +1,6 @@
-"""2. At least once.
+"""Guarantee 2: at-least-once delivery.
 
-A job may arrive twice, always with the same idempotency key. A crash repeats only jobs that were in flight.
+A job may arrive twice, but always with the same idempotency key. A crash repeats only the jobs that were in flight.
 """
 
 import signal
@@ -15,12 +15,12 @@ from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.responders import never_respond
 from tests.support.retries import put_in_backoff
 
-# An endpoint gets no more requests at once before it has answered.
+# An endpoint gets at most 4 concurrent requests until its first response.
 SLOTS = 4
 
 
 @modes("single", "endpoint", "run")
-async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
+async def test_only_in_flight_jobs_are_sent_again_after_a_replica_is_killed(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", max_in_flight=SLOTS)
@@ -40,7 +40,7 @@ async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
     assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
     assert Counter(each.sequence for each in receiver.arrivals) == Counter([*committed, *in_flight])
     assert len({(each.sequence, each.key, each.body) for each in receiver.arrivals}) == len(committed)
-    # The unfinished attempt is charged, and the log names the replica that had it.
+    # The interrupted attempt counts toward max_attempts, and the log identifies the replica that held the job.
     charged = await rows(connection, "SELECT id FROM outbox.job WHERE attempts = 2 AND claims = 2")
     assert {job for (job,) in charged} == in_flight
     assert await rows(connection, "SELECT DISTINCT error_class FROM outbox.attempt") == [("lease_expired",)]
@@ -50,7 +50,7 @@ async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
 
 
 @modes("single")
-async def test_a_retry_has_the_same_key_and_body(mode: Mode, receiver: Receiver) -> None:
+async def test_retries_have_the_same_idempotency_key_and_body(mode: Mode, receiver: Receiver) -> None:
     async def fail_twice(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=204 if arrival.headers["Relay-Attempt"] == "3" else 500)
 
@@ -65,9 +65,10 @@ async def test_a_retry_has_the_same_key_and_body(mode: Mode, receiver: Receiver)
     assert len({(each.key, each.body, each.sequence) for each in receiver.arrivals}) == 1
 
 
-# Only a replica that starts gives the retry of an earlier release its early try, and only at a configured destination.
+# The test's job looks like a retry scheduled by an earlier release. Such a job gets an early try only when a replica
+# starts, and only for a configured destination, so some modes are excluded.
 @modes("single", without=["endpoint", "sleeping", "run"])
-async def test_an_early_try_that_a_crash_has_cut_off_is_repeated_with_the_same_key(
+async def test_early_try_interrupted_by_a_crash_is_repeated_with_the_same_idempotency_key(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

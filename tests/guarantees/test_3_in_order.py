@@ -1,6 +1,7 @@
-"""3. In order for each destination and entity key, if producers lock the entity before they insert.
+"""Guarantee 3: per-entity ordering.
 
-tests/system/order has the cases of the lane protocol.
+Jobs with the same destination and entity key arrive in order, provided that producers lock the entity before they
+insert. tests/system/order tests the edge cases of the lane protocol.
 """
 
 import asyncio
@@ -26,22 +27,22 @@ ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
 
 
 @modes("single", "endpoint", "several", "run")
-async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode, receiver: Receiver) -> None:
+async def test_two_replicas_preserve_per_entity_order_through_retries(mode: Mode, receiver: Receiver) -> None:
     rng = random.Random(7)
-    # An endpoint gets only four requests at once before it has answered.
+    # An endpoint gets at most 4 concurrent requests until its first response.
     slots = 4 if mode.name == "endpoint" else 8
 
     async def sometimes_fail(arrival: Arrival) -> web.StreamResponse:
-        # One replica cannot fill the slots of two, so both take part, however late one of them claims.
+        # Wait for more requests than one replica can send, so that both replicas take part even if one starts late.
         await receiver.wait_arrived(2 * slots)
-        # The receiver takes some time.
+        # Simulate the receiver's processing time.
         await asyncio.sleep(rng.uniform(0, 0.01))
         fails = arrival.sequence % 9 == 0 and arrival.headers["Relay-Attempt"] == "1"
         return web.Response(status=500 if fails else 204)
 
     await mode.configure("shop", max_in_flight=slots)
     receiver.answer = sometimes_fail
-    # The databases have the same ids and entity keys.
+    # Every database gets the same job ids and entity keys.
     for database in mode.connections:
         committed = await mode.insert("shop", JOBS, entities=ENTITIES, into=database)
 
@@ -57,7 +58,7 @@ async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode
 
 @modes("single", "endpoint")
 @pytest.mark.parametrize("notify", [True, False], ids=["notify", "poll"])
-async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(
+async def test_jobs_arrive_in_order_with_far_more_destinations_than_connections(
     mode: Mode, connection: Connection, receiver: Receiver, *, notify: bool
 ) -> None:
     names = [f"shop-{number}" for number in range(60)]
@@ -73,7 +74,9 @@ async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(
     assert sorted((each.sequence, each.path) for each in receiver.arrivals) == sorted(paths.items())
 
 
-async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, jobs: Jobs, database: str) -> None:
+async def test_enqueue_ordered_assigns_ids_and_delivers_in_commit_order(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     async with (
         await AsyncConnection.connect(database) as slow,
         await AsyncConnection.connect(database, application_name="quick", autocommit=True) as quick,
@@ -81,7 +84,7 @@ async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, j
         first = await value(slow, ENQUEUE)
         second = asyncio.create_task(value(quick, ENQUEUE))
         await Gate(jobs.connection).stopped("quick")
-        # The second job has no id yet, so nothing can overtake the first.
+        # The second job has no id yet, so it cannot overtake the first job.
         assert await deliver(store) == []
         await slow.commit()
         assert first < await second
@@ -89,12 +92,12 @@ async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, j
 
 
 @modes("single", "endpoint")
-async def test_an_early_try_passes_no_earlier_job_of_its_entity(
+async def test_early_try_does_not_overtake_an_earlier_job_of_the_same_entity(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")
     waiting = await mode.insert("shop", 10, entities=10)
-    # The second job has failed before the first was committed, which is not due yet.
+    # Simulate a job that failed before an earlier job of its entity was committed. The earlier job is not due yet.
     [scheduled, behind] = await mode.insert("shop", 2, entity_key="late")
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 day' WHERE id = %s", [scheduled])
     await stage_recovery(connection, [*waiting, behind])

@@ -1,4 +1,4 @@
-"""4. Failures stay isolated. A broken destination delays no other, and an entity's retries block no other entity."""
+"""Guarantee 4: failure isolation. A failing destination or entity does not delay other destinations or entities."""
 
 import asyncio
 from collections import Counter
@@ -17,7 +17,7 @@ DONE = "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'"
 
 
 @modes("single", "endpoint")
-async def test_a_receiver_that_hangs_uses_only_its_own_slots(
+async def test_hanging_receiver_does_not_block_delivery_to_other_destinations(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     others = [f"other-{number}" for number in range(19)]
@@ -38,7 +38,7 @@ async def test_a_receiver_that_hangs_uses_only_its_own_slots(
     await mode.delivered()
 
 
-async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_jobs_name_the_budget(
+async def test_hanging_destinations_cannot_use_up_the_connection_budget_and_are_reported(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     insert = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
@@ -68,18 +68,19 @@ async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
 
 
-# A run would end between the two rounds.
+# In the `run` mode (--until-idle), the relay would exit between the two rounds of jobs.
 @modes("single", "endpoint", without=["run"])
-async def test_slow_receivers_hold_three_quarters_of_the_slots_and_delay_no_other(
+async def test_slow_receivers_get_at_most_three_quarters_of_the_slots(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     slots, slow = 16, [f"slow-{number}" for number in range(14)]
-    # Endpoints get half of the budget.
+    # Endpoints may use only half of the connection budget.
     budget = 2 * slots if mode.name == "endpoint" else slots
     await mode.configure("healthy", *slow, groups={"replica": {"connection_budget": budget}})
     await mode.installation.succeed("sync")
     await mode.start()
-    # The replica learns that they are slow. With one job each, all of them get their first request at once.
+    # First round: the replica learns that these receivers are slow. Each gets only one job, so that all requests are
+    # sent immediately.
     receiver.answer = first_round = ResponseBarrier()
     for number, name in enumerate(slow, start=1):
         await mode.insert(name)
@@ -100,7 +101,7 @@ async def test_slow_receivers_hold_three_quarters_of_the_slots_and_delay_no_othe
 
 
 @modes("single")
-async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
+async def test_entity_waiting_for_a_retry_does_not_block_other_entities(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     async def refuse_one(arrival: Arrival) -> web.StreamResponse:
@@ -119,9 +120,9 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     assert [each.sequence for each in receiver.arrivals] == [refused, *others]
 
 
-# An endpoint gets only four requests at once before it has answered.
+# The `endpoint` mode is excluded because an endpoint gets at most 4 concurrent requests until its first response.
 @modes("single", without=["endpoint"])
-async def test_different_entities_and_unordered_jobs_run_in_parallel(mode: Mode, receiver: Receiver) -> None:
+async def test_different_entities_and_unordered_jobs_are_delivered_concurrently(mode: Mode, receiver: Receiver) -> None:
     await mode.configure("shop", max_in_flight=32)
     receiver.answer = hold = ResponseBarrier()
     await mode.insert("shop", 20, entities=10)

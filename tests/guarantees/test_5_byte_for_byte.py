@@ -1,4 +1,4 @@
-"""5. Byte for byte. The relay signs and sends exactly what was inserted, unless you configure another body."""
+"""Guarantee 5: unmodified payloads. The relay signs and sends the inserted bytes, unless a body template is set."""
 
 import base64
 import hashlib
@@ -16,7 +16,7 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.retries import stage_recovery
 
 
-async def test_an_inserted_row_arrives_as_a_signed_post_with_its_bytes(
+async def test_job_arrives_with_its_exact_payload_a_valid_signature_and_the_expected_headers(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.environment["TOKEN"] = "Bearer abc"
@@ -57,7 +57,7 @@ async def test_an_inserted_row_arrives_as_a_signed_post_with_its_bytes(
 
 
 def is_signed(arrival: Arrival) -> bool:
-    """Verifies the signature without the library, which accepts only UTF-8."""
+    """Verifies the signature manually, because the standardwebhooks library accepts only UTF-8 bodies."""
     content = f"{arrival.headers['webhook-id']}.{arrival.headers['webhook-timestamp']}.".encode() + arrival.body
     digest = hmac.digest(base64.b64decode(SECRET.removeprefix("whsec_")), content, hashlib.sha256)
     return arrival.headers["webhook-signature"] == "v1," + base64.b64encode(digest).decode()

@@ -1,4 +1,4 @@
-"""6. No transaction, row lock or connection is held during an HTTP call."""
+"""Guarantee 6: short transactions. No database transaction, row lock or connection is held during an HTTP request."""
 
 from collections.abc import AsyncIterator
 
@@ -13,7 +13,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 pytestmark = modes("single")
 
 POOL_SIZE = 2
-# Without a transaction there is no row lock either.
+# This also rules out row locks, which exist only within a transaction.
 NO_TRANSACTION = (
     "SELECT count(xact_start) = 0 FROM pg_stat_activity"
     " WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
@@ -22,7 +22,10 @@ NO_TRANSACTION = (
 
 @pytest.fixture(autouse=True)
 async def _receivers(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
-    """Only `quick` answers. No timeout ends a request, or a transaction, while a test waits."""
+    """Configures three destinations, of which only `quick` responds.
+
+    The timeouts are long enough that no request or transaction times out while a test is waiting.
+    """
     database = {"pool_size": POOL_SIZE, "statement_timeout_s": WAIT_TIMEOUT_S + 10}
     await mode.configure("unordered", "ordered", "quick", deadline_s=WAIT_TIMEOUT_S + 10, groups={"database": database})
     receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path != "/quick")
@@ -31,14 +34,14 @@ async def _receivers(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
 
 
 async def open_requests(mode: Mode, count: int) -> None:
-    """Starts a replica, and waits until it has so many open requests. Half of their jobs have an entity key."""
+    """Starts a replica and waits until `count` requests are in flight. Half of the jobs have an entity key."""
     await mode.insert("unordered", count // 2)
     await mode.insert("ordered", count // 2, entities=count)
     await mode.start()
     await mode.receiver.wait_arrived(count)
 
 
-async def test_no_transaction_is_open_during_a_request(mode: Mode, connection: Connection) -> None:
+async def test_no_transaction_is_open_during_an_http_request(mode: Mode, connection: Connection) -> None:
     await open_requests(mode, 2)
 
     await until(connection, NO_TRANSACTION)
@@ -46,7 +49,7 @@ async def test_no_transaction_is_open_during_a_request(mode: Mode, connection: C
     assert await counts(connection) == {"running": 2}
 
 
-async def test_more_open_requests_than_connections_keep_no_other_job_from_the_database(
+async def test_new_job_is_delivered_while_in_flight_requests_outnumber_database_connections(
     mode: Mode, connection: Connection
 ) -> None:
     await open_requests(mode, 4 * POOL_SIZE)

@@ -1,4 +1,4 @@
-"""7. The database's clock decides leases, schedules, retention and signature timestamps."""
+"""Guarantee 7: one clock. Leases, schedules, retention and signature timestamps use the database's clock."""
 
 import signal
 from pathlib import Path
@@ -15,7 +15,7 @@ DONE = "SELECT status = 'done' FROM outbox.job WHERE id = %s"
 
 
 @modes("single")
-async def test_a_wrong_clock_on_a_replica_changes_no_schedule(
+async def test_replica_clock_skew_does_not_affect_schedules_leases_or_signature_timestamps(
     mode: Mode, jobs: Jobs, receiver: Receiver, tmp_path: Path
 ) -> None:
     await mode.configure("shop")
@@ -40,7 +40,7 @@ async def test_a_wrong_clock_on_a_replica_changes_no_schedule(
 
 
 @modes("single")
-async def test_the_job_of_a_killed_replica_is_reclaimed_when_its_lease_has_expired_in_the_database(
+async def test_killed_replicas_job_is_reclaimed_only_after_its_lease_expires_in_the_database(
     mode: Mode, jobs: Jobs, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

@@ -1,10 +1,10 @@
-"""8. Your application keeps its rate.
+"""Guarantee 8: no commit throttling.
 
-With commits of 2 to 20 ms, 2 to 64 producers keep at least 0.8 of the rate that they have without NOTIFY. They wait for
-the relay's locks only within stated bounds.
+With a commit latency of 2 to 20 ms, 2 to 64 producers keep at least 80% of the commit rate that they have without
+NOTIFY. Producers wait for the relay's locks only within documented bounds.
 
-These tests show the means: replicas switch NOTIFY off while it would make slow commits wait for each other. The rates
-and the waits are times, so tests/stress measures them.
+These tests cover the mechanism: replicas clear the idle flag, which turns NOTIFY off, while NOTIFY would serialize slow
+commits. Commit rates and lock waits depend on timing, so tests/stress measures them.
 """
 
 import asyncio
@@ -27,8 +27,8 @@ from tests.support.queries import until, value
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to another server")
 
-RAISED = "SELECT pg_sequence_last_value('outbox.idle') > 0"
-LOWERED = "SELECT pg_sequence_last_value('outbox.idle') = 0"
+IDLE_FLAG_SET = "SELECT pg_sequence_last_value('outbox.idle') > 0"
+IDLE_FLAG_CLEAR = "SELECT pg_sequence_last_value('outbox.idle') = 0"
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 OTHERS = [f"shop{number}" for number in range(7)]
 COMMIT_S = 0.02
@@ -37,7 +37,7 @@ RARE_POLLS = {"idle_poll_s": 600}
 
 @pytest.fixture(scope="module")
 async def slow():
-    """Eight databases of a server whose commits take 20 ms, so that NOTIFY allows 50 of them a second."""
+    """The DSNs of 8 databases on a server with 20 ms commits, where NOTIFY allows only 50 commits per second."""
     options = {"commit_delay": f"{1e6 * COMMIT_S:.0f}", "commit_siblings": "0"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres:
         north = postgres.create_database("north")
@@ -47,7 +47,7 @@ async def slow():
 
 @pytest.fixture
 async def north(slow, installation):
-    """A connection to the installation's database. No flag is left from an earlier test."""
+    """A connection to the installation's database. Resets the jobs, replicas and idle flag of every database."""
     installation.dsn = slow["north"]
     for dsn in slow.values():
         await run(dsn, "TRUNCATE outbox.job, outbox.replica; SELECT setval('outbox.idle', 0)")
@@ -57,7 +57,7 @@ async def north(slow, installation):
 
 @contextlib.asynccontextmanager
 async def producing(*dsns):
-    """Commits one job after the other, in each of these databases by turns."""
+    """Commits jobs continuously in the background, one at a time and round-robin across the databases."""
     stop = asyncio.Event()
 
     async def produce():
@@ -79,11 +79,14 @@ async def start_on_all(installation, receiver, dsns):
     await installation.start()
     for dsn in dsns.values():
         async with connected(dsn) as connection:
-            await until(connection, RAISED)
+            await until(connection, IDLE_FLAG_SET)
 
 
 async def count_quick_measurements(dsn, connection):
-    """Sends 20 heartbeats, each at another moment of a flush. Counts those that measure less than half of a commit."""
+    """Returns how many of 20 heartbeats measure less than half of the real commit latency.
+
+    Each heartbeat starts at a different offset into a WAL flush.
+    """
     shares = []
     async with Database(dsn, name="measuring") as database:
         fleet = FleetStore(database, ServedDestinations(), name="one")
@@ -94,14 +97,14 @@ async def count_quick_measurements(dsn, connection):
     return sum(share < 0.5 for share in shares)
 
 
-async def test_a_heartbeat_that_joins_the_flush_of_others_still_finds_that_commits_are_slow(slow, north):
+async def test_heartbeat_detects_slow_commits_even_when_it_joins_a_group_commit(slow, north):
     async with producing(slow["shop0"]):
-        # The WAL writer flushes without commit_delay, so on rare occasions a commit really is quick.
+        # Allow one fast measurement: the WAL writer ignores commit_delay, so a commit is occasionally fast.
         assert await count_quick_measurements(slow["north"], north) <= 1
 
 
 @pytest.mark.needs("pgbouncer")
-async def test_it_finds_that_through_a_pooler_whose_sessions_do_not_wait_for_commits(slow, north, sandbox):
+async def test_heartbeat_detects_slow_commits_through_a_pooler_with_synchronous_commit_off(slow, north, sandbox):
     await north.execute("ALTER DATABASE north SET synchronous_commit = off")
     try:
         with pgbouncer(sandbox, slow["north"]) as pooled:
@@ -111,59 +114,59 @@ async def test_it_finds_that_through_a_pooler_whose_sessions_do_not_wait_for_com
         await north.execute("ALTER DATABASE north RESET synchronous_commit")
 
 
-async def test_busy_producers_lower_the_flag_and_a_trickle_is_announced_again(installation, north, receiver):
+async def test_notify_is_turned_off_under_heavy_inserts_and_back_on_afterward(installation, north, receiver):
     installation.configure({"shop": {"url": receiver.url()}})
     await installation.start_two()
-    await until(north, RAISED)
+    await until(north, IDLE_FLAG_SET)
     async with producing(installation.dsn):
-        await until(north, LOWERED)
-    await until(north, RAISED)
+        await until(north, IDLE_FLAG_CLEAR)
+    await until(north, IDLE_FLAG_SET)
     await north.execute("LISTEN outbox")
     await run(installation.dsn, INSERT)
     assert [each.payload async for each in north.notifies(timeout=30, stop_after=1)] == ["shop"]
 
 
-async def test_the_flag_falls_although_the_replica_claims_nothing(installation, north):
+async def test_notify_is_turned_off_even_if_the_inserts_are_for_an_unserved_destination(installation, north):
     installation.configure({"mail": {"url": f"http://127.0.0.1:{free_port()}/"}})
     await installation.start()
-    await until(north, RAISED)
+    await until(north, IDLE_FLAG_SET)
     async with producing(installation.dsn):
-        await until(north, LOWERED)
+        await until(north, IDLE_FLAG_CLEAR)
 
 
-async def test_databases_that_are_busy_only_together_lower_every_flag_of_their_server(
-    installation, slow, north, receiver
-):
+async def test_combined_load_of_other_databases_on_the_server_turns_notify_off(installation, slow, north, receiver):
     await start_on_all(installation, receiver, slow)
     async with producing(*(slow[name] for name in OTHERS)):
-        await until(north, LOWERED)
+        await until(north, IDLE_FLAG_CLEAR)
 
 
-async def test_a_busy_database_leaves_the_flag_of_a_quiet_one_raised(installation, slow, north, receiver):
+async def test_single_busy_database_does_not_turn_notify_off_in_a_quiet_database(installation, slow, north, receiver):
     await start_on_all(installation, receiver, {name: slow[name] for name in ("north", "shop0")})
     async with connected(slow["shop0"]) as busy, producing(slow["shop0"]):
-        await until(busy, LOWERED)
+        await until(busy, IDLE_FLAG_CLEAR)
         await until(busy, "SELECT count(*) > 100 FROM outbox.job")
-        assert await value(north, RAISED)
+        assert await value(north, IDLE_FLAG_SET)
 
 
-async def test_a_replica_polls_when_another_has_lowered_the_flag(installation, north, receiver):
+async def test_replica_falls_back_to_polling_when_another_replica_turns_notify_off(installation, north, receiver):
     installation.configure({"shop": {"url": receiver.url()}}, replica=RARE_POLLS)
     await installation.start()
-    await until(north, RAISED)
+    await until(north, IDLE_FLAG_SET)
     await north.execute("NOTIFY outbox, 'flag lowered'")
-    await until(north, LOWERED)
+    await until(north, IDLE_FLAG_CLEAR)
     await north.execute(INSERT)
     await receiver.wait_for(1)
 
 
 @pytest.mark.needs("pgbouncer")
-async def test_a_replica_whose_listen_is_pooled_asks_for_no_notify(installation, north, receiver, sandbox):
+async def test_replica_that_listens_through_a_transaction_pooler_leaves_notify_off(
+    installation, north, receiver, sandbox
+):
     with pgbouncer(sandbox, installation.dsn) as pooled:
         installation.configure({"shop": {"url": receiver.url()}}, database={"listen_dsn": pooled})
         replica = await installation.start()
         await replica.event("listen_hears_nothing")
         await north.execute(INSERT)
         await receiver.wait_for(1)
-        assert await value(north, LOWERED)
+        assert await value(north, IDLE_FLAG_CLEAR)
         assert await replica.stop() == 0

@@ -1,8 +1,8 @@
-"""9. Recovery needs no operator.
+"""Guarantee 9: automatic recovery.
 
-A job that has failed for up to ten minutes arrives within 90 s of the repair, with the exceptions of
-docs/reference/retries.md. tests/system/runtime/test_retries.py has those, and tests/unit/engine/test_recoveries.py has
-the times.
+A job that has been failing for up to 10 minutes arrives within 90 s after its receiver recovers, except in the cases
+listed in docs/reference/retries.md. tests/system/runtime/test_retries.py tests those exceptions, and
+tests/unit/engine/test_recoveries.py tests the time limits.
 """
 
 import asyncio
@@ -17,9 +17,10 @@ from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.retries import insert_planned, insert_waiting
 
 
-# A quiet endpoint waits for its next retry or new job, and no sleeping database is woken for these jobs.
+# Some modes are excluded: an idle endpoint waits for its next retry or a new job, and these jobs do not wake a sleeping
+# database.
 @modes("single", without=["endpoint", "sleeping", "run"])
-async def test_entities_arrive_that_an_earlier_release_has_left_waiting_for_an_hour(
+async def test_jobs_left_in_a_one_hour_backoff_by_an_earlier_release_are_delivered_early(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")
@@ -36,7 +37,7 @@ async def test_entities_arrive_that_an_earlier_release_has_left_waiting_for_an_h
 
 
 @modes("single", "endpoint")
-async def test_one_retry_that_succeeds_brings_the_others_past_bad_jobs(
+async def test_one_successful_retry_expedites_the_other_retries_despite_poison_jobs(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     async def refuse_bad(arrival: Arrival) -> web.StreamResponse:
@@ -55,9 +56,11 @@ async def test_one_retry_that_succeeds_brings_the_others_past_bad_jobs(
     assert sorted(each.sequence for each in receiver.arrivals if each.status == 204) == good
 
 
-# An endpoint has probes in place of a breaker (tests/system/endpoints/test_health.py).
+# Endpoints use probes instead of a circuit breaker; see tests/system/endpoints/test_health.py.
 @modes("single", "several", without=["endpoint", "run"])
-async def test_an_open_breaker_closes_and_the_jobs_of_every_database_arrive(mode: Mode, receiver: Receiver) -> None:
+async def test_jobs_of_every_database_are_delivered_after_an_outage_opens_the_circuit_breaker(
+    mode: Mode, receiver: Receiver
+) -> None:
     await mode.configure("shop", max_in_flight=4, retry={"max_attempts": 100})
     receiver.answer = status(503)
     for database in mode.connections:
@@ -73,9 +76,9 @@ async def test_an_open_breaker_closes_and_the_jobs_of_every_database_arrive(mode
     assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals)) == []
 
 
-# A run leaves the early try to the next run (tests/system/runtime/test_retries.py).
+# The `run` mode (--until-idle) leaves the early try to the next run; see tests/system/runtime/test_retries.py.
 @modes("single", "endpoint", "sleeping", without=["run"])
-async def test_a_job_that_fails_alone_arrives_by_an_early_try_that_uses_no_attempt(
+async def test_single_failed_job_is_delivered_by_an_early_try_before_its_planned_attempt(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
@@ -91,7 +94,7 @@ async def test_a_job_that_fails_alone_arrives_by_an_early_try_that_uses_no_attem
 
 
 @modes("endpoint", "sleeping", "run", without=["single", "several"])
-async def test_a_new_job_that_ends_an_outage_brings_the_others_where_time_does_not(
+async def test_successful_new_job_expedites_the_retries_left_from_an_outage(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

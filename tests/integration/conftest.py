@@ -1,4 +1,4 @@
-"""Stores that connect as roles with the least privileges and various defaults."""
+"""Fixtures for job stores that connect as least-privilege roles with different session defaults."""
 
 from tests.support.engine.fixtures import (  # noqa: F401 - fixtures
     _roles,

@@ -1,4 +1,4 @@
-"""What makes a list or a change of many jobs take several pages."""
+"""Helpers that force job lists and bulk operations to span several batches."""
 
 from typing import Any
 
@@ -8,12 +8,12 @@ from relay.database.statements import Parameters
 
 
 class SmallPages(Database):
-    """Reads two rows per statement wherever a statement has a width or a batch size."""
+    """A `Database` that sets `batch_size` to 2 in every statement that it runs through `transact`."""
 
     async def transact(self, *statements: tuple[str, Parameters], **options: Any) -> list[list[Row]]:
         narrowed = [(name, {**given, "batch_size": 2}) for name, given in statements]
         return await super().transact(*narrowed, **options)
 
 
-# How many hours ago the transaction of each job began, by id. The long ones are 7, 8, 12 and 16.
+# For each job in id order, how many hours ago its transaction began. Jobs 7, 8, 12 and 16 are from long transactions.
 TRANSACTION_AGES_H = [20, 19, 18, 17, 16, 15, 30, 30, 14, 13, 12, 17, 11, 10, 9, 17, 8, 7]

@@ -1,4 +1,4 @@
-"""Runs a command that is given as one line."""
+"""Helpers that run a `relay` command given as a single string, and check its exit code."""
 
 import json
 from typing import Any

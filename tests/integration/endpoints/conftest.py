@@ -1,4 +1,4 @@
-"""A database with endpoints enabled and no replica, and the tenants acme and globex."""
+"""Fixtures for the endpoint tests: a database with endpoints enabled, no running relay, and two tenants."""
 
 from tests.support.endpoints.fixtures import acme, database, globex, installation  # noqa: F401 - fixtures
 from tests.support.fake_dns import names  # noqa: F401 - a fixture

@@ -1,4 +1,4 @@
-"""An endpoint that fails, its jobs in backoff, and the chores that follow its repair."""
+"""Helpers that simulate a failing endpoint with jobs in backoff, and run endpoint maintenance tasks."""
 
 import random
 
@@ -12,7 +12,7 @@ PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, pro
 
 
 async def is_loadable(scope: TenantScope, name: str) -> bool:
-    """Whether a replica that looks for the endpoint now gets it."""
+    """Whether a replica could load the endpoint for delivery now. A failing endpoint loads only if its probe is due."""
     wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
     [loaded] = await scope.database.transact(("endpoint_load", wanted))
     return bool(loaded)
@@ -29,7 +29,7 @@ async def fill(connection: Connection, jobs: int) -> None:
 
 
 def make_maintenance(scope: TenantScope) -> EndpointMaintenance:
-    """The part of a replica that does chores."""
+    """Returns the replica component that runs deferred endpoint maintenance tasks."""
     discards = DiscardStore(scope.database, on_discarded=lambda _: None)
     return EndpointMaintenance(
         scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1)

@@ -1,4 +1,4 @@
-"""Adding, changing and deleting the endpoints of a tenant, and their secrets."""
+"""Adding, changing and deleting a tenant's endpoints, and rotating their secrets."""
 
 import asyncio
 from typing import Any
@@ -18,7 +18,7 @@ from tests.support.queries import Connection, rows
 HEADERS = {"Authorization": "Bearer hunter2-header"}
 
 
-async def test_no_credential_reaches_a_row_even_within_the_transaction(
+async def test_plaintext_credentials_are_never_written_to_a_row_even_before_commit(
     acme: TenantScope, connection: Connection
 ) -> None:
     await connection.execute(
@@ -39,7 +39,7 @@ async def test_no_credential_reaches_a_row_even_within_the_transaction(
     ]
 
 
-async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: TenantScope) -> None:
+async def test_concurrent_adds_with_the_same_idempotency_key_create_one_endpoint(acme: TenantScope) -> None:
     both = await asyncio.gather(
         *(changes.add(acme, EndpointFields(f"{URL}{n}"), idempotency_key="k") for n in range(2))
     )
@@ -63,7 +63,7 @@ async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: TenantSc
         ("on_dead", "never"),
     ],
 )
-async def test_an_invalid_field_is_named_and_nothing_is_written(
+async def test_invalid_endpoint_field_is_identified_in_the_error_and_nothing_is_written(
     acme: TenantScope, connection: Connection, field: str, value: Any
 ) -> None:
     name = await create_endpoint(acme)
@@ -76,7 +76,7 @@ async def test_an_invalid_field_is_named_and_nothing_is_written(
     assert await dump_endpoints(connection) == before
 
 
-async def test_only_another_origin_removes_the_headers(acme: TenantScope) -> None:
+async def test_url_change_removes_the_headers_only_if_the_origin_changes(acme: TenantScope) -> None:
     name = await create_endpoint(acme, headers=HEADERS)
     assert (await changes.change(acme, name, EndpointFields("http://127.0.0.1:9/other"))).header_names == [
         "Authorization"
@@ -84,35 +84,41 @@ async def test_only_another_origin_removes_the_headers(acme: TenantScope) -> Non
     assert (await changes.change(acme, name, EndpointFields("http://127.0.0.2:9/other"))).header_names == []
 
 
-async def test_a_filter_can_be_set_and_removed(acme: TenantScope) -> None:
+async def test_endpoint_filter_can_be_set_and_removed(acme: TenantScope) -> None:
     name = await create_endpoint(acme)
     changed = await changes.change(acme, name, EndpointFields(filter='{"path": "$.total", "gte": 1}'))
     assert (changed.filter, changed.why) == ({"path": "$.total", "gte": 1}, "no jobs are waiting")
     assert (await changes.change(acme, name, EndpointFields(filter=changes.NO_FILTER))).filter is None
 
 
-async def test_an_endpoint_from_sql_is_sealed_when_it_is_read(acme: TenantScope, connection: Connection) -> None:
+async def test_endpoint_added_through_sql_is_encrypted_when_its_url_is_first_read(
+    acme: TenantScope, connection: Connection
+) -> None:
     [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s)", URL)
     assert "is waiting for a replica" in (await viewing.show(acme, name, with_url=False)).why
     assert (await viewing.show(acme, name, with_url=True)).url == URL
     assert "hunter2" not in await dump_endpoints(connection)
 
 
-async def test_an_unreadable_filter_from_sql_is_the_endpoints_fault(acme: TenantScope, connection: Connection) -> None:
+async def test_too_deeply_nested_filter_added_through_sql_is_shown_as_an_endpoint_error(
+    acme: TenantScope, connection: Connection
+) -> None:
     deep = '{"not":' * 1_000 + "{}" + "}" * 1_000
     await connection.execute("SELECT outbox.add_endpoint('acme', %s, filter => %s)", (URL, deep))
     [shown] = await viewing.list_endpoints(acme, with_url=True)
     assert (shown.filter, str(shown.fault).startswith("filter:")) == (None, True)
 
 
-async def test_a_rotation_repairs_a_secret_that_sql_has_imported(acme: TenantScope, connection: Connection) -> None:
+async def test_rotation_replaces_an_invalid_secret_imported_through_sql(
+    acme: TenantScope, connection: Connection
+) -> None:
     [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s, secret => 'whsec_not base64')", URL)
     assert "secret:" in (await viewing.show(acme, name, with_url=True)).why
     assert (await secret_rotation.rotate(acme, name)).previous_until == []
     assert (await viewing.show(acme, name, with_url=True)).fault is None
 
 
-async def test_a_bounded_number_of_earlier_secrets_signs(acme: TenantScope) -> None:
+async def test_secret_rotation_keeps_at_most_four_previous_secrets(acme: TenantScope) -> None:
     name = await create_endpoint(acme)
     counts = [len((await secret_rotation.rotate(acme, name)).previous_until) for _ in range(6)]
     assert counts == [1, 2, 3, 4, 4, 4]
@@ -120,7 +126,7 @@ async def test_a_bounded_number_of_earlier_secrets_signs(acme: TenantScope) -> N
     assert await secret_rotation.rotate(acme, name, secret=SECRET) == secret_rotation.CurrentSecret(name, SECRET, [])
 
 
-async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: TenantScope) -> None:
+async def test_only_an_operator_can_enable_an_endpoint_that_an_operator_disabled(acme: TenantScope) -> None:
     name = await create_endpoint(acme)
     assert "disabled by the operator" in (await administration.disable(acme, name)).why
     with pytest.raises(InvalidFieldError, match="only the operator"):
@@ -129,7 +135,7 @@ async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: Ten
     assert (enabled.state, enabled.missed_until is None) == ("active", False)
 
 
-async def test_an_endpoint_says_what_its_jobs_wait_for(acme: TenantScope, connection: Connection) -> None:
+async def test_show_endpoint_explains_why_its_jobs_are_waiting(acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
@@ -148,7 +154,9 @@ async def test_an_endpoint_says_what_its_jobs_wait_for(acme: TenantScope, connec
     assert ("until it is resumed" in paused.why, paused.next_try_at) == (True, None)
 
 
-async def test_an_endpoint_that_fails_some_jobs_names_their_topics(acme: TenantScope, connection: Connection) -> None:
+async def test_show_endpoint_lists_the_failing_topics_if_only_some_jobs_fail(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
     await job(connection, "acme")
@@ -164,14 +172,14 @@ async def shown_why(scope, name):
     return (await viewing.show(scope, name, with_url=False)).why
 
 
-async def test_a_deleted_endpoint_is_not_found(acme: TenantScope) -> None:
+async def test_deleting_an_endpoint_twice_raises_not_found(acme: TenantScope) -> None:
     name = await create_endpoint(acme)
     await changes.delete(acme, name)
     with pytest.raises(NotFoundError):
         await changes.delete(acme, name)
 
 
-async def test_a_search_returns_each_match_once_over_its_pages(acme: TenantScope, globex: TenantScope) -> None:
+async def test_endpoint_search_paginates_and_filters_by_text_or_tenant(acme: TenantScope, globex: TenantScope) -> None:
     names = [await create_endpoint(acme), await create_endpoint(acme), await create_endpoint(globex)]
     first = await administration.find(acme.database, limit=2)
     second = await administration.find(acme.database, limit=2, cursor=first.cursor)
@@ -180,7 +188,9 @@ async def test_a_search_returns_each_match_once_over_its_pages(acme: TenantScope
     assert [each.name for each in (await administration.find(acme.database, tenant="acme")).endpoints] == names[:2]
 
 
-async def test_rekey_skips_a_locked_endpoint_and_keeps_the_versions(acme: TenantScope, connection: Connection) -> None:
+async def test_rekey_skips_a_locked_endpoint_and_leaves_endpoint_versions_unchanged(
+    acme: TenantScope, connection: Connection
+) -> None:
     locked, free = await create_endpoint(acme), await create_endpoint(acme)
     both, new = with_policy(acme, keys=(OTHER_KEY_BYTES, KEY_BYTES)), with_policy(acme, keys=(OTHER_KEY_BYTES,))
     versions = await rows(connection, "SELECT name, version FROM outbox.endpoint ORDER BY name")

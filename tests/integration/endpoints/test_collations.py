@@ -1,4 +1,4 @@
-"""Scans that skip or select the endpoints' jobs work in collations that sort their names unusually.
+"""Scans that include or skip the jobs of endpoints (`ep.*`) work in collations that sort those names unusually.
 
 Danish sorts `aa` after `z`, Azerbaijani sorts `q` before `p`, and the shifted English collation ignores the dot.
 """
@@ -23,7 +23,7 @@ from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.queries import column
 
-pytestmark = pytest.mark.needs("postgresql-15")  # the embedded server has no ICU
+pytestmark = pytest.mark.needs("postgresql-15")  # The embedded server is built without ICU.
 
 ENDPOINTS = [f"ep.{digits * 10}" for digits in ("00", "aa", "ff")]
 CONFIGURED = ["aarhus", "billing", "epay", "shop"]
@@ -75,7 +75,7 @@ async def pool(database):
     ],
     ids=["configured", "tenant", "endpoints"],
 )
-async def test_the_cursor_lists_each_dead_letter_once(pool, connection, monkeypatch, selected, names):
+async def test_cursor_pagination_lists_each_dead_letter_once(pool, connection, monkeypatch, selected, names):
     monkeypatch.setattr(listing, "BATCH_SIZE", 2)
     listed, after = [], None
     for _ in range(40):
@@ -88,23 +88,23 @@ async def test_the_cursor_lists_each_dead_letter_once(pool, connection, monkeypa
     assert (listed, page.cursor) == (await column(connection, query, names), None)
 
 
-async def test_grouping_dead_letters_reaches_the_end(pool, monkeypatch):
+async def test_dead_letter_grouping_finishes_and_covers_each_configured_destination(pool, monkeypatch):
     monkeypatch.setattr(executor, "BATCH_SIZE", 2)
     found, rest = await dead_groups(pool, Selection(), limit=10, max_batches=40)
     assert (sorted(each.destination for each in found.groups), rest) == (CONFIGURED, None)
 
 
-async def test_the_poll_finds_each_configured_destination(pool):
+async def test_due_job_poll_finds_each_configured_destination(pool):
     *due, _ = await pool.fetch("first_due", {"known": []})
     assert sorted(row.destination for row in due) == CONFIGURED
 
 
-async def test_the_census_counts_the_jobs_of_each_endpoint(pool):
+async def test_endpoint_counts_include_the_pending_jobs_of_every_endpoint(pool):
     [row] = await pool.fetch("endpoint_counts", {"limit": 100, "cap": 100})
     assert row.pending == 5 * len(ENDPOINTS)
 
 
-async def test_the_status_lists_each_configured_destination(installation):
+async def test_status_lists_each_configured_destination(installation):
     installation.configure({name: {"url": "http://127.0.0.1:9/"} for name in CONFIGURED})
     status = json.loads((await installation.command("status", "--json")).output)
     assert sorted(each["name"] for each in status["destinations"]) == CONFIGURED

@@ -1,4 +1,7 @@
-"""An endpoint that the relay has disabled collects its jobs for a time. After it, a job's page names the endpoint."""
+"""An endpoint that the relay disabled keeps queuing new jobs until `collects_until`.
+
+If a job misses an endpoint because it is disabled, `relay job show` identifies that endpoint.
+"""
 
 import pytest
 
@@ -31,7 +34,7 @@ async def why(scope, job_id):
     return shown.why
 
 
-async def test_only_the_time_after_collecting_counts_as_missed(acme, name, connection):
+async def test_auto_disabled_endpoint_queues_jobs_until_collects_until_and_misses_later_jobs(acme, name, connection):
     await connection.execute(GONE)
     assert await is_collected(connection)
     assert "it queues new jobs until 20" in (await viewing.show(acme, name, with_url=False)).why
@@ -42,18 +45,18 @@ async def test_only_the_time_after_collecting_counts_as_missed(acme, name, conne
     assert (await changes.resume(acme, name)).missed_from == ended.collects_until
 
 
-async def test_an_endpoint_that_its_tenant_has_disabled_collects_nothing(acme, name, connection):
+async def test_endpoint_disabled_by_its_tenant_queues_no_jobs(acme, name, connection):
     await changes.change(acme, name, changes.EndpointFields(), state="disabled")
     assert not await is_collected(connection)
 
 
-async def test_the_operators_disabling_ends_the_collecting(acme, name, connection):
+async def test_operator_disable_stops_an_auto_disabled_endpoint_from_queuing_jobs(acme, name, connection):
     await connection.execute(GONE)
     await administration.disable(acme, name)
     assert not await is_collected(connection)
 
 
-async def test_a_job_names_the_disabled_endpoint_also_after_it_is_enabled(acme, name, connection):
+async def test_job_explanation_cites_the_disabled_endpoint_even_after_it_is_enabled_again(acme, name, connection):
     await connection.execute(GONE)
     await connection.execute(TIME_IS_UP)
     missed, unwanted = await job(connection, "acme"), await job(connection, "acme", topic="invoice.sent")
@@ -64,7 +67,7 @@ async def test_a_job_names_the_disabled_endpoint_also_after_it_is_enabled(acme, 
     assert (await why(acme, unwanted)).endswith("none of the tenant's endpoints subscribed to it")
 
 
-async def test_the_job_of_another_subscriber_names_the_endpoint_that_got_no_copy(acme, name, connection):
+async def test_job_for_another_subscriber_mentions_the_disabled_endpoint_that_got_no_copy(acme, name, connection):
     await subscribe(connection, "billing", "*")
     before = await job(connection, "acme")
     await administration.disable(acme, name)

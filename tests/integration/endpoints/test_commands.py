@@ -1,4 +1,4 @@
-"""`relay endpoint`, as an operator runs it."""
+"""The `relay endpoint` commands."""
 
 from relay.endpoints.scope import TenantScope
 from tests.integration.cli.jobs import record_failure
@@ -11,7 +11,7 @@ from tests.support.receiver import Receiver
 from tests.support.schema.rows import connected
 
 
-async def test_credentials_come_from_references_and_are_printed_only_on_request(installation: Installation) -> None:
+async def test_credentials_are_read_from_env_references_and_printed_only_on_request(installation: Installation) -> None:
     installation.environment |= {"HOOK": URL, "BEARER": "Bearer hunter2-header", "OLD": "their-old-secret"}
     new = await run_json(installation, "endpoint add acme env:HOOK --header Authorization=env:BEARER --secret env:OLD")
     name = new["endpoint"]["name"]
@@ -22,12 +22,16 @@ async def test_credentials_come_from_references_and_are_printed_only_on_request(
         assert "hunter2" not in await run_text(installation, f"endpoint {line}")
 
 
-async def test_a_tenants_text_reaches_no_terminal(installation: Installation, acme: TenantScope) -> None:
+async def test_endpoint_show_escapes_terminal_control_characters_in_the_description(
+    installation: Installation, acme: TenantScope
+) -> None:
     name = await create_endpoint(acme, description="\x1b[2J")
     assert "\\x1b[2J" in await run_text(installation, f"endpoint show {name}")
 
 
-async def test_a_refusal_is_a_sentence(installation: Installation) -> None:
+async def test_endpoint_command_errors_have_a_readable_message_and_the_right_exit_code(
+    installation: Installation,
+) -> None:
     assert "relay: topics: 'x' matches no" in await run_text(installation, f"endpoint add acme {URL} --topic x", code=5)
     assert "there is no endpoint 'ep.1'" in await run_text(installation, "endpoint pause ep.1", code=5)
     assert "hunter2" not in await run_text(installation, f"endpoint add acme {URL} --secret hunter2", code=2)
@@ -35,7 +39,7 @@ async def test_a_refusal_is_a_sentence(installation: Installation) -> None:
     assert "endpoints: this section is missing" in await run_text(installation, "endpoint list", code=2)
 
 
-async def test_dead_jobs_are_listed_and_resent(
+async def test_endpoint_commands_list_and_resend_dead_jobs(
     installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)
@@ -45,7 +49,7 @@ async def test_dead_jobs_are_listed_and_resent(
     assert await run_text(installation, f"endpoint resend {name} --since 1h") == "1 job will be sent again\n"
 
 
-async def test_the_job_list_says_when_the_limit_cuts_it_off(
+async def test_endpoint_jobs_warns_when_the_limit_truncates_the_list(
     installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)
@@ -55,13 +59,13 @@ async def test_the_job_list_says_when_the_limit_cuts_it_off(
     assert ["there may be more" in error for error in errors] == [True, False]
 
 
-async def test_rekey_says_what_it_cannot_decrypt(installation: Installation, acme: TenantScope) -> None:
+async def test_rekey_reports_endpoints_that_no_key_can_decrypt(installation: Installation, acme: TenantScope) -> None:
     await create_endpoint(acme)
     installation.configure({}, endpoints={**SECTION, "keys": [{"env": "OTHER_KEY"}]})
     assert "1 endpoint skipped: no key" in await run_text(installation, "endpoint rekey", code=5)
 
 
-async def test_an_erasure_reports_what_it_keeps(
+async def test_erase_tenant_keeps_and_reports_pending_jobs_of_configured_destinations(
     installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     await create_endpoint(acme)
@@ -71,7 +75,7 @@ async def test_an_erasure_reports_what_it_keeps(
     assert await rows(connection, "SELECT id FROM outbox.job") == [(kept,)]
 
 
-async def test_a_tenant_erasure_reports_a_locked_response(
+async def test_erase_tenant_reports_a_stored_response_that_is_locked_and_cannot_be_cleared(
     installation: Installation, connection: Connection, database: str
 ) -> None:
     await record_failure(connection, 100, "422", response=b"echo")
@@ -82,7 +86,9 @@ async def test_a_tenant_erasure_reports_a_locked_response(
     assert "job or timer skipped" not in printed
 
 
-async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: TenantScope) -> None:
+async def test_endpoint_add_and_change_print_warnings_and_differing_fields(
+    installation: Installation, acme: TenantScope
+) -> None:
     name = await create_endpoint(acme, headers={"X-Key": "a"})
     assert f"relay: warning: {name} has the same URL" in await run_text(
         installation, f"endpoint add acme {URL} --key k"
@@ -92,7 +98,7 @@ async def test_saving_prints_its_warnings_and_what_differs(installation: Install
     assert "relay: warning: the headers were removed" in moved
 
 
-async def test_a_test_prints_the_headers_of_its_request(
+async def test_endpoint_test_prints_the_request_headers_with_custom_values_redacted(
     installation: Installation, acme: TenantScope, receiver: Receiver
 ) -> None:
     printed = await run_text(

@@ -1,4 +1,4 @@
-"""What the result of adding or changing an endpoint tells: warnings, and the fields in which a repeated key differs."""
+"""The warnings from adding or changing an endpoint, and the differences reported for a reused idempotency key."""
 
 import dataclasses
 import socket
@@ -21,7 +21,7 @@ def codes(result):
     return [each.code for each in result.warnings]
 
 
-async def test_a_repeated_key_names_each_field_that_differs(acme):
+async def test_reused_idempotency_key_reports_each_field_that_differs(acme):
     async def differs(fields, secret=None):
         return (await changes.add(acme, fields, secret=secret, idempotency_key="k")).differs
 
@@ -33,7 +33,7 @@ async def test_a_repeated_key_names_each_field_that_differs(acme):
     assert await differs(EndpointFields(URL)) == ["topics", "description", "headers", "filter", "on_dead"]
 
 
-async def test_another_spelling_or_a_default_is_no_difference(acme):
+async def test_equivalent_values_and_explicit_defaults_are_not_reported_as_differences(acme):
     respelled = {
         "topics": ["invoice.sent", "order.paid"],
         "headers": {"x-key": "a"},
@@ -48,7 +48,7 @@ async def test_another_spelling_or_a_default_is_no_difference(acme):
             assert (await changes.add(acme, repeated, idempotency_key=key)).differs == []
 
 
-async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(acme, names, monkeypatch):
+async def test_host_with_only_blocked_addresses_gets_the_same_warning_as_an_unknown_host(acme, names, monkeypatch):
     monkeypatch.setattr(editor, "_DNS_TIMEOUT_S", 60.0)
     names |= {"intranet.test": ["10.1.2.3"], "mixed.test": ["10.1.2.3", "127.0.0.1"]}
     refused, unknown, mixed = [
@@ -59,7 +59,7 @@ async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(a
     assert refused.warnings == unknown.warnings
 
 
-async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
+async def test_dns_timeout_saves_the_url_without_a_warning(acme, monkeypatch):
     name, released, resolve = await create_endpoint(acme), threading.Event(), socket.getaddrinfo
 
     def hang(host, *arguments, **options):
@@ -76,7 +76,7 @@ async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
     assert (changed.url, changed.warnings) == ("https://slow.test/", [])
 
 
-async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, globex):
+async def test_duplicate_url_warning_applies_only_to_other_endpoints_of_the_same_tenant(acme, globex):
     await create_endpoint(globex)
     first, repeated = [await EndpointEditor().add(acme, EndpointFields(URL), idempotency_key="k") for _ in range(2)]
     assert (
@@ -93,7 +93,7 @@ async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, glo
     ]
 
 
-async def test_headers_that_another_origin_removes_get_a_warning(acme):
+async def test_origin_change_warns_if_it_removes_the_headers(acme):
     name = await create_endpoint(acme, headers={"X-Key": "a"})
     for fields, expected in (
         (EndpointFields("http://127.0.0.1:9/other"), []),
@@ -105,7 +105,7 @@ async def test_headers_that_another_origin_removes_get_a_warning(acme):
 
 
 @pytest.mark.parametrize(("enforces", "warned"), [(False, ["no_allowed_address"]), (True, [])])
-async def test_a_name_that_is_left_to_the_proxy_gets_no_warning(acme, enforces, warned):
+async def test_unknown_host_gets_no_warning_if_the_proxy_enforces_the_egress_policy(acme, enforces, warned):
     proxy = EndpointProxy("http://127.0.0.1:1", "http://127.0.0.1:1/", enforces)
     scope = dataclasses.replace(acme, policy=dataclasses.replace(acme.policy, proxy=proxy))
     assert codes(await EndpointEditor().add(scope, EndpointFields("https://unknown.test/"))) == warned

@@ -1,4 +1,4 @@
-"""The jobs that an erasure cannot see or change end like the others, and reach no later tenant of the same name."""
+"""Jobs that a tenant erasure misses are erased later, and never reach a new tenant with the same name."""
 
 import pytest
 
@@ -37,7 +37,7 @@ async def producer(database):
         yield connection
 
 
-async def test_a_later_tenant_does_not_see_a_job_that_the_erasure_has_missed(acme, producer, connection):
+async def test_recreated_tenant_cannot_see_a_job_that_the_erasure_missed(acme, producer, connection):
     await create_endpoint(acme)
     missed = await job(producer, "acme")
     await erasure.erase_tenant(acme)
@@ -49,12 +49,12 @@ async def test_a_later_tenant_does_not_see_a_job_that_the_erasure_has_missed(acm
         await history.show_job(acme, missed)
 
 
-async def test_a_replica_erases_the_jobs_of_a_transaction_that_was_open(acme, producer, connection):
+async def test_background_eraser_deletes_jobs_from_a_transaction_open_during_the_erasure(acme, producer, connection):
     await create_endpoint(acme, topics=["order.paid"])
     await job(producer, "acme", topic="invoice.sent")
     await erasure.erase_tenant(acme)
     await sweep(acme)
-    # The transaction's snapshot still has the endpoint.
+    # The open transaction's snapshot still contains the endpoint, so this job is routed to it.
     await job(producer, "acme", entity_key="a")
     await producer.execute("COMMIT")
     assert await column(connection, "SELECT status FROM outbox.job ORDER BY id") == ["discarded", "pending"]
@@ -63,7 +63,7 @@ async def test_a_replica_erases_the_jobs_of_a_transaction_that_was_open(acme, pr
     assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]
 
 
-async def test_the_jobs_of_a_later_tenant_are_spared(acme, database, connection):
+async def test_background_eraser_keeps_the_jobs_of_a_recreated_tenant(acme, database, connection):
     async with connected(database) as early:
         await early.execute("BEGIN")
         await erasure.erase_tenant(acme)
@@ -76,7 +76,7 @@ async def test_the_jobs_of_a_later_tenant_are_spared(acme, database, connection)
     assert [each.id for each in (await history.list_jobs(acme, JobFilter())).jobs] == [own[1]]
 
 
-async def test_a_job_that_was_running_is_erased_when_it_has_finished(acme, connection):
+async def test_job_running_during_the_erasure_is_erased_after_its_attempt_ends(acme, connection):
     await create_endpoint(acme)
     running = await job(connection, "acme", RUNNING)
     await erasure.erase_tenant(acme)
@@ -87,7 +87,7 @@ async def test_a_job_that_was_running_is_erased_when_it_has_finished(acme, conne
     assert await column(connection, IDS) == []
 
 
-async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection):
+async def test_unrouted_job_of_an_erased_tenant_is_not_routed_to_a_recreated_tenant(acme, connection):
     await job(connection, "acme", {"status": "'unrouted'", "holds_lane": "true", "finished_at": "NULL"})
     await erasure.erase_tenant(acme)
     await create_endpoint(acme)
@@ -95,7 +95,7 @@ async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection)
     assert await rows(connection, "SELECT status, destination FROM outbox.job") == [("discarded", None)]
 
 
-async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, producer, connection, monkeypatch):
+async def test_background_eraser_deletes_missed_jobs_across_several_batches(acme, producer, connection, monkeypatch):
     monkeypatch.setattr(erasure, "SCAN_SIZE", 2)
     await create_endpoint(acme)
     for _ in range(5):
@@ -107,7 +107,7 @@ async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, produ
     assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]
 
 
-async def test_all_timers_of_the_tenant_are_deleted_but_a_locked_one(acme, producer, connection):
+async def test_erasure_deletes_all_of_the_tenants_timers_except_locked_timers(acme, producer, connection):
     for name, tenant in (("locked", "acme"), ("other", "globex"), ("shared", None)):
         await connection.execute(SCHEDULE, (name, tenant))
     many = "SELECT outbox.schedule('a', n::text, now(), '{}', tenant => 'acme') FROM generate_series(1, %s) n"
@@ -118,7 +118,7 @@ async def test_all_timers_of_the_tenant_are_deleted_but_a_locked_one(acme, produ
     assert await column(connection, TIMERS) == ["locked", "other", "shared"]
 
 
-async def test_a_replica_deletes_the_timer_of_an_open_transaction_and_spares_a_later_one(acme, producer, connection):
+async def test_background_eraser_deletes_a_missed_timer_but_keeps_a_timer_scheduled_later(acme, producer, connection):
     await producer.execute(SCHEDULE, ("missed", "acme"))
     await erasure.erase_tenant(acme)
     await producer.execute("COMMIT")
@@ -127,7 +127,7 @@ async def test_a_replica_deletes_the_timer_of_an_open_transaction_and_spares_a_l
     assert await column(connection, TIMERS) == ["later"]
 
 
-async def test_the_responses_of_deleted_jobs_are_cleared_in_bounded_steps(acme, connection, monkeypatch):
+async def test_erasure_clears_stored_responses_of_deleted_jobs_in_bounded_batches(acme, connection, monkeypatch):
     monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 1)
     await connection.execute(ORPHANS, [15])
     remaining = "SELECT count(*) FROM outbox.attempt WHERE response <> ''"

@@ -1,4 +1,4 @@
-"""A replica discards the jobs of endpoints that have waited for too long."""
+"""Endpoint maintenance discards endpoint jobs that have waited too long."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.support.endpoints.rows import create_endpoint, job
 from tests.support.queries import Connection, rows
 
 
-async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(
+async def test_expiry_discards_old_endpoint_jobs_in_batches_and_keeps_recent_jobs(
     acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.endpoints.maintenance._BATCH_SIZE", 2)

@@ -1,4 +1,4 @@
-"""An endpoint's limits stand in the SQL functions and in relay/endpoints/validation.py. These tests compare them."""
+"""The SQL functions and relay/endpoints/validation.py enforce the same limits on an endpoint's fields."""
 
 import json
 
@@ -12,7 +12,7 @@ from relay.operator.endpoints import changes, viewing
 from tests.integration.schema.tenants import add
 from tests.support.endpoints.rows import URL, with_policy
 
-# What the text of a JSON object has beside one name and its value: {"": ""}
+# The bytes of punctuation in a JSON object with one name and one value: {"": ""}
 PUNCTUATION = 8
 
 
@@ -28,8 +28,8 @@ def headers(count):
     return {"headers": {f"X-{number}": "1" for number in range(count)}}
 
 
-async def refused_by_sql(connection, given):
-    """Returns the field that outbox.add_endpoint refuses, if any."""
+async def rejected_by_sql(connection, given):
+    """Returns the name of the field that `outbox.add_endpoint` rejects, or None."""
     arguments = {name: json.dumps(value) if name == "headers" else value for name, value in given.items()}
     try:
         await add(connection, "globex", **{"url": URL, **arguments})
@@ -38,8 +38,11 @@ async def refused_by_sql(connection, given):
     return None
 
 
-async def refused_by_python(scope, given):
-    """Returns the field that the API refuses, if any. It passes SQL neither the path nor the headers nor the secret."""
+async def rejected_by_python(scope, given):
+    """Returns the name of the field that the Python API rejects, or None.
+
+    The API does not pass the plaintext URL path, headers or secret to SQL, so only Python validates those values.
+    """
     try:
         fields = changes.EndpointFields(given.get("url", URL), headers=given.get("headers"))
         await changes.add(scope, fields, secret=given.get("secret"))
@@ -56,30 +59,30 @@ async def refused_by_python(scope, given):
         pytest.param({"secret": "x" * 256}, {"secret": "x" * 257}, id="longest secret"),
     ],
 )
-async def test_both_have_the_same_limit(acme, connection, inside, outside):
+async def test_sql_and_python_enforce_the_same_url_and_secret_length_limits(acme, connection, inside, outside):
     [field] = inside
-    assert [await refused_by_sql(connection, each) for each in (inside, outside)] == [None, field]
-    assert [await refused_by_python(acme, each) for each in (inside, outside)] == [None, field]
+    assert [await rejected_by_sql(connection, each) for each in (inside, outside)] == [None, field]
+    assert [await rejected_by_python(acme, each) for each in (inside, outside)] == [None, field]
 
 
 @pytest.mark.parametrize(("allowed", "field"), [(True, None), (False, "url")])
-async def test_both_accept_plain_http_only_if_it_is_allowed(acme, connection, allowed, field):
+async def test_sql_and_python_accept_plain_http_only_with_insecure_http(acme, connection, allowed, field):
     await connection.execute("UPDATE outbox.endpoint_setting SET insecure_http = %s", (allowed,))
-    assert await refused_by_sql(connection, {}) == field
-    # The database allows it again, so that a refusal is Python's.
+    assert await rejected_by_sql(connection, {}) == field
+    # Allow plain HTTP in the database, so that only the Python validation can reject the URL.
     await connection.execute("UPDATE outbox.endpoint_setting SET insecure_http = true")
-    assert await refused_by_python(with_policy(acme, insecure_http=allowed), {}) == field
+    assert await rejected_by_python(with_policy(acme, insecure_http=allowed), {}) == field
 
 
-async def test_both_allow_headers_the_same_bytes_but_sql_counts_their_punctuation(acme, connection):
+async def test_sql_and_python_share_the_header_size_limit_but_sql_counts_json_punctuation(acme, connection):
     sizes = (MAX_HEADER_BYTES, MAX_HEADER_BYTES + 1)
-    assert [await refused_by_sql(connection, header(size - PUNCTUATION)) for size in sizes] == [None, "headers"]
-    assert [await refused_by_python(acme, header(size)) for size in sizes] == [None, "headers"]
+    assert [await rejected_by_sql(connection, header(size - PUNCTUATION)) for size in sizes] == [None, "headers"]
+    assert [await rejected_by_python(acme, header(size)) for size in sizes] == [None, "headers"]
 
 
-async def test_sql_leaves_the_number_of_headers_to_the_seal(acme, globex, connection):
+async def test_header_count_of_an_endpoint_added_through_sql_is_checked_on_encryption(acme, globex, connection):
     counts = (MAX_HEADERS, MAX_HEADERS + 1)
-    assert [await refused_by_python(acme, headers(count)) for count in counts] == [None, "headers"]
-    assert [await refused_by_sql(connection, headers(count)) for count in counts] == [None, None]
+    assert [await rejected_by_python(acme, headers(count)) for count in counts] == [None, "headers"]
+    assert [await rejected_by_sql(connection, headers(count)) for count in counts] == [None, None]
     sealed = await viewing.list_endpoints(globex, with_url=True)
     assert [parse_invalid_field(each.fault or "") for each in sealed] == [None, "headers"]

@@ -1,4 +1,4 @@
-"""What a tenant and the operator learn about the attempts and deliveries of a job."""
+"""The attempts and earlier deliveries of a job, as shown to tenants and operators."""
 
 from datetime import UTC, datetime
 
@@ -23,7 +23,7 @@ KEPT = "SELECT job_id FROM outbox.delivery"
 
 
 async def resent(scope: TenantScope, connection: Connection) -> int:
-    """Returns a job that was delivered, resent, and delivered again."""
+    """Creates a job that was delivered, resent and delivered again, and returns its id."""
     await create_endpoint(scope)
     job_id = await job(connection, scope.tenant, FIRST)
     await resending.resend(scope, job_id)
@@ -31,7 +31,9 @@ async def resent(scope: TenantScope, connection: Connection) -> int:
     return job_id
 
 
-async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: TenantScope, connection: Connection) -> None:
+async def test_each_resend_records_the_previous_delivery_in_the_job_history(
+    acme: TenantScope, connection: Connection
+) -> None:
     job_id = await resent(acme, connection)
     await resending.resend(acme, job_id)
 
@@ -44,14 +46,14 @@ async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: TenantScope
     assert await rows(connection, "SELECT FROM outbox.attempt") == []
 
 
-async def test_resending_a_dead_job_records_no_delivery(acme: TenantScope, connection: Connection) -> None:
+async def test_resending_a_dead_job_records_no_earlier_delivery(acme: TenantScope, connection: Connection) -> None:
     await create_endpoint(acme)
     await resending.resend(acme, await job(connection, "acme", DEAD))
     assert await rows(connection, KEPT) == []
 
 
 @pytest.mark.parametrize("end", ["retention", "job erase", "tenant erase"])
-async def test_earlier_deliveries_end_with_their_job(
+async def test_earlier_deliveries_are_deleted_when_the_job_is_pruned_or_erased(
     acme: TenantScope, globex: TenantScope, connection: Connection, end: str
 ) -> None:
     job_id, other = await resent(acme, connection), await resent(globex, connection)
@@ -65,7 +67,7 @@ async def test_earlier_deliveries_end_with_their_job(
     assert await rows(connection, KEPT) == [(other,)]
 
 
-async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: TenantScope, connection: Connection) -> None:
+async def test_show_job_includes_max_attempts_and_the_retry_schedule(acme: TenantScope, connection: Connection) -> None:
     await create_endpoint(acme)
     usual = await history.show_job(acme, await job(connection, "acme", BACKING_OFF))
     own = await history.show_job(acme, await job(connection, "acme", BACKING_OFF | {"max_attempts": "5"}))
@@ -73,7 +75,7 @@ async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: TenantSc
     assert (own.job.max_attempts, own.schedule_s) == (5, [0.05, 0.1, 0.2, 0.2])
 
 
-async def test_the_outcomes_count_the_newest_jobs_of_each_endpoint(
+async def test_recent_outcomes_count_only_the_newest_jobs_of_each_endpoint(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     orders, invoices = (

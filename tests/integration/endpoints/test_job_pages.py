@@ -1,4 +1,4 @@
-"""The dashboard's list of jobs and its Find box lead to the jobs of endpoints."""
+"""Endpoint jobs in the admin dashboard's job list and Find box."""
 
 import html
 import re
@@ -28,7 +28,7 @@ def listed(page: httpx.Response) -> list[int]:
     return [int(each) for each in re.findall(r'aria-label="Select job (\d+)"', page.text)]
 
 
-async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
+async def test_job_list_filters_by_discard_reasons_that_cannot_be_redriven(
     acme: TenantScope, admin: httpx.AsyncClient, installation: Installation, connection: Connection
 ) -> None:
     await create_endpoint(acme)
@@ -42,7 +42,7 @@ async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
 
 
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
-async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
+async def test_dead_tab_offers_only_actions_that_work_for_the_listed_jobs(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
 ) -> None:
     await create_endpoint(acme)
@@ -57,7 +57,7 @@ async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
     assert re.findall(r"(\w+) all<", page) == ["Erase"]
 
 
-async def test_the_find_box_takes_the_name_of_an_endpoint(
+async def test_find_box_opens_an_endpoint_by_name_or_lists_its_jobs_after_deletion(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)

@@ -25,7 +25,7 @@ async def listed(scope: TenantScope, wanted: JobFilter) -> list[int]:
     return [each.id for each in (await history.list_jobs(scope, wanted)).jobs]
 
 
-async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(
+async def test_tenant_sees_only_jobs_routed_to_its_own_endpoints(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     unwanted = await job(connection, "acme")
@@ -42,7 +42,7 @@ async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(
             await history.show_job(acme, hidden)
 
 
-async def test_each_filter_selects_its_jobs(acme: TenantScope, connection: Connection) -> None:
+async def test_each_job_filter_selects_only_matching_jobs(acme: TenantScope, connection: Connection) -> None:
     await create_endpoint(acme, topics=["order.*"])
     invoices = await create_endpoint(acme, topics=["invoice.sent"])
     old = await job(connection, "acme", {**DONE, "created_at": "now() - interval '1 d'", "idempotency_key": "'k'"})
@@ -54,7 +54,9 @@ async def test_each_filter_selects_its_jobs(acme: TenantScope, connection: Conne
     assert await listed(acme, JobFilter(until=HOUR)) == [old]
 
 
-async def test_a_page_scans_a_bounded_number_of_jobs(acme: TenantScope, connection: Connection) -> None:
+async def test_each_page_of_the_job_list_scans_a_bounded_number_of_jobs(
+    acme: TenantScope, connection: Connection
+) -> None:
     await create_endpoint(acme, topics=["order.paid"])
     ids = [await job(connection, "acme") for _ in range(3)]
     await connection.execute(MANY, ("invoice.sent", history.BATCH_SIZE))
@@ -65,7 +67,7 @@ async def test_a_page_scans_a_bounded_number_of_jobs(acme: TenantScope, connecti
 
 
 @pytest.mark.parametrize(("width", "most"), [(2, 1), (2, 50), (100, 1), (100, 50)])
-async def test_every_range_lists_the_jobs_of_long_transactions_once(
+async def test_time_range_filter_lists_each_job_once_despite_long_transactions(
     acme: TenantScope, connection: Connection, database: str, width: int, most: int
 ) -> None:
     await create_endpoint(acme)
@@ -84,7 +86,9 @@ async def test_every_range_lists_the_jobs_of_long_transactions_once(
             assert found == [each for each, hours in began.items() if until < hours < since], (since, until)
 
 
-async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: TenantScope, connection: Connection) -> None:
+async def test_time_range_search_stops_at_a_job_that_finished_before_the_range(
+    acme: TenantScope, connection: Connection
+) -> None:
     await create_endpoint(acme)
     await connection.execute(MANY, ("order.paid", history.BATCH_SIZE))
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '3 h'")
@@ -96,7 +100,7 @@ async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Tenan
 
 @pytest.mark.parametrize("status", ["pending", "blocked"])
 @pytest.mark.parametrize("waiting", [3, 30], ids=["few", "more than a scan"])
-async def test_newer_jobs_hide_no_waiting_one(
+async def test_status_filter_finds_all_waiting_jobs_despite_newer_delivered_jobs(
     acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str, waiting: int
 ) -> None:
     monkeypatch.setattr(history, "BATCH_SIZE", 5)
@@ -104,7 +108,7 @@ async def test_newer_jobs_hide_no_waiting_one(
     await create_endpoint(acme)
     ids = []
     for number in range(waiting):
-        # The indexes have the newest jobs in the middle.
+        # Choose run_at and entity_key so that the newest jobs are in the middle of the indexes.
         place = abs(waiting - 2 * number) if number < waiting - 1 else waiting // 2
         state = {"status": f"'{status}'", "run_at": f"now() + interval '{place} h'"}
         ids.append(await job(connection, "acme", state, entity_key=f"order-{place:02}"))
@@ -119,7 +123,7 @@ async def test_newer_jobs_hide_no_waiting_one(
 
 
 @pytest.mark.parametrize("status", ["pending", "blocked"])
-async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
+async def test_job_list_returns_all_waiting_jobs_even_if_they_exceed_the_sort_limit(
     acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str
 ) -> None:
     for name, value in (("BATCH_SIZE", 5), ("_MERGE_SIZE", 3), ("_SORT_SIZE", 6)):
@@ -138,7 +142,9 @@ async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
         assert [each.id for page in pages for each in page.jobs] == expected[::-1]
 
 
-async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: TenantScope, connection: Connection) -> None:
+async def test_resend_sets_the_redrive_flag_if_the_job_may_arrive_twice_or_out_of_order(
+    acme: TenantScope, connection: Connection
+) -> None:
     await create_endpoint(acme)
     for state, entity_key in ((DONE, None), (DEAD, "a"), (BLOCKING, "b")):
         job_id = await job(connection, "acme", state, entity_key=entity_key)
@@ -146,7 +152,9 @@ async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Tenan
     assert await rows(connection, "SELECT redrive FROM outbox.job ORDER BY id") == [(True,), (True,), (False,)]
 
 
-async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: TenantScope, connection: Connection) -> None:
+async def test_resend_fails_if_the_topic_left_the_catalog_or_the_endpoint_was_deleted(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     paid, shipped = await job(connection, "acme", DEAD), await job(connection, "acme", DEAD, topic="order.shipped")
     await connection.execute("DELETE FROM outbox.topic WHERE name = 'order.shipped'")
@@ -157,7 +165,7 @@ async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: TenantScope,
         await resending.resend(acme, paid)
 
 
-async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(
+async def test_bulk_resend_sends_the_oldest_jobs_first_up_to_the_tenants_quota(
     acme: TenantScope, connection: Connection
 ) -> None:
     name, limited = await create_endpoint(acme), with_policy(acme, resends_per_hour=2)
@@ -171,7 +179,7 @@ async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(
     assert await resending.resend_dead(limited, name, since=HOUR, cursor=first.cursor) == resending.Resent(1, None)
 
 
-async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
+async def test_concurrent_resends_cannot_exceed_the_tenants_quota(acme: TenantScope, connection: Connection) -> None:
     topics = ("order.paid", "order.shipped", "invoice.sent")
     for topic in topics:
         await create_endpoint(acme, topics=[topic])
@@ -183,7 +191,9 @@ async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connect
     assert sorted(type(each).__name__ for each in results) == ["EndpointJob", "EndpointJob", "QuotaExceededError"]
 
 
-async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: TenantScope, connection: Connection) -> None:
+async def test_skipping_a_blocking_dead_job_unblocks_the_entitys_next_job(
+    acme: TenantScope, connection: Connection
+) -> None:
     await create_endpoint(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
@@ -193,7 +203,7 @@ async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: TenantScope,
     assert (await history.find_job(acme, behind)).status == "pending"
 
 
-async def test_an_erasure_keeps_what_others_wait_for(
+async def test_tenant_erasure_keeps_running_jobs_and_pending_jobs_of_configured_destinations(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     await job(connection, "acme")
@@ -217,7 +227,7 @@ async def test_an_erasure_keeps_what_others_wait_for(
     assert await rows(connection, "SELECT FROM outbox.attempt") == []
 
 
-async def test_an_erasure_proceeds_in_bounded_steps(acme: TenantScope, connection: Connection) -> None:
+async def test_tenant_erasure_deletes_jobs_in_bounded_batches(acme: TenantScope, connection: Connection) -> None:
     await connection.execute(MANY, ("order.paid", erasure.SCAN_SIZE + 1))
     first = await erasure.erase_tenant(acme)
     assert first.deleted == erasure.SCAN_SIZE

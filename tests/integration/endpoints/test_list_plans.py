@@ -1,4 +1,4 @@
-"""A list of one tenant or of all endpoints reads few pages, however many endpoints and jobs there are."""
+"""Listing the jobs of one tenant or of all endpoints reads few buffers, even with many endpoints and jobs."""
 
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -15,7 +15,7 @@ from tests.support.engine.plan import Mode, Plan, Planner, Statistics, buffers, 
 from tests.support.postgres import Postgres
 
 ENDPOINTS, JOBS = 10_000, 20_000
-# The tenant t0 has 20 endpoints, which lie between the others. Its jobs are the oldest.
+# Tenant t0 has the oldest jobs, and 20 endpoints whose names are scattered among those of other tenants.
 FILL = """
 SET session_replication_role = replica;
 INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
@@ -31,7 +31,7 @@ ANALYZE outbox.job, outbox.endpoint
 """
 
 
-# The statement, its parameters, and the index of outbox.job that it reads.
+# Each case is a statement, its parameters, and the index of outbox.job that it must read.
 CASES: dict[str, tuple[str, Parameters, str | None]] = {
     "tenant, newest": (*scan("scan_tenant", Order.NEWEST, tenant="t0"), "job_tenant"),
     "tenant, oldest": (*scan("scan_tenant", tenant="t0"), "job_tenant"),
@@ -53,8 +53,8 @@ CASES: dict[str, tuple[str, Parameters, str | None]] = {
     ),
     "labels": ("endpoint_labels", {"names": [f"ep.{n:020x}" for n in range(100)]}, None),
 }
-# Pages for 100 jobs and their last attempts.
-MOST = 600
+# The maximum number of buffers for reading 100 jobs and their last attempts.
+MAX_BUFFERS = 600
 
 
 async def filled(postgres: Postgres, template: str, endpoints: int, jobs: int) -> str:
@@ -75,25 +75,25 @@ def check(plan: Plan, index: str | None) -> None:
     assert not seq_scanned_tables(plan) & {"job", "attempt", "endpoint"}
     read = [node for node in nodes(plan) if node["Actual Loops"] and node.get("Relation Name") in {"job", "endpoint"}]
     assert {node["Index Name"] for node in read if node["Relation Name"] == "job"} == {index} - {None}
-    # A window and a sort of groups each look ahead.
+    # The limit exceeds the batch size, because window functions and incremental sorts both read ahead.
     assert sum(node["Actual Rows"] * node["Actual Loops"] for node in read) <= 250
-    assert buffers(plan) <= MOST
+    assert buffers(plan) <= MAX_BUFFERS
 
 
 @pytest.mark.parametrize("name", CASES)
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_each_list_reads_only_its_index_and_few_pages(
+def test_each_list_query_uses_only_the_expected_index_and_few_buffers(
     planner: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     statement, parameters, index = CASES[name]
     with planner.use_statistics(statistics):
-        # The first run also reads the catalog, for the function that it calls.
+        # Measure the second run, because the first run also reads the system catalog to look up a function.
         check([planner.explain(statement, parameters, mode, analyze=True) for _ in range(2)][-1], index)
 
 
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_the_lists_are_as_cheap_without_job_tenant(planner: Planner, statistics: Statistics) -> None:
+def test_other_list_queries_stay_cheap_without_the_job_tenant_index(planner: Planner, statistics: Statistics) -> None:
     with planner.use_statistics(statistics):
         planner.fetch("SELECT 1; DROP INDEX outbox.job_tenant")
         for statement, parameters, index in CASES.values():

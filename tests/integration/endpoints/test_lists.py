@@ -1,4 +1,4 @@
-"""The operator's lists find the jobs of a tenant and of all endpoints, and changes reach only those that are named."""
+"""Operators can list jobs by tenant or across endpoints, and bulk actions affect only the selected jobs."""
 
 import html
 import json
@@ -40,7 +40,10 @@ EXPIRED = {**DEAD, "status": "'discarded'", "discard_reason": "'expired'"}
 
 @dataclass
 class World:
-    """The endpoints of acme and globex, and their jobs. Those of acme have small letters as names."""
+    """The endpoints of the tenants acme (`ours`) and globex (`theirs`), and their job ids.
+
+    Each job is labeled with a letter: lowercase for acme and uppercase for globex.
+    """
 
     ours: str
     theirs: str
@@ -122,7 +125,7 @@ LISTS: list[tuple[dict[str, Any], str]] = [
 
 @pytest.mark.usefixtures("any_indexes")
 @pytest.mark.parametrize(("kind", "most"), [(Database, 50), (Database, 1), (SmallPages, 3)])
-async def test_a_reader_finds_each_job_once_on_pages_of_any_size(
+async def test_job_list_returns_each_matching_job_once_for_any_filter_and_page_size(
     database: str, world: World, kind: type[Database], most: int
 ) -> None:
     async with kind(as_reader(database), name="test", pool_size=1) as pool:
@@ -136,7 +139,7 @@ async def test_a_reader_finds_each_job_once_on_pages_of_any_size(
             assert (filters, "".join(sorted(found))) == (filters, names)
 
 
-async def test_a_tenants_jobs_are_on_the_first_page_however_many_others_are_newer(
+async def test_tenant_filter_finds_jobs_on_the_first_page_despite_many_newer_unrelated_jobs(
     acme: TenantScope, world: World, connection: Connection, admin: httpx.AsyncClient
 ) -> None:
     await connection.execute(
@@ -152,12 +155,12 @@ async def test_a_tenants_jobs_are_on_the_first_page_however_many_others_are_newe
     counts = await count_jobs(acme.database, Selection(tenant="acme"))
     assert [counts[status].jobs for status in ("done", "dead", "waiting")] == [1, 3, 4]
     stuck = await admin.get("/admin/jobs", params={"q": "acme/order-42"})
-    # The first page of the timeline has the job, and the one that searches further keeps it.
+    # The job appears twice: on the first page of the entity's timeline, and again on the page that searches further.
     assert world.names(await listed_job_ids(admin, stuck.headers["location"])) == "bb"
 
 
 @pytest.mark.usefixtures("any_indexes")
-async def test_a_change_with_a_tenant_selects_only_its_jobs(database: str, world: World) -> None:
+async def test_bulk_action_with_a_tenant_filter_selects_only_that_tenants_jobs(database: str, world: World) -> None:
     async with SmallPages(database, name="test", pool_size=1) as pool:
         letters, waiting, retries = (kind(pool, actor="Ada") for kind in (DeadLetters, WaitingJobs, Retries))
         for change, filters, at_endpoint, elsewhere in (
@@ -172,7 +175,7 @@ async def test_a_change_with_a_tenant_selects_only_its_jobs(database: str, world
             assert report.destinations == {world.ours: at_endpoint}
 
 
-async def test_the_commands_show_a_reader_the_tenant_and_the_description_or_host(
+async def test_list_commands_show_the_tenant_and_the_endpoints_description_or_host(
     installation: Installation, database: str, world: World, acme: TenantScope
 ) -> None:
     installation.dsn = as_reader(database)
@@ -194,7 +197,7 @@ async def test_the_commands_show_a_reader_the_tenant_and_the_description_or_host
     assert "(deleted)" in await run_text(installation, "dead list --destination", world.ours)
 
 
-async def test_a_tenants_text_stays_text(
+async def test_tenant_supplied_text_is_escaped_in_the_cli_and_the_dashboard(
     installation: Installation, admin: httpx.AsyncClient, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = "<b>\x1b[2J&x=1"
@@ -207,7 +210,7 @@ async def test_a_tenants_text_stays_text(
     assert ("<b>" in page, await listed_job_ids(admin, link)) == (False, [job_id])
 
 
-async def test_the_commands_change_dead_jobs_of_endpoints_only_if_they_are_named(
+async def test_dead_discard_affects_endpoint_jobs_only_if_a_tenant_or_endpoint_is_given(
     installation: Installation, world: World, connection: Connection
 ) -> None:
     async def dead_after(line: str, says: str, code: int = 0) -> str:
@@ -223,7 +226,9 @@ async def test_the_commands_change_dead_jobs_of_endpoints_only_if_they_are_named
     assert await dead_after(f"dead discard --destination {world.theirs} --yes", "1 discarded") == ""
 
 
-async def test_the_api_lists_by_tenant_and_changes_no_pattern(admin: httpx.AsyncClient, world: World) -> None:
+async def test_api_lists_jobs_by_tenant_and_rejects_bulk_discard_across_all_endpoints(
+    admin: httpx.AsyncClient, world: World
+) -> None:
     jobs = (await admin.get("/admin/api/v1/jobs?tenant=acme&status=dead")).json()["jobs"]
     letters = (await admin.get("/admin/api/v1/dead?tenant=acme")).json()["letters"]
     label = {"description": "Warehouse", "origin": "http://127.0.0.1:9"}
@@ -248,7 +253,7 @@ async def test_the_api_lists_by_tenant_and_changes_no_pattern(admin: httpx.Async
         ("dead?tenant=acme&destination=ep.*", "b", "b", False),
     ],
 )
-async def test_a_page_says_which_jobs_a_change_of_all_leaves_out(
+async def test_dashboard_warns_when_a_bulk_action_excludes_the_dead_jobs_of_endpoints(
     admin: httpx.AsyncClient, world: World, path: str, shown: str, changed: str, *, warned: bool
 ) -> None:
     path = f"/admin/{path.format(ours=world.ours)}"
@@ -262,14 +267,14 @@ async def test_a_page_says_which_jobs_a_change_of_all_leaves_out(
 
 
 @pytest.mark.usefixtures("world")
-async def test_a_list_of_all_endpoints_offers_no_change_of_all(admin: httpx.AsyncClient) -> None:
+async def test_dashboard_offers_no_bulk_action_across_all_endpoints(admin: httpx.AsyncClient) -> None:
     for page, verb in (("jobs", "erase"), ("dead", "redrive")):
         text = (await admin.get(f"/admin/{page}?destination=ep.*&topic=order.*")).text
         assert ("all=1" in text, "filter by tenant or endpoint" in text) == (False, True)
         assert (await admin.get(f"/admin/{page}/{verb}?all=1&destination=ep.*")).status_code == 409
 
 
-async def test_the_link_to_all_endpoints_shows_their_waiting_jobs(admin: httpx.AsyncClient, world: World) -> None:
+async def test_job_list_for_all_endpoints_opens_on_the_waiting_tab(admin: httpx.AsyncClient, world: World) -> None:
     waiting = (await admin.get("/admin/jobs?destination=ep.*")).headers["location"]
     assert "".join(sorted(world.names(await listed_job_ids(admin, waiting)))) == "CDEcde"
     counts = await tabs(admin, waiting.partition("?")[2])
@@ -280,7 +285,7 @@ async def test_the_link_to_all_endpoints_shows_their_waiting_jobs(admin: httpx.A
     assert ("Warehouse" in attempts, "tenant globex" in attempts) == (True, True)
 
 
-async def test_the_find_box_takes_a_tenant_or_an_entity_key_and_asks_if_a_text_has_two_meanings(
+async def test_find_box_accepts_a_tenant_or_entity_key_and_offers_a_choice_if_ambiguous(
     database: str, world: World, connection: Connection
 ) -> None:
     number = str(world.ids["a"])
@@ -297,7 +302,9 @@ async def test_the_find_box_takes_a_tenant_or_an_entity_key_and_asks_if_a_text_h
         ]
 
 
-async def test_a_tenants_list_takes_the_names_of_its_response(world: World, admin: httpx.AsyncClient) -> None:
+async def test_tenant_job_api_accepts_its_response_field_names_as_filters(
+    world: World, admin: httpx.AsyncClient
+) -> None:
     path = "/admin/api/v1/tenants/acme/jobs"
     [found] = (await admin.get(path, params={"entity_key": "acme/order-42", "tenant": "acme"})).json()["jobs"]
     assert found["id"] == world.ids["b"]

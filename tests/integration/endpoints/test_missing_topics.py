@@ -1,4 +1,7 @@
-"""`endpoint_topics_missing` reports what live replicas have missed for longer than a rollout takes."""
+"""`endpoint_topics_missing` is reported when a configured topic is missing from the catalog for longer than a rollout.
+
+The finding is based only on the topics that running replicas report as missing.
+"""
 
 import pytest
 
@@ -26,7 +29,7 @@ VALUES (now() - %s * interval '1 s', 'other', 'catalogue', '{"removed": ["parcel
         pytest.param((300, 700), 1_000, False, id="only the reader has the topic"),
     ],
 )
-async def test_a_missing_topic_is_reported_after_the_grace_period(
+async def test_missing_topic_is_reported_only_after_the_grace_period(
     connections, connection, replica, removed_s, reported
 ):
     await connection.execute(REPLICA, replica)

@@ -1,4 +1,4 @@
-"""What the operator's other commands and the dashboard make of endpoints."""
+"""How general operator commands, such as `relay check`, and the admin dashboard handle endpoints."""
 
 import json
 from dataclasses import replace
@@ -31,12 +31,12 @@ async def why(scope: TenantScope, job_id: int) -> str:
     return shown.why
 
 
-async def test_a_configuration_with_only_endpoints_passes_the_check(installation: Installation) -> None:
+async def test_check_and_status_accept_a_config_with_only_endpoints(installation: Installation) -> None:
     assert "the catalog of 3 topics matches" in await run_text(installation, "check")
     assert "0 endpoints: 0 failing" in await run_text(installation, "status")
 
 
-async def test_the_check_names_each_difference_and_counts_missing_keys(
+async def test_check_reports_catalog_differences_missing_keys_and_a_missing_endpoints_section(
     installation: Installation, acme: TenantScope
 ) -> None:
     await create_endpoint(acme)
@@ -51,7 +51,7 @@ async def test_the_check_names_each_difference_and_counts_missing_keys(
     assert "to stop customer webhooks for all services" in sentence
 
 
-async def test_commands_for_configured_destinations_refuse_an_endpoint(
+async def test_commands_for_configured_destinations_reject_an_endpoint_name(
     installation: Installation, acme: TenantScope
 ) -> None:
     name = await create_endpoint(acme)
@@ -65,7 +65,7 @@ async def test_commands_for_configured_destinations_refuse_an_endpoint(
     assert "0 dead letters" in await run_text(installation, "dead list --destination", name)
 
 
-async def test_a_job_says_what_its_endpoint_waits_for(acme: TenantScope, connection: Connection) -> None:
+async def test_job_show_explains_why_an_endpoint_job_is_waiting(acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     job_id = await job(connection, "acme")
     assert "no replica" in await why(acme, job_id)
@@ -75,14 +75,16 @@ async def test_a_job_says_what_its_endpoint_waits_for(acme: TenantScope, connect
     assert await why(acme, job_id) == f"endpoint {name} was deleted, so a replica will discard the job"
 
 
-async def test_a_job_without_a_subscriber_is_not_redriven(acme: TenantScope, connection: Connection) -> None:
+async def test_job_discarded_for_lack_of_a_subscriber_cannot_be_redriven(
+    acme: TenantScope, connection: Connection
+) -> None:
     job_id = await job(connection, "acme")
     assert "none of the tenant's endpoints" in await why(acme, job_id)
     report = await DeadLetters(acme.database, actor="Ada").redrive(Selection(ids=(job_id,)), force=True)
     assert (report.changed, report.refused, "had no subscriber" in report.reasons[0]) == (0, 1, True)
 
 
-async def test_route_sends_a_tenants_job_to_its_endpoints(acme: TenantScope, connection: Connection) -> None:
+async def test_route_sends_an_unrouted_job_to_its_tenants_endpoints(acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     await connection.execute("UPDATE outbox.topic SET routed = false")
     for tenant in ("acme", "globex"):
@@ -94,7 +96,9 @@ async def test_route_sends_a_tenants_job_to_its_endpoints(acme: TenantScope, con
     assert found == [(name, None), (None, "no subscriber")]
 
 
-async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: TenantScope, connection: Connection) -> None:
+async def test_dead_letter_list_excludes_endpoint_jobs_unless_the_endpoint_is_specified(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await connection.execute(
         "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(0, %s)",
@@ -109,7 +113,7 @@ async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: TenantScope,
     assert name not in [each.name for each in (await Destinations(acme.database).status()).destinations]
 
 
-async def test_the_dashboard_finds_explains_and_disables_an_endpoint(
+async def test_dashboard_can_find_show_disable_and_enable_an_endpoint(
     database: str, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = replace(acme, tenant="<b>acme</b>")

@@ -1,4 +1,4 @@
-"""An operator's retry of jobs also ends their wait for the next probe of their endpoint."""
+"""When an operator retries the jobs of a failing endpoint, the endpoint's next probe becomes due immediately."""
 
 import re
 
@@ -19,7 +19,7 @@ PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER B
 
 @pytest.mark.parametrize("state", [BACKING_OFF, EARLY_TRY_DUE, {}], ids=["backing off", "early try due", "due"])
 @pytest.mark.parametrize("by", ["ids", "tenant", "destination", "topic"])
-async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
+async def test_operator_retry_makes_the_probe_due_only_for_the_selected_jobs_endpoints(
     acme: TenantScope, globex: TenantScope, connection: Connection, state: dict[str, str], by: str
 ) -> None:
     name, _ = await create_endpoint(acme), await create_endpoint(globex)
@@ -46,7 +46,7 @@ async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
     assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []
 
 
-async def test_a_job_that_no_probe_would_send_is_refused(
+async def test_operator_retry_rejects_a_scheduled_job_and_a_job_of_a_paused_endpoint(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     _, paused = await create_endpoint(acme), await create_endpoint(globex)
@@ -60,7 +60,7 @@ async def test_a_job_that_no_probe_would_send_is_refused(
     assert await rows(connection, PLANNED) == [("acme",), ("globex",)]
 
 
-async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_other(
+async def test_operator_retry_skips_and_reports_a_locked_endpoint_but_retries_the_others(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     held, free = await create_endpoint(acme), await create_endpoint(globex)
@@ -79,7 +79,7 @@ async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_othe
     assert await rows(connection, PLANNED) == []
 
 
-async def test_the_page_of_a_failing_endpoint_offers_the_admin_a_retry(
+async def test_failing_endpoint_page_shows_retry_now_only_to_admins(
     acme: TenantScope, database: str, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)

@@ -1,4 +1,4 @@
-"""The overview, `relay status`, `relay check` and the gauges count all endpoints together."""
+"""The dashboard overview, `relay status`, `relay check` and the gauges report totals across all endpoints."""
 
 import html
 import json
@@ -27,7 +27,7 @@ from tests.support.web.dashboard import TOKENS, log_in, site
 
 @pytest.fixture
 async def names(acme: TenantScope, connection: Connection) -> dict[str, str]:
-    """The endpoints of `outage` by tenant."""
+    """Simulates an endpoint outage, and returns the endpoint names by tenant."""
     return await seed_outage(acme, connection)
 
 
@@ -44,7 +44,7 @@ def sampler(scope: TenantScope, tally: Counters) -> Sampler:
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_status_of_endpoints_alone_is_one_row(installation: Installation) -> None:
+async def test_status_summarizes_all_endpoints_in_one_row(installation: Installation) -> None:
     text = await run_text(installation, "status")
     assert (cells(text, "ep.*")["WAITING"], f"\n  {STATES}\n" in text, "no destination" in text) == ("5", True, False)
     endpoints = (await run_json(installation, "status"))["endpoints"]
@@ -52,14 +52,16 @@ async def test_the_status_of_endpoints_alone_is_one_row(installation: Installati
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_check_counts_endpoints_and_misses_their_replica(installation: Installation) -> None:
+async def test_check_summarizes_endpoints_and_warns_that_no_replica_serves_them(installation: Installation) -> None:
     text = await run_text(installation, "check --json")
     found = {each["subject"]: (each["level"], each["sentence"]) for each in map(json.loads, text.splitlines())}
     assert "tenant endpoints only; longest deadline 60 s" in text
     assert (found["tenants"], found["served"][0]) == (("ok", SUMMARY_LINE), "warning")
 
 
-async def test_each_part_of_their_row_on_the_overview_is_a_link(database: str, names: dict[str, str]) -> None:
+async def test_each_endpoint_count_on_the_overview_links_to_the_matching_list(
+    database: str, names: dict[str, str]
+) -> None:
     async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
@@ -75,7 +77,7 @@ async def test_each_part_of_their_row_on_the_overview_is_a_link(database: str, n
 
 
 @pytest.mark.usefixtures("names")
-async def test_failures_need_attention_only_if_many_tenants_have_them(
+async def test_endpoint_failures_raise_a_warning_only_if_many_tenants_are_affected(
     installation: Installation, database: str, connection: Connection
 ) -> None:
     assert "active endpoints are failing" not in await overview(database)
@@ -89,7 +91,7 @@ async def test_failures_need_attention_only_if_many_tenants_have_them(
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_charts_and_the_gauges_have_the_endpoints(acme: TenantScope, connection: Connection) -> None:
+async def test_traffic_charts_and_gauges_include_endpoints(acme: TenantScope, connection: Connection) -> None:
     await job(connection, "initech", DEAD)
     tally = Counters([])
     tally.endpoints.delivered, tally.endpoints.failed["status"] = 9, 3
@@ -114,7 +116,7 @@ async def test_the_charts_and_the_gauges_have_the_endpoints(acme: TenantScope, c
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(
+async def test_idle_replica_takes_no_new_sample_when_only_endpoint_jobs_are_waiting(
     acme: TenantScope, connection: Connection
 ) -> None:
     await (one := sampler(acme, Counters([]))).step()
@@ -124,7 +126,7 @@ async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoint(
+async def test_endpoint_counts_stop_at_their_limit_and_exclude_a_destination_named_epay(
     acme: TenantScope, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('epay')")
@@ -137,10 +139,13 @@ async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoi
     assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
 
 
-async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: TenantScope, connection: Connection) -> None:
+async def test_backlog_chart_does_not_draw_a_minute_without_a_sample_as_zero(
+    acme: TenantScope, connection: Connection
+) -> None:
     await sampler(acme, Counters([])).step()
     await connection.execute("UPDATE outbox.sample SET taken_at = now() - interval '1 min'")
-    # Five jobs waited; no replica ran; none waited; and a replica has added its attempts before the next sample.
+    # In successive minutes: five jobs were waiting, no replica was running, and no jobs were waiting. In the last
+    # minute, a replica has recorded its attempts but has not taken a backlog sample yet.
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination, delivered, backlog)"
         " SELECT 'minute', date_trunc('minute', taken_at) + (1 - ago) * interval '1 min', 'ep.*', 1, backlog"

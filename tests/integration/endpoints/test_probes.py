@@ -1,4 +1,4 @@
-"""A change brings a failing endpoint's next probe forward only within the tenant's allowance of tests."""
+"""Changing a failing endpoint triggers an immediate probe only within the tenant's `tests_per_hour` quota."""
 
 from collections.abc import Awaitable, Callable
 
@@ -39,7 +39,7 @@ async def pause_and_resume(scope: TenantScope, name: str) -> None:
         (GONE, pause_and_resume),
     ],
 )
-async def test_changes_cause_no_more_probes_than_the_allowance(
+async def test_endpoint_changes_trigger_no_more_probes_than_the_tests_per_hour_quota(
     acme: TenantScope, connection: Connection, failure: str, change: Change
 ) -> None:
     scope, name, probed = with_policy(acme, tests_per_hour=2), await create_endpoint(acme), []
@@ -53,7 +53,7 @@ async def test_changes_cause_no_more_probes_than_the_allowance(
         await trial.send_test(scope, name)
 
 
-async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_probe(
+async def test_change_over_the_quota_is_saved_but_keeps_the_scheduled_probe_time(
     acme: TenantScope, connection: Connection
 ) -> None:
     scope, name = with_policy(acme, tests_per_hour=0), await create_endpoint(acme)
@@ -65,7 +65,9 @@ async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_pro
     assert "the next try is at 2200-01-01" in changed.why
 
 
-async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: TenantScope, connection: Connection) -> None:
+async def test_resume_over_the_quota_schedules_a_probe_within_probe_cap_s(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await connection.execute(GONE)
     await changes.resume(with_policy(acme, tests_per_hour=0, probe_cap_s=600), name)
@@ -73,7 +75,7 @@ async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: Tenan
     assert await rows(connection, planned) == [(True,)]
 
 
-async def test_a_change_that_brings_no_probe_is_not_counted(acme: TenantScope, connection: Connection) -> None:
+async def test_change_that_triggers_no_probe_uses_no_quota(acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     await save_url(acme, name)
     await pause_and_resume(acme, name)

@@ -1,4 +1,4 @@
-"""A retry, or another URL or header, ends the waits of an endpoint within the tenant's allowance."""
+"""A retry request or a changed URL or header makes an endpoint's waiting jobs due, within the tenant's quota."""
 
 import pytest
 
@@ -38,12 +38,13 @@ async def due(connection: Connection) -> list[int]:
     return [job_id for (job_id,) in await rows(connection, query)]
 
 
-async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
+async def test_endpoint_retry_makes_only_that_endpoints_failed_jobs_due(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     name, _ = await create_endpoint(acme), await create_endpoint(globex)
     failed = [await job(connection, "acme", BACKING_OFF | {"priority": str(priority)}) for priority in (0, 3)]
-    await job(connection, "acme", {"run_at": "now() + interval '1 h'"})  # scheduled by its producer
+    # The producer scheduled this job, so the retry must not make it due.
+    await job(connection, "acme", {"run_at": "now() + interval '1 h'"})
     await job(connection, "globex", BACKING_OFF)
 
     assert await retrying.retry_endpoint(acme, name) == Retried(2, more=False, probe=False)
@@ -57,7 +58,7 @@ async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
     ]
 
 
-async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(
+async def test_retrying_a_blocked_job_makes_only_the_head_of_its_lane_due(
     acme: TenantScope, connection: Connection
 ) -> None:
     await create_endpoint(acme)
@@ -69,7 +70,9 @@ async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(
     assert await due(connection) == [first]
 
 
-async def test_a_retry_that_cannot_help_says_what_does(acme: TenantScope, connection: Connection) -> None:
+async def test_retry_that_would_have_no_effect_fails_with_a_suggested_action(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme, on_dead="block")
     dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
@@ -91,7 +94,9 @@ async def test_a_retry_that_cannot_help_says_what_does(acme: TenantScope, connec
     assert (await due(connection), await rows(connection, USED)) == ([], [])
 
 
-async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
+async def test_retries_and_url_changes_share_the_tests_per_hour_quota(
+    acme: TenantScope, connection: Connection
+) -> None:
     scope, name = with_policy(acme, tests_per_hour=3), await create_endpoint(acme)
     job_id = await job(connection, "acme")
     for end_waits in (
@@ -114,7 +119,7 @@ async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connec
 
 
 @pytest.mark.parametrize("waiting", [BACK_OFF, PROBING], ids=["backoff", "probe"])
-async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme, connection, waiting) -> None:
+async def test_url_or_header_change_over_the_quota_warns_that_jobs_were_not_retried(acme, connection, waiting) -> None:
     scope, name = with_policy(acme, tests_per_hour=1), await create_endpoint(acme)
     await job(connection, "acme")
     warnings = []
@@ -129,7 +134,7 @@ async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme,
     assert warnings == [[], ["not_retried"], ["not_retried"], []]
 
 
-async def test_a_retry_that_ends_no_wait_is_not_counted(acme: TenantScope, connection: Connection) -> None:
+async def test_retry_with_no_jobs_in_backoff_uses_no_quota(acme: TenantScope, connection: Connection) -> None:
     name, job_id = await create_endpoint(acme), await job(connection, "acme")
     assert await retrying.retry_endpoint(acme, name) == Retried(0, more=False, probe=False)
     assert (await retrying.retry_job(acme, await job(connection, "acme"))).id > job_id
@@ -146,7 +151,7 @@ async def test_a_retry_that_ends_no_wait_is_not_counted(acme: TenantScope, conne
     ],
 )
 @pytest.mark.parametrize("way", ["api", "sql"])
-async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
+async def test_only_a_changed_url_or_header_makes_jobs_in_backoff_due(
     acme: TenantScope, connection: Connection, fields: EndpointFields, in_sql: str, way: str, *, is_retried: bool
 ) -> None:
     name = await create_endpoint(acme)
@@ -155,17 +160,20 @@ async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
         await changes.change(acme, name, fields)
     else:
         await rows(connection, f"SELECT outbox.change_endpoint('acme', %s, {in_sql})", name)
-        await viewing.show(acme, name, with_url=True)  # seals it, as a replica would
+        await viewing.show(acme, name, with_url=True)  # Reading the URL encrypts the change, as a replica would.
         await run_maintenance(make_maintenance(acme))
     assert await due(connection) == ([job_id] if is_retried else [])
 
 
-async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantScope, connection: Connection) -> None:
+async def test_endpoint_retry_processes_a_backlog_in_batches_and_retries_each_job_once(
+    acme: TenantScope, connection: Connection
+) -> None:
     name, replica = await create_endpoint(acme), make_maintenance(acme)
     await fill(connection, 2 * bulk_retry.BATCH_SIZE + 7)
 
     assert await retrying.retry_endpoint(acme, name) == Retried(bulk_retry.BATCH_SIZE, more=True, probe=False)
-    for _ in range(2):  # the replica's first batch scans the jobs that are already due
+    # Run twice, because the first background batch scans the jobs that the request already made due.
+    for _ in range(2):
         await replica.run_tasks()
     fail_again = await due(connection)
     assert len(fail_again) == 2 * bulk_retry.BATCH_SIZE
@@ -181,7 +189,7 @@ async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantSco
     assert await rows(connection, "SELECT FROM outbox.endpoint_chore") == []
 
 
-async def test_a_locked_job_keeps_its_chore_and_delays_no_other(
+async def test_background_retry_returns_to_a_locked_job_without_delaying_other_endpoints(
     acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     names, replica = [await create_endpoint(acme), await create_endpoint(globex)], make_maintenance(acme)
@@ -197,7 +205,7 @@ async def test_a_locked_job_keeps_its_chore_and_delays_no_other(
 
 
 @pytest.mark.parametrize("how", ["endpoint", "job"])
-async def test_a_retry_brings_the_planned_attempt_forward_while_an_early_try_is_due(acme, connection, how):
+async def test_retry_makes_the_planned_attempt_due_even_if_an_early_try_is_already_due(acme, connection, how):
     name = await create_endpoint(acme)
     job_id = await job(connection, "acme", EARLY_TRY_DUE)
     await job(connection, "acme", {**BACKING_OFF, "run_at": "now()"})

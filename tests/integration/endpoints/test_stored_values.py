@@ -1,4 +1,4 @@
-"""A rule that has become stricter since a value was stored applies only when that value is changed."""
+"""A validation rule that became stricter after a value was stored applies only when that value is changed."""
 
 import pytest
 
@@ -14,7 +14,7 @@ IN_SQL = "SELECT outbox.change_endpoint('acme', %s, headers => %s, filter => %s)
 
 @pytest.fixture
 async def name(acme, connection) -> str:
-    """An endpoint with a filter that schema 44 has accepted."""
+    """The name of an endpoint whose filter has a duplicate key, which schema 44 accepted but is now invalid."""
     name = await create_endpoint(acme)
     await connection.execute("UPDATE outbox.endpoint SET filter = %s", [REPEATED])
     return name
@@ -32,38 +32,40 @@ async def fault(scope, name: str) -> str | None:
         EndpointFields(headers={}, filter=REPEATED),
     ],
 )
-async def test_a_change_of_another_value_leaves_the_endpoint_working(acme, name, fields):
+async def test_changing_other_fields_does_not_revalidate_a_legacy_filter(acme, name, fields):
     assert (await changes.change(acme, name, fields)).fault is None
 
 
-async def test_a_rotation_leaves_it_working(acme, name):
+async def test_secret_rotation_does_not_revalidate_a_legacy_filter(acme, name):
     await secret_rotation.rotate(acme, name)
     assert await fault(acme, name) is None
 
 
-async def test_a_change_in_sql_leaves_it_working(acme, name, connection):
+async def test_changing_headers_through_sql_does_not_revalidate_a_legacy_filter(acme, name, connection):
     await connection.execute(IN_SQL, [name, '{"X-A": "b"}', None])
     assert await fault(acme, name) is None
 
 
-async def test_the_portals_form_can_be_saved(acme, name):
+async def test_portal_form_can_be_saved_with_an_unchanged_legacy_filter(acme, name):
     endpoint = await viewing.show(acme, name, with_url=True)
     assert (await changes.change(acme, name, EndpointForm.from_endpoint(endpoint).to_update(endpoint))).fault is None
 
 
-async def test_a_stricter_setting_does_not_apply_to_a_url_that_stays(acme, name):
+async def test_disabling_insecure_http_does_not_invalidate_an_unchanged_http_url(acme, name):
     assert (
         await changes.change(with_policy(acme, insecure_http=False), name, EndpointFields(headers={}))
     ).fault is None
 
 
-async def test_a_new_filter_must_keep_the_rule(acme, name):
+async def test_new_filter_with_a_duplicate_key_is_rejected(acme, name):
     with pytest.raises(InvalidFieldError, match="filter"):
         await changes.change(acme, name, EndpointFields(filter=REPEATED.replace("$.a", "$.b")))
 
 
 @pytest.mark.parametrize("headers", [None, '{"X-A": "b"}'])
-async def test_a_new_filter_from_sql_stays_a_fault_until_it_is_corrected(acme, name, connection, headers):
+async def test_invalid_filter_set_through_sql_remains_an_endpoint_error_until_corrected(
+    acme, name, connection, headers
+):
     await connection.execute(IN_SQL, [name, headers, REPEATED.replace("$.a", "$.b")])
     assert (await fault(acme, name)).startswith("filter")
     assert (await changes.change(acme, name, EndpointFields(headers={}))).fault.startswith("filter")

@@ -1,4 +1,4 @@
-"""What support staff see of failing customers, with a role that reads no credential."""
+"""Support staff can diagnose a customer's failing endpoint with a role that cannot read credentials."""
 
 import hashlib
 import html
@@ -21,13 +21,13 @@ from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 @pytest.fixture
 async def name(acme: TenantScope, connection: Connection) -> str:
-    """The endpoint that fails."""
+    """The name of the failing endpoint of the tenant acme."""
     return (await seed_outage(acme, connection))["acme"]
 
 
 @pytest.fixture
 async def reader(installation: Installation, connection: Connection, database: str) -> AsyncIterator[Installation]:
-    """Runs commands as a member of outbox_reader, who lacks the key of the endpoints."""
+    """An installation that runs commands as a member of `outbox_reader`, without the endpoint encryption key."""
     await connection.execute("CREATE ROLE support_desk LOGIN IN ROLE outbox_reader")
     installation.environment["RELAY_DATABASE_DSN"] = psycopg.conninfo.make_conninfo(database, user="support_desk")
     del installation.environment["ENDPOINT_KEY"]
@@ -35,13 +35,15 @@ async def reader(installation: Installation, connection: Connection, database: s
     await connection.execute("DROP ROLE support_desk")
 
 
-def steps_of_support() -> list[str]:
-    """The commands in the first section of the operator's page."""
+def documented_commands() -> list[str]:
+    """Returns the commands under "A customer is not receiving webhooks" in docs/operate/endpoints.md."""
     section = (ROOT / "docs/operate/endpoints.md").read_text().split("## A customer is not receiving webhooks")[1]
     return re.findall(r"^relay (.*?)(?: +#.*)?$", section.split("\n## ")[0], re.MULTILINE)
 
 
-async def test_a_failing_endpoint_has_its_time_error_and_backlog(installation: Installation, name: str) -> None:
+async def test_endpoint_list_shows_failure_start_error_and_backlog_of_a_failing_endpoint(
+    installation: Installation, name: str
+) -> None:
     [row] = [
         each for each in (await run_text(installation, "endpoint list --state failing")).splitlines() if name in each
     ]
@@ -50,7 +52,7 @@ async def test_a_failing_endpoint_has_its_time_error_and_backlog(installation: I
     assert ("failing since" in shown, "active" in shown) == (True, False)
 
 
-async def test_the_api_and_the_dashboard_have_them_too(database: str, name: str) -> None:
+async def test_api_and_dashboard_show_the_error_and_backlog_of_a_failing_endpoint(database: str, name: str) -> None:
     async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/endpoints?state=failing")).text
@@ -64,39 +66,41 @@ async def test_the_api_and_the_dashboard_have_them_too(database: str, name: str)
     assert row == f"{name} http://127.0.0.1:9 acme Failing 2 h ago HTTP 503 4 0 *"
 
 
-async def test_a_reader_without_the_key_follows_every_documented_step(
+async def test_reader_without_the_key_can_run_every_documented_troubleshooting_command(
     reader: Installation, name: str, connection: Connection
 ) -> None:
     [(job_id,)] = await rows(connection, "SELECT job_id FROM outbox.attempt")
-    steps = [re.sub(r"ep\.\w+", name, each).replace("4711", str(job_id)) for each in steps_of_support()]
-    told = "".join([await run_text(reader, each) for each in steps])
+    steps = [re.sub(r"ep\.\w+", name, each).replace("4711", str(job_id)) for each in documented_commands()]
+    output = "".join([await run_text(reader, each) for each in steps])
     assert len(steps) >= 6
-    assert (STATES in told, "has been failing since" in told, "order-42" in told) == (True, True, True)
-    assert not re.search("hunter2|whsec_|encryption key is missing", told)
+    assert (STATES in output, "has been failing since" in output, "order-42" in output) == (True, True, True)
+    assert not re.search("hunter2|whsec_|encryption key is missing", output)
     assert (await run_json(reader, f"endpoint show {name}"))["next_try_at"] is not None
 
 
 @pytest.mark.parametrize("command", ["show --url", "secret", "test"])
-async def test_a_reader_gets_no_credential_even_with_the_key(reader: Installation, name: str, command: str) -> None:
+async def test_reader_role_cannot_read_credentials_even_with_the_encryption_key(
+    reader: Installation, name: str, command: str
+) -> None:
     reader.environment["ENDPOINT_KEY"] = KEY
-    told = await run_text(reader, f"endpoint {command} {name}", code=3)
-    assert ("permission denied" in told, re.search("hunter2|whsec_", told)) == (True, None)
+    output = await run_text(reader, f"endpoint {command} {name}", code=3)
+    assert ("permission denied" in output, re.search("hunter2|whsec_", output)) == (True, None)
 
 
 @pytest.mark.usefixtures("name")
-async def test_the_check_tells_a_reader_about_the_endpoints_and_advises_no_grant(reader: Installation) -> None:
-    told = await run_text(reader, "check", code=1)
-    assert (SUMMARY_LINE in told, "cannot run a replica" in told, "outbox_relay" in told) == (True, True, False)
+async def test_check_as_a_reader_summarizes_endpoints_without_suggesting_outbox_relay(reader: Installation) -> None:
+    output = await run_text(reader, "check", code=1)
+    assert (SUMMARY_LINE in output, "cannot run a replica" in output, "outbox_relay" in output) == (True, True, False)
 
 
-async def test_only_a_role_that_may_read_it_learns_that_a_change_is_not_sealed_yet(
+async def test_endpoint_show_reports_a_change_that_is_not_encrypted_yet(
     installation: Installation, name: str, connection: Connection
 ) -> None:
     await connection.execute("SELECT outbox.change_endpoint('acme', %s, url => 'http://127.0.0.1:9/new')", (name,))
     assert "is waiting for a replica to encrypt" in await run_text(installation, f"endpoint show {name}")
 
 
-async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
+async def test_only_an_admin_can_create_a_read_only_portal_link_and_it_is_audited(
     database: str, name: str, connection: Connection
 ) -> None:
     path = f"/admin/endpoints/{name}/portal"
@@ -128,5 +132,5 @@ async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
         "dead discard --all --why test",
     ],
 )
-async def test_a_reader_may_make_a_dry_run(reader: Installation, name: str, command: str) -> None:
+async def test_reader_role_can_dry_run_bulk_commands(reader: Installation, name: str, command: str) -> None:
     assert "permission denied" not in await run_text(reader, f"{command.format(name=name)} --dry-run")

@@ -1,4 +1,4 @@
-"""The API for endpoints. The tables of these tests are generated from its routes."""
+"""The HTTP API for managing endpoints. The test cases are generated from the API's route table."""
 
 import json
 from collections.abc import AsyncIterator
@@ -36,13 +36,13 @@ ROUTES = [
 ]
 OF_TENANT = [(method, path) for method, path in ROUTES if "{tenant}" in path]
 FOR_ENDPOINTS = [(method, path) for method, path in ROUTES if is_for_endpoints(path)]
-# Values for the fields that a route requires.
+# Values for the required fields of request bodies.
 REQUIRED = {"url": URL, "since": "1h"}
 
 
 @dataclass(frozen=True)
 class Owned:
-    """An endpoint of acme, and its job that blocks an entity."""
+    """The name of an endpoint of the tenant acme, and the id of its dead job that blocks an entity."""
 
     name: str
     id: int
@@ -66,7 +66,7 @@ async def shared(with_indexes: str) -> AsyncIterator[ServedDashboard]:
 
 @pytest.fixture
 async def application(shared: ServedDashboard, database: str) -> AsyncIterator[httpx.AsyncClient]:
-    """A client with the token for endpoints that validates every response against the document."""
+    """A client that uses the endpoints token and validates every response against the OpenAPI document."""
 
     async def validate(answer: httpx.Response) -> None:
         await answer.aread()
@@ -80,14 +80,14 @@ async def application(shared: ServedDashboard, database: str) -> AsyncIterator[h
 
 
 async def send(client: httpx.AsyncClient, method: str, path: str, owned: Owned, tenant: str = "acme") -> httpx.Response:
-    """Sends the least that the route requires. A path with a new kind of parameter raises KeyError."""
+    """Sends a minimal valid request to a route. Raises KeyError if the path has an unknown parameter."""
     content = DOCUMENT["paths"][path][method.lower()].get("requestBody", {}).get("content", {})
     body = {name: REQUIRED[name] for each in content.values() for name in each["schema"].get("required", ())}
     target = API + path.format(tenant=tenant, name=owned.name, id=owned.id)
     return await client.request(method, target, json=body or None)
 
 
-async def of_acme(connection: Connection) -> list[tuple[Any, ...]]:
+async def stored_rows(connection: Connection) -> list[tuple[Any, ...]]:
     return await rows(
         connection,
         "SELECT e::text FROM outbox.endpoint e WHERE tenant = 'acme' UNION ALL SELECT j::text FROM outbox.job j"
@@ -95,18 +95,18 @@ async def of_acme(connection: Connection) -> list[tuple[Any, ...]]:
     )
 
 
-def test_the_document_has_exactly_these_routes() -> None:
+def test_openapi_document_lists_exactly_the_endpoint_routes() -> None:
     documented = [(method.upper(), path) for path, item in DOCUMENT["paths"].items() for method in item]
     assert sorted(each for each in documented if is_for_endpoints(each[1])) == sorted(FOR_ENDPOINTS)
 
 
 @pytest.mark.parametrize(("method", "path"), OF_TENANT)
-async def test_no_route_reaches_another_tenants_endpoint_or_job(
+async def test_no_route_can_access_another_tenants_endpoint_or_job(
     application: httpx.AsyncClient, owned: Owned, globex: TenantScope, connection: Connection, receiver: Receiver,
     method: str, path: str,
 ) -> None:  # fmt: skip
     await create_endpoint(globex)
-    before = await of_acme(connection)
+    before = await stored_rows(connection)
     answer = await send(application, method, path, owned, "globex")
     if path.count("{") > 1:
         missing = await send(application, method, path, Owned("ep." + "0" * 20, 999), "globex")
@@ -114,19 +114,19 @@ async def test_no_route_reaches_another_tenants_endpoint_or_job(
     else:
         assert answer.status_code == 200
     assert not any(word in answer.text for word in (owned.name, "acme"))
-    assert (await of_acme(connection), receiver.arrivals) == (before, [])
+    assert (await stored_rows(connection), receiver.arrivals) == (before, [])
     if path.endswith("{id}/retry"):
         await send(application, method, path.replace("retry", "resend"), owned)
     assert (await send(application, method, path, owned)).status_code == 200
 
 
-async def test_a_filter_finds_no_job_of_another_tenant(application: httpx.AsyncClient, owned: Owned) -> None:
+async def test_job_filters_cannot_return_another_tenants_jobs(application: httpx.AsyncClient, owned: Owned) -> None:
     for query in (f"endpoint={owned.name}", "entity=order-of-acme", f"cursor={owned.id + 1}"):
         pages = [(await application.get(f"{API}/v1/tenants/{each}/jobs?{query}")).json() for each in ("acme", "acm")]
         assert [len(page["jobs"]) for page in pages] == [1, 0]
 
 
-async def test_the_token_for_endpoints_opens_no_route_of_the_operator(
+async def test_endpoints_token_cannot_access_operator_routes_or_the_dashboard(
     shared: ServedDashboard, application: httpx.AsyncClient, owned: Owned
 ) -> None:
     for method, path in set(ROUTES) - {*OF_TENANT, ("GET", "/v1/topics")}:
@@ -138,12 +138,12 @@ async def test_the_token_for_endpoints_opens_no_route_of_the_operator(
 
 
 @pytest.mark.parametrize("role", ["endpoints", "viewer"])
-def test_the_holder_of_the_only_token_cannot_sign_an_administrators_session(role: Any) -> None:
+def test_admin_session_cannot_be_forged_when_only_a_non_admin_token_is_configured(role: Any) -> None:
     access = Authenticator({role: ENDPOINTS_TOKEN})
     assert access.read_session(access.start_session("admin")[1]) is None
 
 
-async def test_the_viewer_changes_nothing_and_sees_no_credential(
+async def test_viewer_token_cannot_modify_endpoints_or_read_credentials(
     shared: ServedDashboard, owned: Owned, connection: Connection
 ) -> None:
     before = await dump_endpoints(connection)
@@ -156,7 +156,7 @@ async def test_the_viewer_changes_nothing_and_sees_no_credential(
     assert await dump_endpoints(connection) == before
 
 
-async def test_the_operator_disables_what_the_application_cannot_enable(
+async def test_endpoints_token_cannot_resume_an_endpoint_that_an_admin_disabled(
     shared: ServedDashboard, application: httpx.AsyncClient, owned: Owned
 ) -> None:
     async with shared.api_client(TOKENS["admin"]) as admin:
@@ -166,7 +166,9 @@ async def test_the_operator_disables_what_the_application_cannot_enable(
         assert (await send(admin, "POST", "/v1/endpoints/{name}/enable", owned)).json()["state"] == "active"
 
 
-async def test_a_tenant_is_any_text(application: httpx.AsyncClient, connection: Connection) -> None:
+async def test_tenant_path_segment_accepts_any_url_encoded_text_up_to_255_bytes(
+    application: httpx.AsyncClient, connection: Connection
+) -> None:
     tenants = ["a/b", "a%2Fb", "a/endpoints", " a\n", "ü?#+", "..", "x" * 255]
     for tenant in tenants:
         path = f"{API}/v1/tenants/{quote(tenant, safe='').replace('.', '%2E')}/endpoints"
@@ -177,7 +179,7 @@ async def test_a_tenant_is_any_text(application: httpx.AsyncClient, connection: 
         assert (await application.get(f"{API}/v1/tenants/{invalid}/endpoints")).json()["field"] == "tenant"
 
 
-async def test_an_error_names_its_field_and_nothing_is_written(
+async def test_validation_error_identifies_the_field_and_writes_nothing(
     application: httpx.AsyncClient, connection: Connection
 ) -> None:
     before, path = await dump_endpoints(connection), f"{API}/v1/tenants/acme/endpoints"
@@ -207,27 +209,31 @@ async def test_an_error_names_its_field_and_nothing_is_written(
     assert await dump_endpoints(connection) == before
 
 
-async def test_too_many_endpoints_are_refused(application: httpx.AsyncClient, connection: Connection) -> None:
+async def test_adding_an_endpoint_over_the_tenant_limit_returns_400(
+    application: httpx.AsyncClient, connection: Connection
+) -> None:
     await connection.execute("UPDATE outbox.endpoint_setting SET max_per_tenant = 1")
     answers = [await application.post(f"{API}/v1/tenants/acme/endpoints", json={"url": URL}) for _ in range(2)]
     assert [each.status_code for each in answers] == [200, 400]
     assert "too many endpoints" in answers[1].json()["error"]
 
 
-async def test_a_spent_allowance_says_when_to_try_again(database: str, owned: Owned) -> None:
+async def test_exhausted_quota_returns_429_with_retry_after(database: str, owned: Owned) -> None:
     async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.api_client(ENDPOINTS_TOKEN) as client:
         answer = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
     assert (answer.status_code, answer.headers["Retry-After"]) == (429, "3600")
 
 
-async def test_without_the_section_every_route_says_so(database: str, owned: Owned) -> None:
+async def test_every_endpoint_route_returns_409_without_an_endpoints_section(database: str, owned: Owned) -> None:
     async with site(database) as found, found.api_client(TOKENS["admin"]) as admin:
         for method, path in FOR_ENDPOINTS:
             answer = await send(admin, method, path, owned)
             assert (answer.status_code, "no endpoints section" in answer.text) == (409, True), path
 
 
-async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: TenantScope) -> None:
+async def test_add_and_change_responses_include_warnings_and_differing_fields(
+    application: httpx.AsyncClient, acme: TenantScope
+) -> None:
     name, path = await create_endpoint(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
     first, second = [
         (await application.post(path, json={"url": url, "idempotency_key": "k"})).json() for url in (URL, URL + "2")
@@ -238,14 +244,18 @@ async def test_a_response_has_its_warnings_and_what_differs(application: httpx.A
     assert (moved["name"], [each["code"] for each in moved["warnings"]]) == (name, ["headers_removed"])
 
 
-async def test_no_request_of_the_api_can_name_code(application: httpx.AsyncClient, owned: Owned) -> None:
+async def test_api_rejects_httpx_options_that_would_load_python_code(
+    application: httpx.AsyncClient, owned: Owned
+) -> None:
     path, code = f"{API}/v1/tenants/acme/endpoints", {"httpx": {"auth": "httpx:Auth"}}
     added_one = await application.post(path, json={"url": URL, **code})
     changed = await application.patch(f"{path}/{owned.name}", json=code)
     assert [(each.is_client_error, "httpx" in each.text) for each in (added_one, changed)] == [(True, True)] * 2
 
 
-async def test_a_link_carries_its_look_and_an_unknown_theme_is_refused(application: httpx.AsyncClient) -> None:
+async def test_portal_link_includes_theme_options_and_an_unknown_theme_is_rejected(
+    application: httpx.AsyncClient,
+) -> None:
     path = f"{API}/v1/tenants/acme/portal/link"
     assert "/open#" in (await application.post(path)).json()["url"]
     chosen = await application.post(path, json={"theme": "dark", "hide_header": True})

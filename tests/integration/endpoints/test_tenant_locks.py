@@ -1,4 +1,4 @@
-"""The locks on one tenant delay no other, and a producer can take none of them."""
+"""Locks on one tenant's endpoints do not delay other tenants, and producers cannot acquire those locks."""
 
 import asyncio
 import dataclasses
@@ -19,13 +19,13 @@ CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FRO
 WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
 
 
-async def somebody_waits_for(connection):
+async def until_blocking_another_session(connection):
     await until(connection, WAITS)
 
 
 @pytest.fixture
 def patient(monkeypatch):
-    """Lets calls wait until the test frees the rows, however slow the machine is."""
+    """Removes the lock timeout, so that calls wait until the test releases its locks, even on a slow machine."""
     monkeypatch.setattr(lock_wait, "_LOCK_TIMEOUT_S", math.inf)
 
 
@@ -35,13 +35,13 @@ def changing(scope, call, name):
 
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("call", ["add", "pause", "delete"])
-async def test_calls_that_wait_for_one_tenant_leave_the_connections_to_others(acme, database, connection, call):
+async def test_calls_waiting_for_one_tenants_lock_do_not_exhaust_the_connection_pool(acme, database, connection, call):
     name = await create_endpoint(acme)
     async with Database(database, name="web", pool_size=2) as pool, connection.transaction():
         locked, other = (dataclasses.replace(acme, database=pool, tenant=each) for each in ("acme", "globex"))
         await connection.execute(f"{ADD}; {CHANGE}")
         waiting = [asyncio.create_task(changing(locked, call, name)) for _ in range(6)]
-        await somebody_waits_for(connection)
+        await until_blocking_another_session(connection)
         await create_endpoint(other)
         ended = [each for each in waiting if each.done()]
         for each in waiting:
@@ -50,7 +50,7 @@ async def test_calls_that_wait_for_one_tenant_leave_the_connections_to_others(ac
     assert ended == []
 
 
-async def test_a_call_that_waits_too_long_is_told_to_try_again(acme, connection):
+async def test_lock_timeout_raises_an_error_that_says_to_try_again(acme, connection):
     name = await create_endpoint(acme)
     async with connection.transaction():
         await connection.execute(f"{ADD}; {CHANGE}")
@@ -62,17 +62,17 @@ async def test_a_call_that_waits_too_long_is_told_to_try_again(acme, connection)
 
 
 @pytest.mark.usefixtures("patient")
-async def test_a_call_that_has_waited_sees_what_the_application_has_added(acme, connection):
+async def test_add_that_waited_for_the_lock_returns_the_endpoint_with_the_same_idempotency_key(acme, connection):
     async with connection.transaction():
         first = await value(connection, ADD)
         waiting = asyncio.create_task(changes.add(acme, changes.EndpointFields(URL), idempotency_key="first"))
-        await somebody_waits_for(connection)
+        await until_blocking_another_session(connection)
     repeated = await waiting
     assert (repeated.endpoint.name, repeated.created) == (first, False)
     assert await value(connection, "SELECT count(*) FROM outbox.mutex") == 0
 
 
-async def test_a_producer_cannot_hold_up_a_tenants_additions(acme, database):
+async def test_producers_advisory_lock_cannot_block_adding_an_endpoint(acme, database):
     async with connected(database) as producer:
         await producer.execute("SET ROLE outbox_producer")
         await producer.execute("SELECT pg_advisory_lock(hashtextextended('acme', 7236828795))")

@@ -1,4 +1,4 @@
-"""The statements for one tenant read only the indexes in their headers, and none of another tenant's many jobs."""
+"""Per-tenant statements use only the indexes listed in their SQL headers, and do not scan other tenants' jobs."""
 
 import re
 from collections.abc import AsyncIterator
@@ -14,8 +14,8 @@ from tests.integration.plans.tenants import CASES, SEARCH
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, seq_scanned_tables
 from tests.support.postgres import Postgres
 
-# The table has more than 500 pages.
-MOST = 120
+# The job table has more than 500 pages, so a full scan would exceed this limit.
+MAX_BUFFERS = 120
 FILL = """
 INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
 VALUES ('ep.' || repeat('0', 20), 'acme', 1, '{*}', ''), ('ep.' || repeat('1', 20), 'globex', 1, '{*}', '');
@@ -31,7 +31,7 @@ ANALYZE outbox.job
 
 @pytest.fixture(scope="module")
 async def planner(postgres: Postgres, template: str) -> AsyncIterator[Planner]:
-    """200 jobs of acme, and after them 14,000 of globex."""
+    """A planner for a database with 200 jobs of the tenant acme, followed by 14,000 jobs of the tenant globex."""
     dsn = postgres.create_database("tenant_plans", template=template)
     await migrate(dsn, endpoints=True)
     with psycopg.connect(dsn, autocommit=True) as connection:
@@ -50,12 +50,12 @@ VARIANTS = {
 @pytest.mark.parametrize(("name", "parameters"), [*CASES.items(), *VARIANTS.values()], ids=[*CASES, *VARIANTS])
 @pytest.mark.parametrize("mode", get_args(Mode))
 @pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_each_statement_reads_only_its_indexes_and_few_pages(
+def test_each_tenant_statement_uses_only_its_declared_indexes_and_few_buffers(
     planner: Planner, name: str, parameters: Parameters, mode: Mode, statistics: Statistics
 ) -> None:
     with planner.use_statistics(statistics):
-        # The first run also reads the catalog, for the functions that it calls.
+        # Measure the second run, because the first run also reads the system catalog to look up functions.
         plan = [planner.explain(name, parameters, mode, analyze=True) for _ in range(2)][-1]
     assert not seq_scanned_tables(plan) & {"job", "attempt"}
     assert {index for index in indexes(plan) if re.match("job_|attempt_", index)} <= named_indexes(name)
-    assert buffers(plan) <= MOST
+    assert buffers(plan) <= MAX_BUFFERS

@@ -1,4 +1,4 @@
-"""Test events."""
+"""Sending a test event to a customer endpoint."""
 
 import pytest
 from aiohttp import web
@@ -13,7 +13,9 @@ from tests.support.endpoints.rows import create_endpoint, with_policy
 from tests.support.receiver import Arrival, Receiver
 
 
-async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: TenantScope, receiver: Receiver) -> None:
+async def test_test_event_is_signed_with_the_old_and_new_secret_after_a_rotation(
+    acme: TenantScope, receiver: Receiver
+) -> None:
     name = await create_endpoint(acme, receiver.url(), topics=["order.*"])
     secrets = [
         (await secret_rotation.show_secret(acme, name)).secret,
@@ -26,7 +28,7 @@ async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: Tenan
     assert arrival.headers["Relay-Test"] == "true"
 
 
-async def test_the_response_is_bounded_text_without_credentials(acme: TenantScope, receiver: Receiver) -> None:
+async def test_test_event_response_is_truncated_decoded_and_redacted(acme: TenantScope, receiver: Receiver) -> None:
     async def echo(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500, body=b"\xff" + arrival.target.encode() + b"x" * 10_000)
 
@@ -37,7 +39,7 @@ async def test_the_response_is_bounded_text_without_credentials(acme: TenantScop
     assert len(tried.response) <= 4096
 
 
-async def test_a_refused_name_does_not_reveal_its_address(acme: TenantScope, receiver: Receiver) -> None:
+async def test_egress_error_does_not_reveal_the_resolved_address(acme: TenantScope, receiver: Receiver) -> None:
     public = with_policy(acme, template=policy(egress="public").template)
     tried = await send_test(public, await create_endpoint(public, f"http://localhost:{receiver.port}/"))
     assert str(tried.error).startswith("egress")
@@ -45,7 +47,9 @@ async def test_a_refused_name_does_not_reveal_its_address(acme: TenantScope, rec
     assert receiver.arrivals == []
 
 
-async def test_tests_are_limited_for_each_tenant(acme: TenantScope, globex: TenantScope, receiver: Receiver) -> None:
+async def test_test_events_are_rate_limited_per_tenant(
+    acme: TenantScope, globex: TenantScope, receiver: Receiver
+) -> None:
     one, other = with_policy(acme, tests_per_hour=1), with_policy(globex, tests_per_hour=1)
     with pytest.raises(InvalidFieldError, match="topic"):
         await send_test(one, await create_endpoint(one, receiver.url()), "internal.topic")
@@ -56,14 +60,16 @@ async def test_tests_are_limited_for_each_tenant(acme: TenantScope, globex: Tena
     assert len(receiver.arrivals) == 2
 
 
-async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: TenantScope, receiver: Receiver) -> None:
+async def test_test_event_is_rejected_for_an_endpoint_that_an_operator_disabled(
+    acme: TenantScope, receiver: Receiver
+) -> None:
     name = (await administration.disable(acme, await create_endpoint(acme, receiver.url()))).name
     with pytest.raises(RelayError, match="the operator has disabled"):
         await send_test(acme, name)
     assert receiver.arrivals == []
 
 
-async def test_the_result_has_the_headers_that_arrived_without_the_endpoints_own_values(
+async def test_test_event_result_lists_the_sent_headers_with_custom_values_redacted(
     acme: TenantScope, receiver: Receiver
 ) -> None:
     tried = await send_test(acme, await create_endpoint(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))

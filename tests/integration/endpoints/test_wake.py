@@ -1,4 +1,4 @@
-"""Whatever makes an endpoint's jobs due wakes the replicas, after its commit."""
+"""Every operation that makes an endpoint's jobs due notifies the replicas after it commits."""
 
 from datetime import timedelta
 
@@ -11,36 +11,42 @@ from tests.support.queries import Connection
 from tests.support.wakes import Wakes
 
 
-async def test_a_retry_of_an_endpoint_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_retrying_an_endpoint_notifies_replicas(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     await job(connection, "acme", BACKING_OFF)
     assert await wakes(retrying.retry_endpoint(acme, name), name)
 
 
-async def test_a_retry_of_a_job_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_retrying_a_job_notifies_replicas(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     assert await wakes(retrying.retry_job(acme, await job(connection, "acme", BACKING_OFF)), name)
 
 
-async def test_the_rest_of_a_retry_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_background_batch_of_a_large_retry_notifies_replicas(
+    wakes: Wakes, acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await fill(connection, bulk_retry.BATCH_SIZE + 1)
     await retrying.retry_endpoint(acme, name)
     assert await wakes(run_maintenance(make_maintenance(acme)), name)
 
 
-async def test_another_url_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_changing_the_endpoint_url_notifies_replicas(
+    wakes: Wakes, acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await job(connection, "acme", BACKING_OFF)
     assert await wakes(changes.change(acme, name, changes.EndpointFields(NEW_URL)), name)
 
 
-async def test_a_resend_of_a_job_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_resending_a_job_notifies_replicas(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
     name = await create_endpoint(acme)
     assert await wakes(resending.resend(acme, await job(connection, "acme", DEAD)), name)
 
 
-async def test_a_resend_of_the_dead_jobs_wakes_them(wakes: Wakes, acme: TenantScope, connection: Connection) -> None:
+async def test_resending_all_dead_jobs_notifies_replicas(
+    wakes: Wakes, acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await job(connection, "acme", DEAD)
     assert await wakes(resending.resend_dead(acme, name, since=timedelta(hours=1)), name)

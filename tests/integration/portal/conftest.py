@@ -1,4 +1,4 @@
-"""The portal over a database with endpoints enabled and no replica."""
+"""Fixtures that serve the customer portal from a database with endpoints enabled and no running replica."""
 
 from collections.abc import AsyncIterator
 
@@ -22,14 +22,14 @@ async def _scope(with_indexes: str) -> AsyncIterator[TenantScope]:
 
 @pytest.fixture(scope="module")
 async def _site(_scope: TenantScope) -> AsyncIterator[ServedPortal]:
-    """One server for a file, since compiling the templates takes longer than a test."""
+    """One portal server per test file, because compiling its templates takes longer than running a test."""
     async with site(_scope) as found:
         yield found
 
 
 @pytest.fixture
 def acme(database: str, _scope: TenantScope) -> TenantScope:  # noqa: ARG001, F811 - it empties the tables
-    """A tenant, with the privileges of the relay's role."""
+    """The scope of the tenant acme, connected with the privileges of `outbox_relay`."""
     return _scope
 
 
@@ -41,5 +41,5 @@ def portal(acme: TenantScope, _site: ServedPortal) -> ServedPortal:  # noqa: ARG
 
 @pytest.fixture
 async def customer(portal: ServedPortal) -> Customer:
-    """Ada of acme, who may change everything."""
+    """A portal session with full access for the user Ada of the tenant acme."""
     return await portal.enter("acme", by="Ada")

@@ -1,4 +1,4 @@
-"""The filter of an endpoint is read, shown and saved as it was written, or refused."""
+"""An endpoint's filter is parsed, shown and saved exactly as written, or else rejected."""
 
 import html
 import re
@@ -53,27 +53,29 @@ async def save_again(customer: Customer, name: str) -> httpx.Response:
 @pytest.mark.parametrize(
     ("number", "passes"), [("1.000000000000000001", True), ("1.0", False), ("1e-400", True), ("0", False)]
 )
-def test_a_number_is_compared_with_all_its_digits(number: str, *, passes: bool) -> None:
+def test_filter_compares_numbers_with_full_precision(number: str, *, passes: bool) -> None:
     assert evaluate(validate_filter(EXACT), b'{"a": %s}' % number.encode()) is passes
 
 
-async def test_the_api_stores_and_returns_every_digit(api: httpx.AsyncClient, connection: Connection) -> None:
+async def test_api_stores_and_returns_filter_numbers_with_full_precision(
+    api: httpx.AsyncClient, connection: Connection
+) -> None:
     answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {EXACT}}}')
     assert f'"filter": {EXACT}' in answer.text
     assert [answer.json()["endpoint"]["filter_text"]] == await stored(connection) == [EXACT]
 
 
-async def test_the_portal_stores_every_digit(customer: Customer, connection: Connection) -> None:
+async def test_portal_stores_filter_numbers_with_full_precision(customer: Customer, connection: Connection) -> None:
     await customer.post("/endpoints/new", {"url": URL, "topics": "*", "filter": EXACT})
     assert await stored(connection) == [EXACT]
 
 
-async def test_the_command_line_stores_and_prints_every_digit(installation: Installation) -> None:  # noqa: F811
+async def test_endpoint_add_prints_filter_numbers_with_full_precision(installation: Installation) -> None:  # noqa: F811
     for options in ((), ("--json",)):
         assert EXACT in (await installation.command("endpoint", "add", "acme", URL, "--filter", EXACT, *options)).output
 
 
-async def test_a_filter_from_sql_is_shown_and_saved_again_exactly(
+async def test_filter_added_through_sql_is_shown_and_saved_again_unchanged(
     customer: Customer, api: httpx.AsyncClient, connection: Connection
 ) -> None:
     name = await by_sql(connection, EXACT)
@@ -85,19 +87,19 @@ async def test_a_filter_from_sql_is_shown_and_saved_again_exactly(
 
 
 @pytest.mark.parametrize("written", [TWICE, '{"path": "$.a", "equals": 1}'])
-async def test_saving_the_form_does_not_remove_an_invalid_filter(
+async def test_saving_the_settings_form_does_not_silently_remove_an_invalid_filter(
     customer: Customer, connection: Connection, written: str
 ) -> None:
     assert (await save_again(customer, await by_sql(connection, written))).status_code == 400
     assert await stored(connection) == [written]
 
 
-async def test_the_api_refuses_a_key_that_is_repeated(api: httpx.AsyncClient) -> None:
+async def test_api_rejects_a_filter_with_a_duplicate_key(api: httpx.AsyncClient) -> None:
     answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {{"not": {TWICE}}}}}')
     assert answer.json()["error"] == "filter: has the same key twice; list the conditions under all or any"
 
 
-def test_a_filter_in_force_that_repeats_a_key_keeps_working() -> None:
+def test_already_stored_filter_with_a_duplicate_key_still_evaluates() -> None:
     assert evaluate(validate_filter(TWICE, stored=True), b'{"a": 2}') is True
 
 
@@ -112,6 +114,6 @@ def test_a_filter_in_force_that_repeats_a_key_keeps_working() -> None:
         ('{"path": "$.a", "eq": 1e-99999999999999999999}', "a finite number"),
     ],
 )
-def test_what_cannot_be_read_is_refused_in_plain_words(written: str, sentence: str) -> None:
+def test_unparsable_filter_is_rejected_with_a_readable_message(written: str, sentence: str) -> None:
     with pytest.raises(InvalidFieldError, match=sentence):
         validate_filter(written)

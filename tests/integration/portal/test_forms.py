@@ -1,4 +1,4 @@
-"""Forms that are sent twice, from an old page or without a session, and the warnings after saving."""
+"""Portal forms that are submitted twice, from a stale page or without a session, and the warnings after saving."""
 
 import html
 import random
@@ -26,7 +26,7 @@ async def urls(scope):
     return [each.url for each in await viewing.list_endpoints(scope, with_url=True)]
 
 
-async def test_a_used_form_with_other_fields_saves_nothing_and_can_then_add_another_endpoint(acme, customer):
+async def test_resubmitting_the_add_form_with_new_values_returns_409_and_offers_a_new_form(acme, customer):
     await customer.post("/endpoints/new", FORM)
     asked = await customer.post("/endpoints/new", FORM | {"url": ELSEWHERE})
     assert (asked.status_code, await urls(acme)) == (409, [URL])
@@ -36,7 +36,7 @@ async def test_a_used_form_with_other_fields_saves_nothing_and_can_then_add_anot
     assert await urls(acme) == [URL, ELSEWHERE]
 
 
-async def test_a_form_that_sql_refuses_says_whether_to_correct_a_field_or_to_make_room(acme, customer, connection):
+async def test_form_distinguishes_an_invalid_field_from_reaching_the_endpoint_limit(acme, customer, connection):
     invalid = await customer.post("/endpoints/new", FORM | {"description": "x" * 1_025})
     assert "Nothing was saved. Correct the highlighted field." in text(invalid)
     assert '<span class="fault">has more than 1024 bytes</span>' in invalid.text
@@ -46,7 +46,7 @@ async def test_a_form_that_sql_refuses_says_whether_to_correct_a_field_or_to_mak
     assert "Nothing was saved. You have reached the endpoint limit. Delete an endpoint first." in text(full)
 
 
-async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme, customer):
+async def test_changing_the_url_origin_requires_replacing_or_removing_the_headers(acme, customer):
     for decision, names in (({"headers": "X-New: 1"}, ["X-New"]), ({"remove_headers": "on"}, [])):
         name = await create_endpoint(acme, headers={"X-Key": "k3y"})
         refused = await customer.post(f"/endpoints/{name}/settings", FORM | {"url": ELSEWHERE})
@@ -58,7 +58,7 @@ async def test_another_origin_is_saved_only_with_a_decision_on_the_headers(acme,
         assert (saved.url, saved.header_names) == (ELSEWHERE, names)
 
 
-async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, customer):
+async def test_submitting_the_rotate_form_twice_rotates_the_secret_once(acme, customer):
     name = await create_endpoint(acme)
     path = f"/endpoints/{name}/secret"
     form = hidden(await customer.get(path))
@@ -70,7 +70,7 @@ async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, cust
     assert current.secret in text(second)
 
 
-async def test_the_result_of_a_test_can_be_loaded_again_but_only_in_its_session(acme, portal, customer, receiver):
+async def test_test_event_result_page_can_be_reloaded_only_in_the_same_session(acme, portal, customer, receiver):
     name = await create_endpoint(acme, receiver.url(), headers={"X-Key": "k3y"})
     path = (await customer.post(f"/endpoints/{name}/test")).headers["location"].removeprefix(customer.home)
     for _ in range(2):
@@ -84,7 +84,7 @@ async def test_the_result_of_a_test_can_be_loaded_again_but_only_in_its_session(
     assert (await customer.get(f"/events/{path.partition('=')[2]}")).status_code == 404
 
 
-async def test_the_url_of_a_result_is_short_whatever_the_response_and_the_headers(acme, customer, receiver):
+async def test_test_event_result_url_stays_short_with_a_large_response_or_many_headers(acme, customer, receiver):
     noise = "".join(random.Random(1).choices(string.ascii_letters, k=8_000))
 
     async def answer(_):
@@ -101,7 +101,9 @@ async def test_the_url_of_a_result_is_short_whatever_the_response_and_the_header
         assert "… Request Host:" in page
 
 
-async def test_every_form_of_an_ended_session_says_that_nothing_was_saved(acme, portal, customer, connection):
+async def test_every_form_posted_after_the_session_ended_says_that_nothing_was_saved(
+    acme, portal, customer, connection
+):
     name, job_id = await create_endpoint(acme), await job(connection, "acme", BLOCKING, entity_key="order-1")
     paths = [
         page.path.replace("/events/{event}", event(job_id)) for page in portal.portal.pages if page.method == "POST"
@@ -113,7 +115,7 @@ async def test_every_form_of_an_ended_session_says_that_nothing_was_saved(acme, 
         assert "Nothing was saved" not in text(await customer.get("/"))
 
 
-async def test_an_expired_session_shows_the_input_of_its_own_form_as_text_without_the_headers(customer, connection):
+async def test_expired_session_shows_the_submitted_values_escaped_and_without_headers(customer, connection):
     await connection.execute("UPDATE outbox.portal_session SET expires_at = now()")
     form = FORM | {"description": "<img src=x>", "headers": "X-Key: k3y"}
     page = await customer.post("/endpoints/new", form)
@@ -122,7 +124,7 @@ async def test_an_expired_session_shows_the_input_of_its_own_form_as_text_withou
     assert URL not in text(await customer.post("/endpoints/new", form | {"form_token": "other"}))
 
 
-async def test_a_url_that_is_taken_or_will_be_refused_is_saved_with_a_warning(acme, customer, names):
+async def test_duplicate_or_blocked_url_is_saved_with_a_warning(acme, customer, names):
     names["intranet.test"] = ["10.1.2.3"]
     assert 'role="alert"' not in (await customer.submit("/endpoints/new", FORM)).text
     twin = await customer.submit("/endpoints/new", FORM | {"key": "other"})
@@ -133,7 +135,7 @@ async def test_a_url_that_is_taken_or_will_be_refused_is_saved_with_a_warning(ac
     assert "10.1.2.3" not in refused.text
 
 
-async def test_every_example_on_the_form_is_accepted_as_shown(customer):
+async def test_every_example_on_the_endpoint_form_is_valid_input(customer):
     page = (await customer.get("/endpoints/new")).text
     examples = re.findall(r'name="(\w+)"[^>]* placeholder="([^"]+)"', page)
     examples += [("filter", each) for each in re.findall(r"<code>([{\[].*?)</code>", page)]
@@ -143,8 +145,9 @@ async def test_every_example_on_the_form_is_accepted_as_shown(customer):
         assert answer.status_code == 303, example
 
 
-async def test_every_example_in_an_error_is_accepted_as_shown(customer):
-    # The field, an invalid value, where the error has its examples, and the value that has an example in its place.
+async def test_every_example_in_a_validation_error_is_valid_input(customer):
+    # Each case is a field, an invalid value, a regex that extracts the examples from the error message, and a template
+    # that turns an example into a complete value.
     for name, invalid, pattern, around in (
         ("filter", "[]", r"such as (\{.*\})", "%s"),
         ("filter", '{"eq": 1}', r"such as (\{.*\})", "%s"),

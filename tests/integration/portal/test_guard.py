@@ -1,4 +1,4 @@
-"""What makes the portal fit for the internet: headers, cookies, and bounds."""
+"""The protections that let the portal face the internet: security headers, cookie attributes and resource limits."""
 
 import asyncio
 import contextlib
@@ -9,7 +9,7 @@ from tests.support.ports import free_port
 from tests.support.web.portal import BASE, KEYS, site, text
 
 
-async def test_the_port_serves_nothing_else_and_every_response_has_the_policy(portal, customer):
+async def test_portal_port_serves_no_admin_routes_and_every_response_has_a_csp(portal, customer):
     others = ["/admin/", "/admin/api/v1/status", "/metrics", "/livez", "/static/app.css", "/static/%2e%2e/guard.py"]
     missing = [await portal.client.get(prefix + path) for path in others for prefix in ("", BASE)]
     assert {each.status_code for each in missing} == {404}
@@ -24,7 +24,7 @@ async def test_the_port_serves_nothing_else_and_every_response_has_the_policy(po
     assert found[0].headers["cache-control"] == "no-store"
 
 
-async def test_a_cookie_is_sent_from_other_sites_only_if_they_may_frame_the_portal(portal, acme):
+async def test_session_cookie_is_samesite_none_only_if_frame_ancestors_is_set(portal, acme):
     cookie = (await portal.use(await portal.link())).headers["set-cookie"]
     assert cookie.endswith("; HttpOnly; SameSite=Lax; Secure")
     async with site(acme, frame_ancestors=["https://a.example", "https://*.b.example"]) as framed:
@@ -33,12 +33,12 @@ async def test_a_cookie_is_sent_from_other_sites_only_if_they_may_frame_the_port
     assert answer.headers["content-security-policy"].endswith("frame-ancestors https://a.example https://*.b.example")
 
 
-async def test_another_site_cannot_use_a_link_in_the_customers_browser(portal):
+async def test_cross_site_request_cannot_redeem_a_portal_link(portal):
     headers = {"Origin": "https://other.example", "Cookie": "portal_probe=1"}
     assert (await portal.client.post("/open", data={"token": await portal.link()}, headers=headers)).status_code == 403
 
 
-async def test_the_name_the_logo_and_the_accent_are_settings(acme, tmp_path):
+async def test_portal_name_logo_and_accent_color_are_configurable(acme, tmp_path):
     (tmp_path / "logo.svg").write_text("<svg/>")
     async with site(acme, name="A & B", logo_file=str(tmp_path / "logo.svg"), accent="#0f766e") as portal:
         page, logo, theme = [await portal.client.get(BASE + path) for path in ("/open", "/logo", "/theme.css")]
@@ -47,12 +47,12 @@ async def test_the_name_the_logo_and_the_accent_are_settings(acme, tmp_path):
     assert theme.text == ":root { --accent: #0f766e; }\n"
 
 
-async def test_bodies_and_the_number_of_fields_are_bounded(customer):
+async def test_oversized_body_or_too_many_form_fields_are_rejected(customer):
     assert (await customer.post("/endpoints/new", {"url": "x" * 65_536})).status_code == 413
     assert (await customer.post("/endpoints/new", {"topics": ["a"] * 300})).status_code == 400
 
 
-async def test_odd_input_is_no_fault_of_the_server(portal, customer):
+async def test_malformed_input_causes_no_server_error(portal, customer):
     paths = ["/events?entity=%00%ff&topic=%ed%a0%80", "/events?since=soon", "/events?after=%c3%a9", "/events/%00"]
     paths += ["/events?until=9999-12-31T23:59:59", "/events?since=0001-01-01&until=0001-01-01", "/endpoints/%00"]
     paths += ["/events?until=36500d", "/events/AAAA", "/events/" + "A" * 40]
@@ -73,17 +73,17 @@ async def test_odd_input_is_no_fault_of_the_server(portal, customer):
     assert (await customer.post("/endpoints/new", {"form_token": "é"})).status_code == 403
 
 
-async def test_a_tenant_beyond_its_rate_waits_and_others_do_not(acme):
+async def test_rate_limit_returns_429_for_one_tenant_without_affecting_others(acme):
     async with site(acme, requests_per_minute=1) as portal:
         first, second, other = await portal.enter(), await portal.enter(), await portal.enter("globex")
         assert (await first.get("/")).status_code == 200
-        # One request a minute is allowed, so one of these two is refused however slow the machine is.
+        # The limit is one request per minute, so at least one of these two is rejected even on a slow machine.
         refused = [each for each in (await second.get("/"), await first.get("/")) if each.status_code == 429]
         assert int(refused[0].headers["retry-after"]) > 0
         assert (await other.get("/")).status_code == 200
 
 
-async def test_without_the_database_an_invented_token_is_refused_and_a_customer_told_to_wait(acme, customer):
+async def test_database_outage_returns_403_for_a_forged_token_and_503_for_a_valid_session(acme, customer):
     dsn = f"host=127.0.0.1 port={free_port()} user=hunter2"
     async with (
         Database(dsn, name="test", connect_timeout_s=0.05) as away,
@@ -102,7 +102,7 @@ async def closed(reader: asyncio.StreamReader) -> bool:
     return True
 
 
-async def test_a_request_that_never_ends_loses_its_connection(acme):
+async def test_incomplete_request_is_disconnected_after_the_timeout(acme):
     async with site(acme, request_s=0.05) as portal:
         reader, writer = await asyncio.open_connection("127.0.0.1", portal.client.base_url.port)
         writer.write(b"GET /open HTTP/1.1\r\nHost: app.exa")
@@ -110,7 +110,7 @@ async def test_a_request_that_never_ends_loses_its_connection(acme):
         writer.close()
 
 
-async def test_a_connection_beyond_the_limit_is_closed(acme):
+async def test_connection_over_the_limit_is_closed(acme):
     async with site(acme, connections=3) as portal:
         port = portal.client.base_url.port
         streams = [await asyncio.open_connection("127.0.0.1", port) for _ in range(4)]

@@ -1,4 +1,4 @@
-"""Every route of the portal, tried by somebody who may not use it. The table is the portal's own list of pages."""
+"""Every portal route rejects unauthorized access. The tests iterate over the portal's own route table."""
 
 import dataclasses
 from urllib.parse import urlencode
@@ -18,14 +18,14 @@ TABLES = ("endpoint", "job", "operation", "tenant_allowance")
 
 @dataclasses.dataclass
 class Owned:
-    """An endpoint of a tenant, and a job that blocks its entity there."""
+    """A tenant's endpoint, and a dead job that blocks an entity at that endpoint."""
 
     endpoint: str
     job_id: int
     url: str
 
     async def ask(self, customer: Customer, page: PageRoute, *, hidden_for="acme", **headers):
-        """Sends a request to a route that would succeed for the owner."""
+        """Sends a request to `page` that would succeed for the tenant that owns the endpoint and the job."""
         path = page.path.format(endpoint=self.endpoint, event=KEYS.encrypt_text(hidden_for, str(self.job_id)))
         if page.method == "GET":
             return await customer.get(path, **headers)
@@ -56,13 +56,13 @@ async def everything(connection):
     return [await rows(connection, f"SELECT t::text FROM outbox.{table} t ORDER BY 1") for table in TABLES]  # noqa: S608
 
 
-def test_every_route_is_in_the_table_or_needs_no_session(portal):
+def test_every_route_is_in_the_page_table_or_is_public(portal):
     routes = {route.path for route in portal.portal.application._app.routes}
     assert routes == OPEN | {"/s/{session}" + page.path for page in portal.portal.pages}
 
 
-async def test_the_owner_can_use_every_route(portal, acme, customer, connection, receiver):
-    """So the refusals below are not those of requests that could never succeed."""
+async def test_owning_tenant_can_use_every_route(portal, acme, customer, connection, receiver):
+    """Control test: the requests that the other tests expect to be rejected succeed for an authorized user."""
     for page in portal.portal.pages:
         await connection.execute("DELETE FROM outbox.job; DELETE FROM outbox.endpoint")
         owned = await owned_by(acme, connection, receiver)
@@ -73,7 +73,9 @@ async def test_the_owner_can_use_every_route(portal, acme, customer, connection,
 
 
 @pytest.mark.parametrize("hidden_for", ["globex", "acme"], ids=["copied from its page", "as if the key had leaked"])
-async def test_no_route_finds_an_id_of_another_tenant(portal, customer, own, foreign, connection, receiver, hidden_for):
+async def test_every_route_returns_404_for_another_tenants_endpoint_or_event(
+    portal, customer, own, foreign, connection, receiver, hidden_for
+):
     before = await everything(connection)
     missing = dataclasses.replace(own, endpoint="ep." + "0" * 20, job_id=10**9)
     for page in portal.portal.pages:
@@ -84,7 +86,7 @@ async def test_no_route_finds_an_id_of_another_tenant(portal, customer, own, for
     assert receiver.arrivals == []
 
 
-async def test_no_parameter_shows_anything_of_another_tenant(portal, customer, own, foreign):
+async def test_query_parameters_cannot_reveal_another_tenants_data(portal, customer, own, foreign):
     queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.encrypt_text("acme", str(10**9))}]
     for page in portal.portal.pages:
         for query in queries if page.method == "GET" else ():
@@ -93,7 +95,7 @@ async def test_no_parameter_shows_anything_of_another_tenant(portal, customer, o
             assert "of-globex" not in answer.text, page
 
 
-async def test_a_read_only_session_changes_nothing_and_sees_no_secret(portal, acme, own, connection, receiver):
+async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, acme, own, connection, receiver):
     reader, secret = await portal.enter(read_only=True), (await show_secret(acme, own.endpoint)).secret
     before, readable = await everything(connection), set()
     for page in portal.portal.pages:
@@ -107,7 +109,7 @@ async def test_a_read_only_session_changes_nothing_and_sees_no_secret(portal, ac
     assert receiver.arrivals == []
 
 
-async def test_no_route_works_without_a_session(portal, customer, own, connection):
+async def test_every_page_returns_403_without_a_session(portal, customer, own, connection):
     before = await everything(connection)
     for page in portal.portal.pages:
         answer = await own.ask(dataclasses.replace(customer, token=""), page)
@@ -115,7 +117,9 @@ async def test_no_route_works_without_a_session(portal, customer, own, connectio
     assert await everything(connection) == before
 
 
-async def test_no_form_works_from_another_site_or_another_session(portal, customer, own, connection, receiver):
+async def test_every_form_rejects_a_cross_site_origin_or_an_invalid_csrf_token(
+    portal, customer, own, connection, receiver
+):
     before, other = await everything(connection), await portal.enter()
     for page in portal.portal.pages:
         if page.method == "POST":

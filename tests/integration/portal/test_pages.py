@@ -1,4 +1,4 @@
-"""What the portal's pages say and do. tests/release/browser follows the whole stories, with a replica."""
+"""The content and actions of the portal's pages. tests/release/browser has end-to-end tests with a running relay."""
 
 import html
 import json
@@ -20,7 +20,7 @@ JARGON = re.compile(
 FIRST_ID = 7_654_321_000
 
 
-async def test_the_form_adds_one_endpoint_even_if_it_is_sent_twice(acme, customer, connection):
+async def test_submitting_the_add_form_twice_creates_one_endpoint(acme, customer, connection):
     page = await customer.get("/endpoints/new")
     form = dict(re.findall(r'type="hidden" name="(\w+)" value="(\w+)"', page.text))
     form |= {"url": URL, "topics": ["order.paid", "invoice.sent"], "filter": '{"path": "$.a", "eq": 1}'}
@@ -36,7 +36,7 @@ async def test_the_form_adds_one_endpoint_even_if_it_is_sent_twice(acme, custome
     ]
 
 
-async def test_an_invalid_field_is_marked_and_the_input_is_kept(customer):
+async def test_form_highlights_an_invalid_field_and_keeps_the_input(customer):
     for name, value in {
         "url": "ftp://a.example",
         "filter": "{",
@@ -50,7 +50,7 @@ async def test_an_invalid_field_is_marked_and_the_input_is_kept(customer):
     assert "choose at least one" in text(await customer.post("/endpoints/new", {"url": URL}))
 
 
-async def test_saving_keeps_the_patterns_and_headers_that_the_application_has_set(acme, customer):
+async def test_saving_settings_keeps_topic_patterns_and_headers_set_by_the_application(acme, customer):
     name = await create_endpoint(
         acme, topics=["order.*"], headers={"X-Key": "k3y-value"}, filter='{"path": "$.a", "eq": 1}'
     )
@@ -64,7 +64,7 @@ async def test_saving_keeps_the_patterns_and_headers_that_the_application_has_se
     assert (await viewing.show(acme, name, with_url=True)).header_names == []
 
 
-async def test_the_snippet_verifies_a_request_with_the_previous_and_the_new_secret(acme, customer, receiver):
+async def test_verification_snippet_accepts_both_the_previous_and_the_new_secret(acme, customer, receiver):
     name = (await changes.add(acme, changes.EndpointFields(receiver.url()), secret="an-imported-secret")).endpoint.name
     await customer.post(f"/endpoints/{name}/secret")
     await customer.post(f"/endpoints/{name}/test")
@@ -78,7 +78,7 @@ async def test_the_snippet_verifies_a_request_with_the_previous_and_the_new_secr
         assert not snippet["verified"](secret, headers, arrival.body + b" ")
 
 
-async def test_tests_beyond_the_allowance_are_refused_with_the_time_to_wait(acme, receiver):
+async def test_test_event_over_the_quota_returns_429_with_the_wait_time(acme, receiver):
     name = await create_endpoint(acme, receiver.url())
     async with site(with_policy(acme, tests_per_hour=1)) as portal:
         customer = await portal.enter()
@@ -87,7 +87,7 @@ async def test_tests_beyond_the_allowance_are_refused_with_the_time_to_wait(acme
     assert "Try again in" in text(answers[1])
 
 
-async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver):
+async def test_untrusted_text_is_html_escaped_on_every_page(acme, portal, connection, receiver):
     async def answer(_):
         return web.Response(status=500, text=MARKUP, content_type="text/html")
 
@@ -109,7 +109,7 @@ async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver)
     assert f'Payload "{MARKUP}"' in await customer.read(event(job_id))
 
 
-async def test_bidirectional_characters_are_spelled_out_except_in_the_fields_of_forms(acme, portal, connection):
+async def test_bidirectional_control_characters_are_escaped_except_in_form_fields(acme, portal, connection):
     turned = "a\u202eb"
     name = await create_endpoint(acme, URL, on_dead="block")
     job_id = await job(connection, "acme", BLOCKING, entity_key=turned)
@@ -125,7 +125,7 @@ async def test_bidirectional_characters_are_spelled_out_except_in_the_fields_of_
     assert r"a\u202eb" in await customer.read(event(job_id))
 
 
-async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, customer, connection):
+async def test_pages_reveal_no_internal_terms_job_ids_or_infrastructure_details(acme, portal, customer, connection):
     await connection.execute("SELECT setval('outbox.job_id_seq', %s)", (FIRST_ID,))
     name = await create_endpoint(acme, on_dead="block")
     states = [BLOCKING, {"status": "'blocked'"}, {}, DEAD, DONE, *[DONE] * 25]
@@ -134,7 +134,8 @@ async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, 
         "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, trace_id)"
         " SELECT j.id, c.n, 1, 'pod-0badcafe', c.class, 'the lease of replica 10.1.2.3', 1, repeat('ab', 16)"
         "   FROM outbox.job j, unnest('{connect,tls,internal,lease_expired}'::text[]) WITH ORDINALITY c (class, n);"
-        "UPDATE outbox.job SET idempotency_key = 'key';"  # a part of a UUID can spell a word
+        # Use a fixed key, because part of a random UUID could spell "dead".
+        "UPDATE outbox.job SET idempotency_key = 'key';"
         "UPDATE outbox.endpoint SET failing_since = now(), failing_why = 'the lease of replica 10.1.2.3'"
     )
     paths = [page.path.format(endpoint=name, event="") for page in portal.portal.pages if page.method == "GET"]
@@ -150,13 +151,13 @@ async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, 
         assert [each for each in (str(FIRST_ID)[:8], "0badcafe", "10.1.2.3", "ab" * 16) if each in page.text] == []
 
 
-async def test_an_endpoint_that_fails_some_events_names_their_type(acme, customer, connection):
+async def test_endpoint_page_shows_the_topic_of_events_that_are_retrying(acme, customer, connection):
     name = await create_endpoint(acme)
     await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
     assert "Some events with the topic order.shipped are retrying" in await customer.read(f"/endpoints/{name}")
 
 
-async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(acme, customer, connection):
+async def test_endpoint_page_explains_why_deliveries_are_waiting_and_when_they_resume(acme, customer, connection):
     name = await create_endpoint(acme)
     await job(connection, "acme", {"run_at": "now() + interval '90 min'"})
     sentences = {
@@ -178,7 +179,7 @@ async def test_one_sentence_says_why_deliveries_wait_and_when_the_next_try_is(ac
         assert sentence in await customer.read(f"/endpoints/{name}")
 
 
-async def test_an_endpoint_shows_which_entity_waits_behind_which_event(acme, customer, connection):
+async def test_endpoint_page_shows_blocked_entities_and_the_events_that_block_them(acme, customer, connection):
     name = await create_endpoint(acme, on_dead="block")
     dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
     retry = {"attempts": "1", "claims": "1", "run_at": "now() + interval '150 min'"}
@@ -191,7 +192,7 @@ async def test_an_endpoint_shows_which_entity_waits_behind_which_event(acme, cus
     assert "an earlier event for order-2. Next request in 2 h." in await customer.read(event(later[2]))
 
 
-async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_page(acme, customer, connection):
+async def test_event_list_paginates_and_filters_by_topic_entity_key_time_and_status(acme, customer, connection):
     await create_endpoint(acme)
     old = {**DEAD, "created_at": "'2020-01-01 12:00Z'", "idempotency_key": "'key-1'"}
     wanted = await job(connection, "acme", old, entity_key="order-1", topic="invoice.sent")
@@ -211,7 +212,7 @@ async def test_events_are_found_by_topic_entity_time_key_and_status_and_page_by_
     assert await found("/events?since=2020-01-01T12:01") == (newest, None)
 
 
-async def test_a_range_includes_its_last_minute_or_second(acme, customer, connection):
+async def test_until_filter_includes_the_whole_last_minute_or_second(acme, customer, connection):
     await create_endpoint(acme)
     wanted = await job(connection, "acme", {"created_at": "'2020-01-01 19:15:30.5Z'"})
     later = await job(connection, "acme", {"created_at": "'2020-01-01 19:16Z'"})
@@ -220,7 +221,7 @@ async def test_a_range_includes_its_last_minute_or_second(acme, customer, connec
         assert (event(wanted) in page, event(later) in page) == (found, False), until
 
 
-async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
+async def test_until_filter_finds_an_old_event_on_the_first_page_despite_many_newer_events(acme, customer, connection):
     await create_endpoint(acme)
     wanted = await job(connection, "acme", {"created_at": "'2020-01-01 12:00Z'"})
     await connection.execute(
@@ -230,7 +231,9 @@ async def test_a_search_by_time_begins_at_that_time(acme, customer, connection):
     assert event(wanted) in (await customer.get("/events?until=2020-01-02")).text
 
 
-async def test_newer_events_hide_no_failed_or_waiting_one_of_an_entity(acme, customer, connection, monkeypatch):
+async def test_entity_filter_finds_failed_and_waiting_events_despite_newer_events(
+    acme, customer, connection, monkeypatch
+):
     monkeypatch.setattr(history, "BATCH_SIZE", 2)
     await create_endpoint(acme)
     wanted = [await job(connection, "acme", state, entity_key="order-42") for state in (DEAD, {})]
@@ -241,7 +244,7 @@ async def test_newer_events_hide_no_failed_or_waiting_one_of_an_entity(acme, cus
     assert [event(each) in page for each in (*wanted, other)] == [True, True, False]
 
 
-async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, connection):
+async def test_bulk_resend_stopped_by_the_quota_offers_a_form_to_continue(acme, connection):
     name = await create_endpoint(acme)
     ids = [await job(connection, "acme", DEAD) for _ in range(3)]
     async with site(with_policy(acme, resends_per_hour=2)) as portal:
@@ -255,19 +258,19 @@ async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, c
     assert "1 event will be sent again. Resend" in text(second)
 
 
-def test_a_payload_is_indented_without_changing_a_value():
+def test_indent_json_preserves_numbers_strings_and_duplicate_keys():
     written = '{"a":[1.10,12345678901234567890.5e1,{ }],"b":"{,\\" :]","a":null}'
     lines = ["{", '  "a": [', "    1.10,", "    12345678901234567890.5e1,", "    { }", "  ],", '  "b": "{,\\" :]",']
     assert indent_json(written).split("\n") == [*lines, '  "a": null', "}"]
     assert indent_json("not {json}") == "not {json}"
 
 
-async def test_the_secret_page_leads_to_the_libraries(acme, customer):
+async def test_secret_page_links_to_the_standard_webhooks_libraries(acme, customer):
     page = await customer.get(f"/endpoints/{await create_endpoint(acme)}/secret")
     assert 'href="https://github.com/standard-webhooks/standard-webhooks/tree/main/libraries"' in page.text
 
 
-async def test_the_search_form_shows_filters_that_are_not_among_its_choices(customer):
+async def test_search_form_keeps_filter_values_that_are_not_in_its_dropdowns(customer):
     deleted = f"ep.{'0' * 20}"
     page = (await customer.get(f"/events?topic=order.*&endpoint={deleted}")).text
     assert re.findall(r"<option[^>]* selected>([^<]*)", page) == ["Deleted endpoint", "order.*"]

@@ -1,4 +1,4 @@
-"""What the portal shows and offers after attempts have failed."""
+"""The status information and recovery actions that the portal shows after failed deliveries."""
 
 import re
 
@@ -14,7 +14,7 @@ async def offers_retry(customer, *paths):
     return ["Retry now" in await customer.read(path) for path in paths]
 
 
-async def test_a_retry_is_offered_only_while_it_would_end_a_wait(acme, customer, connection):
+async def test_retry_now_is_offered_only_when_it_would_send_an_event_sooner(acme, customer, connection):
     name = await create_endpoint(acme)
     pages = (f"/endpoints/{name}", f"/endpoints/{name}/resend")
     first = event(await job(connection, "acme", BACKING_OFF, entity_key="a"))
@@ -33,7 +33,7 @@ async def test_a_retry_is_offered_only_while_it_would_end_a_wait(acme, customer,
     assert await offers_retry(customer, *pages, first) == [False] * 3
 
 
-async def test_the_resend_tab_names_the_events_that_wait_after_failures(acme, customer, connection):
+async def test_resend_tab_counts_events_that_are_still_waiting_for_a_retry(acme, customer, connection):
     tab = f"/endpoints/{await create_endpoint(acme)}/resend"
     assert "still waiting" not in await customer.read(tab)
     await job(connection, "acme", BACKING_OFF)
@@ -42,7 +42,7 @@ async def test_the_resend_tab_names_the_events_that_wait_after_failures(acme, cu
         assert not re.search("No event has failed|0 failed", page)
 
 
-async def test_an_event_shows_its_attempt_and_the_schedule(acme, customer, connection):
+async def test_event_page_shows_the_remaining_attempts_and_the_retry_schedule(acme, customer, connection):
     await create_endpoint(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
     await record_failure(connection, job_id)
@@ -51,7 +51,7 @@ async def test_an_event_shows_its_attempt_and_the_schedule(acme, customer, conne
     assert "Minimum delays between attempts: 50 ms, 100 ms, 200 ms (9 times)." in page
 
 
-async def test_an_events_requests_are_numbered_and_say_whether_they_used_an_attempt(acme, customer, connection):
+async def test_event_page_numbers_requests_and_marks_those_not_counted_as_attempts(acme, customer, connection):
     await create_endpoint(acme)
     job_id = await job(connection, "acme", {**BACKING_OFF, "attempts": "2"})
     for claim, attempt in enumerate((1, 2, 2), 1):
@@ -66,7 +66,9 @@ async def test_an_events_requests_are_numbered_and_say_whether_they_used_an_atte
 
 
 @pytest.mark.parametrize(("state", "is_first"), [(BACKING_OFF, True), (DONE, False)])
-async def test_a_failed_response_comes_first_unless_a_delivery_followed(acme, customer, connection, state, is_first):
+async def test_event_page_shows_the_error_response_above_the_payload_unless_delivered(
+    acme, customer, connection, state, is_first
+):
     await create_endpoint(acme)
     job_id = await job(connection, "acme", state)
     await record_failure(connection, job_id)
@@ -75,14 +77,14 @@ async def test_a_failed_response_comes_first_unless_a_delivery_followed(acme, cu
     assert ("Payload" not in before) == is_first
 
 
-async def test_an_event_mentions_its_forgotten_requests(acme, customer, connection):
+async def test_event_page_mentions_requests_that_are_no_longer_stored(acme, customer, connection):
     await create_endpoint(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
     await record_failure(connection, job_id, claim=3, attempt=3)
     assert "Up to 2 other requests are no longer stored" in await customer.read(event(job_id))
 
 
-async def test_a_resent_event_keeps_its_first_delivery_among_the_attempts(acme, customer, connection):
+async def test_resent_event_page_still_lists_the_original_delivery(acme, customer, connection):
     await create_endpoint(acme)
     job_id = await job(connection, "acme", DONE)
     await customer.post(f"{event(job_id)}/resend")
@@ -91,7 +93,7 @@ async def test_a_resent_event_keeps_its_first_delivery_among_the_attempts(acme, 
     assert re.search("2 1 of 12 Failed .* 1 3 of 12 Succeeded HTTP 204", await customer.read(event(job_id)))
 
 
-async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connection):
+async def test_home_and_endpoint_pages_show_recent_delivery_outcomes(acme, customer, connection):
     name = await create_endpoint(acme)
     for state in (DONE, DONE, DEAD, BACKING_OFF):
         await job(connection, "acme", state)
@@ -100,7 +102,9 @@ async def test_each_endpoint_shows_its_recent_outcomes(acme, customer, connectio
 
 
 @pytest.mark.parametrize(("state", "status"), [(DEAD, "failed"), (BACKING_OFF, "waiting")])
-async def test_newer_events_hide_no_open_one(acme, customer, connection, state, status):
+async def test_status_filter_finds_an_undelivered_event_despite_many_newer_events(
+    acme, customer, connection, state, status
+):
     name = await create_endpoint(acme)
     hidden = event(await job(connection, "acme", state))
     async with connection.transaction():
@@ -113,7 +117,7 @@ async def test_newer_events_hide_no_open_one(acme, customer, connection, state, 
     assert hidden in (await customer.get(f"/events?endpoint={name}&status={status}")).text
 
 
-async def test_the_resend_tab_offers_the_period_of_the_failures(acme, customer, connection):
+async def test_resend_tab_offers_a_start_time_that_covers_old_failures(acme, customer, connection):
     tab = f"/endpoints/{await create_endpoint(acme)}/resend"
     await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '6 d'"})
     [since] = re.findall(r'value="(\d{4}-[^"]+)"', (await customer.get(tab)).text)

@@ -1,4 +1,4 @@
-"""A link works once, and opens a session that every process accepts until it expires or is revoked."""
+"""A portal link is single-use, and opens a session that every process accepts until it expires or is revoked."""
 
 import asyncio
 import dataclasses
@@ -20,14 +20,14 @@ async def expire(connection, ago="1 s"):
     await connection.execute("UPDATE outbox.portal_session SET expires_at = now() - %s::interval", (ago,))
 
 
-async def test_a_link_works_once_even_if_it_is_used_several_times_at_once(portal):
+async def test_link_opens_only_one_session_when_redeemed_concurrently(portal):
     token = await portal.link()
     answers = await asyncio.gather(*(portal.use(token) for _ in range(8)))
     assert sorted(each.json()["outcome"] for each in answers) == ["opened"] + ["used"] * 7
     assert sum("set-cookie" in each.headers for each in answers) == 1
 
 
-async def test_a_preview_that_fetches_the_link_does_not_use_it(portal):
+async def test_link_preview_with_a_get_request_does_not_consume_the_link(portal):
     link = await portal.sessions.create_link("acme")
     address, _, token = link.url.partition("#")
     assert address == "https://app.example/webhooks/open"
@@ -36,13 +36,13 @@ async def test_a_preview_that_fetches_the_link_does_not_use_it(portal):
     assert (await portal.use(token)).json()["outcome"] == "opened"
 
 
-async def test_a_browser_that_drops_cookies_does_not_use_the_link(portal):
+async def test_browser_that_blocks_cookies_does_not_consume_the_link(portal):
     token = await portal.link()
     assert (await portal.use(token, cookie="other=1")).json() == {"outcome": "blocked"}
     assert (await portal.use(token)).json()["outcome"] == "opened"
 
 
-async def test_an_expired_link_names_the_way_back(portal, connection):
+async def test_expired_link_responds_with_the_return_url_and_sets_no_cookie(portal, connection):
     token = await portal.link(return_url=BACK)
     await expire(connection)
     answer = await portal.use(token)
@@ -50,7 +50,7 @@ async def test_an_expired_link_names_the_way_back(portal, connection):
     assert "set-cookie" not in answer.headers
 
 
-async def test_links_and_sessions_get_their_own_lifetimes(acme, connection):
+async def test_link_s_and_session_s_set_separate_lifetimes(acme, connection):
     left = "SELECT round(extract(epoch FROM expires_at - now()) / 3600) FROM outbox.portal_session"
     async with site(acme, link_s="2h", session_s="9h") as portal:
         token = await portal.link()
@@ -59,26 +59,26 @@ async def test_links_and_sessions_get_their_own_lifetimes(acme, connection):
         assert await rows(connection, left) == [(9,)]
 
 
-async def test_a_links_token_is_no_session_and_a_sessions_token_no_link(portal, customer):
+async def test_link_tokens_and_session_tokens_are_not_interchangeable(portal, customer):
     token = await portal.link()
     home = (await portal.use(token)).json()["home"].removesuffix("/")
     assert (await dataclasses.replace(customer, home=home, token=token).get("/")).status_code == 403
     assert (await portal.use(customer.token)).json()["outcome"] == "used"
 
 
-async def test_the_database_holds_no_token(portal, customer, connection):
+async def test_database_stores_no_plaintext_link_or_session_token(portal, customer, connection):
     token = await portal.link()
     stored = repr(await rows(connection, "SELECT s::text FROM outbox.portal_session s"))
     assert stored.count("acme") == 2
     assert [each for each in (token, customer.token) if each in stored or each.encode().hex() in stored] == []
 
 
-async def test_another_process_accepts_the_session_even_after_a_new_key_was_added(acme, customer):
+async def test_another_process_accepts_the_session_after_a_new_encryption_key_is_added(acme, customer):
     async with site(with_policy(acme, keys=(OTHER_KEY_BYTES, KEY_BYTES))) as other:
         assert "first webhook" in await dataclasses.replace(customer, client=other.client).read("/")
 
 
-async def test_two_tenants_in_one_browser_have_a_cookie_each_and_never_mix(portal, globex, customer):
+async def test_sessions_of_two_tenants_use_separate_cookie_paths_and_stay_isolated(portal, globex, customer):
     await create_endpoint(globex, description="of globex")
     answer = await portal.use(await portal.link("globex"))
     assert f"Path={answer.json()['home']};" in answer.headers["set-cookie"]
@@ -88,7 +88,7 @@ async def test_two_tenants_in_one_browser_have_a_cookie_each_and_never_mix(porta
     assert (await dataclasses.replace(customer, token=other.token).get("/")).status_code == 403
 
 
-async def test_an_expired_session_leads_back_to_the_application(portal, connection):
+async def test_expired_session_redirects_or_links_to_the_return_url(portal, connection):
     customer = await portal.enter(return_url=BACK)
     await expire(connection)
     window = await customer.get("/", Sec_Fetch_Dest="document")
@@ -98,7 +98,7 @@ async def test_an_expired_session_leads_back_to_the_application(portal, connecti
         assert f'href="{BACK}" target="_top"' in answer.text
 
 
-async def test_revoking_ends_the_links_and_sessions_of_one_tenant(acme, connection):
+async def test_revoke_invalidates_the_links_and_sessions_of_only_one_tenant(acme, connection):
     async with site(acme, return_url=BACK) as portal:
         customer, other, token = await portal.enter(), await portal.enter("globex"), await portal.link()
         assert (await portal.sessions.revoke("acme", actor="Ada")).revoked == 2
@@ -115,7 +115,7 @@ async def test_erasing_a_tenant_ends_its_sessions(acme, customer, connection):
     assert await rows(connection, "SELECT FROM outbox.portal_session") == []
 
 
-async def test_rows_are_deleted_a_day_after_they_have_expired(acme, portal, connection):
+async def test_prune_sessions_deletes_rows_a_day_after_they_expire(acme, portal, connection):
     await connection.execute(
         "INSERT INTO outbox.portal_session (link_hash, tenant, read_only, actor, expires_at)"
         " SELECT int4send(n), 'acme', false, '', now() - interval '1 h' * CASE n WHEN 1 THEN 23 ELSE 25 END"
@@ -126,12 +126,12 @@ async def test_rows_are_deleted_a_day_after_they_have_expired(acme, portal, conn
     assert await rows(connection, "SELECT count(*) FROM outbox.portal_session") == [(2,)]
 
 
-async def test_a_token_with_a_valid_tag_still_needs_its_row(portal, customer):
+async def test_correctly_signed_token_is_rejected_without_a_database_row(portal, customer):
     assert (await portal.use(KEYS.token())).json()["outcome"] == "used"
     assert (await dataclasses.replace(customer, token=KEYS.token()).get("/")).status_code == 403
 
 
-async def test_an_invalid_argument_of_a_link_is_named(portal):
+async def test_create_link_error_identifies_the_invalid_argument(portal):
     invalid = {
         "return_url": [
             "javascript:alert(1)",

@@ -1,4 +1,4 @@
-"""What a capture reports when its table is changed."""
+"""Helpers that collect the problems and warnings reported for a captured table."""
 
 import psycopg
 
@@ -18,7 +18,7 @@ async def problems(dsn: str) -> dict[str, str]:
 
 
 def warnings(session: psycopg.Connection, statement: str) -> list[str]:
-    said = []
-    session.add_notice_handler(lambda notice: said.append(notice.message_primary))
+    messages = []
+    session.add_notice_handler(lambda notice: messages.append(notice.message_primary))
     session.execute(statement)
-    return said
+    return messages

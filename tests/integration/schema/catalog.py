@@ -1,4 +1,4 @@
-"""Everything that a migration can create, as lines of text."""
+"""Dumps the definitions of all objects that a migration can create, so that tests can compare two schemas."""
 
 from tests.support.queries import Connection, column
 
@@ -37,5 +37,5 @@ QUERIES = {
 
 
 async def catalog(connection: Connection) -> dict[str, list[str]]:
-    """Returns the objects of schema outbox by kind, sorted."""
+    """Returns the sorted definitions of the objects in the `outbox` schema, grouped by kind."""
     return {kind: sorted(await column(connection, query)) for kind, query in QUERIES.items()}

@@ -1,4 +1,4 @@
-"""A login role for each role of the schema, and connections as these logins."""
+"""Fixtures for the schema tests: a login and a connection for each outbox role, and separate databases."""
 
 import socket
 from collections.abc import AsyncIterator, Iterator
@@ -26,21 +26,21 @@ def _logins(migrated: str) -> None:
 
 @pytest.fixture
 async def producer(database: str) -> AsyncIterator[Connection]:
-    """An application's connection to `database`, in autocommit."""
+    """An autocommit connection to `database` as a member of `outbox_producer`."""
     async with await psycopg.AsyncConnection.connect(database, user="schema_producer", autocommit=True) as connection:
         yield connection
 
 
 @pytest.fixture
 async def replica(database: str) -> AsyncIterator[Connection]:
-    """A relay's connection to `database`, in autocommit."""
+    """An autocommit connection to `database` as a member of `outbox_relay`."""
     async with await psycopg.AsyncConnection.connect(database, user="schema_relay", autocommit=True) as connection:
         yield connection
 
 
 @pytest.fixture
 async def viewer(database: str) -> AsyncIterator[Connection]:
-    """A viewer's connection to `database`, in autocommit."""
+    """An autocommit connection to `database` as a member of `outbox_reader`."""
     async with await psycopg.AsyncConnection.connect(database, user="schema_reader", autocommit=True) as connection:
         yield connection
 
@@ -55,7 +55,7 @@ def unused_port() -> Iterator[int]:
 
 @pytest.fixture
 def copy(postgres: Postgres, template: str, _numbers: Iterator[int]) -> str:
-    """The DSN of a migrated database for this test alone."""
+    """The DSN of a new migrated database that no other test uses."""
     return postgres.create_database(f"copy_{next(_numbers)}", template=template)
 
 

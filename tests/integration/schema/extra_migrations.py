@@ -1,4 +1,4 @@
-"""Migrations after those of this version."""
+"""Simulates a future release by appending a migration to the current migrations."""
 
 from relay.database.schema.migration import Migration, load_migrations
 
@@ -6,7 +6,7 @@ NAMES = [migration.name for migration in load_migrations()]
 
 
 def append_migration(sql: str, *, transactional: bool = True, name: str = "next") -> tuple[Migration, ...]:
-    """Returns this version's migrations and one more."""
+    """Returns the current migrations followed by a new migration that runs `sql`."""
     version = len(NAMES) + 1
     one = Migration(
         version, f"{version:04}_{name}", sql.encode(), old_replicas_may_run=True, transactional=transactional

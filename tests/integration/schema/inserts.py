@@ -1,4 +1,4 @@
-"""Generates statements that insert jobs, runs them, and records all that their sender can observe."""
+"""Generates random statements that insert jobs, runs them, and records every result that a client can observe."""
 
 import json
 import random
@@ -9,7 +9,7 @@ import psycopg
 from psycopg import sql
 
 PRODUCER = "outbox_producer"
-#: Has the privilege to insert into the whole table, but does not own it.
+#: The tests grant this role INSERT on all columns of `outbox.job`, but the role does not own the table.
 WRITER = "outbox_reader"
 OWNER = "postgres"
 
@@ -23,7 +23,7 @@ LISTEN outbox
 DEFAULT = sql.SQL("DEFAULT")
 _MIB = 2**20
 _HEADERS = [{"a b": "c"}, {"a": "b\nc"}, {"a": 1}, {"a": "x" * 8184}, {"Relay-Topic": "a"}, {"HOST": "a"}, {"": ""}]
-# For each column of the contract: values that are accepted, and values that are refused.
+# Maps each column that producers may write to its valid values and its invalid values.
 _CONTRACT = {
     "topic": (
         ["order.paid"] * 4 + ["order.sent", "order", "order.", "user.a.b", "a.b.c", "a..c", "_A:b/c-1", "a" * 255],
@@ -45,8 +45,8 @@ _CONTRACT = {
     "traceparent": ([None, "00-a-b-01"], []),
     "tracestate": ([None, "mine=1"], []),
 }
-# One way to break each rule, in the order in which they are reported.
-_BREAKS = [
+# Column values that violate each constraint, in the order in which the database checks the constraints.
+_VIOLATIONS = [
     {"payload": None, "body": b"a"},
     {"content_type": ""},
     {"destination": ""},
@@ -66,7 +66,7 @@ _BREAKS = [
     {"priority": 4},
 ]
 _SOON = sql.SQL("now() + interval '5 s'")
-# For each column of the relay: its default, and other values.
+# Values for each column that only the relay may write. The first value is usually the column's default.
 RELAY_COLUMNS = {
     "id": [1, 1000],
     "status": ["pending", "unrouted", "blocked", "done", "other", None],
@@ -93,9 +93,9 @@ _REGISTRY = [
     "UPDATE outbox.destination SET retired_at = now() WHERE name = 'all'",
     "UPDATE outbox.destination SET retired_at = NULL WHERE name = 'all'",
 ]
-_BREAK = "ALTER TABLE outbox.destination RENAME topics TO subjects"
-_MEND = "ALTER TABLE outbox.destination RENAME subjects TO topics"
-# Times near the transaction's own are relative to it, so that two runs can be compared.
+_BREAK_ROUTING = "ALTER TABLE outbox.destination RENAME topics TO subjects"
+_RESTORE_ROUTING = "ALTER TABLE outbox.destination RENAME subjects TO topics"
+# Times within a day after now() are returned as offsets from now(), so that two runs can be compared.
 _STORED = b"""
 SELECT to_jsonb(jsonb_populate_record(j, '{"payload": null, "body": null}'))
        - '{expires_at,discard_reason,superseded_by,revived,tenant}'::text[]
@@ -113,7 +113,7 @@ _UUID = re.compile(r"[0-9a-f-]{36}")
 
 @dataclass(frozen=True)
 class Case:
-    """One statement, and the state in which it runs. All rows have the same columns."""
+    """An INSERT or COPY statement and the database state in which it runs. All rows have the same columns."""
 
     rows: list[dict[str, object]]
     role: str = PRODUCER
@@ -127,7 +127,7 @@ class Case:
 
 @dataclass
 class Outcome:
-    """`error` has the SQLSTATE, the constraint and the column."""
+    """The observable result of a statement. `error` holds the SQLSTATE, constraint name and column name."""
 
     error: tuple[str | None, ...] | None = None
     count: int | None = None
@@ -137,7 +137,7 @@ class Outcome:
 
 
 def generate(draw: random.Random) -> Case:
-    """Returns a case. About half of the cases are valid, and many of the others break several rules."""
+    """Returns a random case. About half of the cases are valid, and many invalid cases violate several constraints."""
     form = draw.choice(["VALUES", "VALUES", "COPY"])
     role = draw.choice([PRODUCER, PRODUCER, PRODUCER, WRITER, OWNER])
     columns = [name for name in _CONTRACT if name in {"topic", "payload"} or draw.random() < 0.4]
@@ -157,9 +157,9 @@ def generate(draw: random.Random) -> Case:
 
 
 def rule_violations() -> list[dict[str, object]]:
-    """Returns a row for each rule, and one for each pair of rules that are at most two apart in rank."""
+    """Returns a row that violates each constraint, and a row for each pair at most 2 apart in the check order."""
     valid = {"topic": "order.paid", "payload": "{}"}
-    pairs = [(one, other) for rank, one in enumerate(_BREAKS) for other in _BREAKS[rank : rank + 3]]
+    pairs = [(one, other) for rank, one in enumerate(_VIOLATIONS) for other in _VIOLATIONS[rank : rank + 3]]
     rows = [
         valid | other | one | {"headers": one.get("headers", {}) | other.get("headers", {})} for one, other in pairs
     ]
@@ -183,33 +183,33 @@ def _row(draw, columns, invalid, form):
 
 
 def run(connection: psycopg.Connection, case: Case) -> Outcome:
-    """Runs a case on an empty table, and commits it. The connection is the owner's, and has run SETUP."""
+    """Runs and commits a case on an empty job table. `connection` must belong to the table owner and have run SETUP."""
     outcome = Outcome()
 
-    def hear(notification):
+    def record_notification(notification):
         outcome.notified.append(notification.payload)
 
     before = [
         "BEGIN; DISCARD SEQUENCES; DELETE FROM outbox.job; SELECT setval('outbox.job_id_seq', 1, false)",
         f"SELECT setval('outbox.idle', {case.idle})",
         case.registry,
-        _BREAK if case.routing_fails else "",
+        _BREAK_ROUTING if case.routing_fails else "",
         f"SET LOCAL ROLE {case.role}",
         *case.settings,
     ]
     connection.execute(";".join(before).encode())
-    connection.add_notify_handler(hear)
+    connection.add_notify_handler(record_notification)
     try:
         _send(connection, case, outcome)
     except psycopg.DatabaseError as error:
         outcome.error = (error.sqlstate, error.diag.constraint_name, error.diag.column_name)
         connection.execute("ROLLBACK")
     else:
-        after = f"; RESET ROLE; {_MEND if case.routing_fails else ''}; COMMIT"
+        after = f"; RESET ROLE; {_RESTORE_ROUTING if case.routing_fails else ''}; COMMIT"
         cursor = connection.execute(b"RESET ROLE;" + _STORED + after.encode())
         cursor.nextset()
         outcome.stored = _number_keys([row for (row,) in cursor.fetchall()])
-    connection.remove_notify_handler(hear)
+    connection.remove_notify_handler(record_notification)
     return outcome
 
 
@@ -236,7 +236,7 @@ def _value(value):
 
 
 def _number_keys(rows):
-    """Replaces each random idempotency key by a number, so that only equal keys stay equal."""
+    """Replaces each random idempotency key with a number, so that two runs can be compared. Equal keys stay equal."""
     numbers = {}
     for row in rows:
         if _UUID.fullmatch(row["idempotency_key"]):

@@ -1,4 +1,4 @@
-"""Rows that a producer may not insert, by the constraint that refuses them."""
+"""Invalid job rows, grouped by the constraint that rejects them when a producer inserts them."""
 
 import json
 
@@ -8,7 +8,7 @@ MIB = 1024 * 1024
 
 
 def each(name: str, *values: object) -> list[dict[str, object]]:
-    """Returns rows that differ in one column."""
+    """Returns one row per value, each of which sets only the column `name`."""
     return [{name: value} for value in values]
 
 
@@ -17,7 +17,7 @@ def headers(*names_and_values: tuple[str, object]) -> list[dict[str, object]]:
     return each("headers", *(json.dumps(dict([pair])) for pair in names_and_values))
 
 
-# Each constraint on a producer's input, with rows that only this constraint refuses.
+# Maps each constraint on producer input to rows that violate only that constraint.
 INVALID_ROWS: dict[str, list[dict[str, object]]] = {
     "job_needs_exactly_one_of_payload_and_body": [
         {"payload": None},

@@ -1,4 +1,4 @@
-"""The ways to migrate a database: with the command, with another tool, and with psql."""
+"""Helpers that migrate a database with `relay migrate`, with the generated SQL script, or with psql."""
 
 import os
 import subprocess
@@ -36,7 +36,7 @@ each_migration_method = pytest.mark.parametrize("upgrade", [migrate_with_command
 
 
 def relay(dsn: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Runs the command line in a separate process."""
+    """Runs a `relay` command in a separate process."""
     environment = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": dsn}
     return run_relay_sync(arguments, environment)
 

@@ -1,4 +1,4 @@
-"""The columns that a producer may write, and which statements a role may run."""
+"""The job columns that a producer may write, and helpers that check which statements a role may run."""
 
 from collections.abc import Sequence
 
@@ -13,7 +13,7 @@ WRITABLE = {
 
 
 async def is_denied(connection: Connection, statement: str | sql.Composed) -> bool:
-    """Returns whether PostgreSQL refuses a statement for lack of privileges."""
+    """Runs a statement and returns whether PostgreSQL rejected it for insufficient privileges."""
     try:
         await connection.execute(statement.encode() if isinstance(statement, str) else statement)
     except errors.InsufficientPrivilege:
@@ -22,5 +22,5 @@ async def is_denied(connection: Connection, statement: str | sql.Composed) -> bo
 
 
 async def allowed_statements(connection: Connection, statements: Sequence[str]) -> list[str]:
-    """Returns the statements that are not refused."""
+    """Runs the statements and returns those that the connection's role has the privileges for."""
     return [statement for statement in statements if not await is_denied(connection, statement)]

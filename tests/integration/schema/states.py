@@ -1,4 +1,4 @@
-"""Legal and illegal rows, with the constraint that refuses each illegal one."""
+"""Valid and invalid states of job, destination and attempt rows, with the constraint that each invalid row violates."""
 
 Columns = dict[str, object]
 NOW = "2020-02-02 02:02:02+00"
@@ -21,17 +21,17 @@ def _illegal() -> list[tuple[str, Columns, str]]:
     def each(constraint: str, columns: Columns, *statuses: str) -> list[tuple[str, Columns, str]]:
         return [(status, columns, constraint) for status in statuses]
 
-    resting = [status for status in LEGAL if status != "running"]
-    undelivered = [status for status in resting if status != "done"]
+    not_running = [status for status in LEGAL if status != "running"]
+    undelivered = [status for status in not_running if status != "done"]
     finished = ["done", "dead", "discarded"]
     unfinished = [status for status in LEGAL if status not in finished]
     routed = [status for status in LEGAL if status not in {"unrouted", "discarded"}]
     return [
         *each("job_status_is_known", {"status": "waiting"}, "pending"),
-        *each("job_running_has_a_lease", LEASE, *resting),
-        *each("job_running_has_a_lease", {"locked_by": "replica"}, *resting),
+        *each("job_running_has_a_lease", LEASE, *not_running),
+        *each("job_running_has_a_lease", {"locked_by": "replica"}, *not_running),
         *each("job_running_has_a_lease", {"locked_by": "204"}, *undelivered),
-        *each("job_running_has_a_lease", {"locked_until": NOW}, *resting),
+        *each("job_running_has_a_lease", {"locked_until": NOW}, *not_running),
         *each("job_running_has_a_lease", {"locked_by": None}, "running"),
         *each("job_running_has_a_lease", {"locked_until": None}, "running"),
         *each("job_running_has_a_lease", {"locked_by": None, "locked_until": None}, "running"),

@@ -1,4 +1,4 @@
-"""Helpers that enable endpoints and add them, without a replica."""
+"""Helpers that enable and add customer endpoints directly in the database, without a running relay process."""
 
 from pathlib import Path
 
@@ -21,7 +21,7 @@ endpoints:
 
 
 async def write_catalog(dsn: str, folder: Path) -> None:
-    """Enables endpoints as `relay sync` does, although the indexes are missing."""
+    """Enables endpoints by writing the topic catalog as `relay sync` does, but without the endpoint indexes."""
     (folder / "relay.yaml").write_text(SECTION)
     policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": dsn, "KEY": KEY}).resolved_endpoints()
     assert policy is not None
@@ -30,7 +30,7 @@ async def write_catalog(dsn: str, folder: Path) -> None:
 
 
 async def call(connection: Connection, function: str, **arguments: object) -> object:
-    """Calls a function of the schema with named arguments."""
+    """Calls a function in the `outbox` schema with named arguments."""
     named = sql.SQL(", ").join(sql.SQL("{} => {}").format(sql.Identifier(n), v) for n, v in arguments.items())
     return await value(connection, sql.SQL("SELECT {}({})").format(sql.Identifier("outbox", function), named))
 
@@ -51,5 +51,5 @@ async def routed(connection: Connection) -> list[tuple[str | None, str | None, s
 
 
 async def until_blocked(observer: Connection, waiting: Connection) -> None:
-    """Returns when a session waits for a lock, of which PostgreSQL sends no signal."""
+    """Polls until the session `waiting` is blocked on a lock. PostgreSQL sends no notification for a lock wait."""
     await until(observer, "SELECT pg_blocking_pids(%s)", waiting.info.backend_pid)

@@ -1,4 +1,4 @@
-"""A captured table stays writable through every change of its schema, and with rows that make no usual event."""
+"""A captured table stays writable after any schema change, and when a row cannot be sent as a normal event."""
 # ruff: noqa: S608
 
 import pytest
@@ -31,9 +31,11 @@ UNSENDABLE = pytest.mark.parametrize("value", [LARGE, NO_JSON, "'1e999999'"], id
         ("DROP total, ADD total text DEFAULT 'again'", {"total": "again"}),
     ],
 )
-def test_events_follow_a_change_of_a_column(shop: Shop, table: str, change: str, row: dict) -> None:
+def test_events_reflect_an_added_dropped_renamed_or_retyped_column(
+    shop: Shop, table: str, change: str, row: dict
+) -> None:
     shop.owner.execute(f"{table} ALTER TABLE orders DROP account; SELECT outbox.capture('orders')")
-    # The writer's session has planned the functions for the earlier columns.
+    # These writes make the writer's session cache the trigger functions' plans for the old columns.
     shop.writer.execute("INSERT INTO orders VALUES (1, 'draft', 5); UPDATE orders SET status = 'new'")
     shop.owner.execute(f"ALTER TABLE orders {change}")
     shop.writer.execute("UPDATE orders SET status = 'paid'; DELETE FROM orders")
@@ -42,7 +44,7 @@ def test_events_follow_a_change_of_a_column(shop: Shop, table: str, change: str,
     assert updated["row"] == deleted["row"] == {"id": 1, "status": "paid"} | row
 
 
-def test_the_key_the_tenant_and_a_named_column_can_be_retyped(shop: Shop) -> None:
+def test_key_tenant_and_captured_columns_can_change_type(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1, '2', 5, '3'); {FOR_TENANTS}")
     shop.owner.execute(
         "ALTER TABLE orders ALTER id TYPE bigint, ALTER status TYPE int USING 2, ALTER account TYPE int USING 3"
@@ -53,7 +55,7 @@ def test_the_key_the_tenant_and_a_named_column_can_be_retyped(shop: Shop) -> Non
     ]
 
 
-def test_a_renamed_table_keeps_its_topic_and_its_lanes(shop: Shop) -> None:
+def test_renamed_table_keeps_its_topic_and_entity_keys(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders'); ALTER TABLE orders RENAME TO sales")
     shop.writer.execute("INSERT INTO sales VALUES (1)")
     assert [(*each[:4], each.payload["table"]) for each in shop.events()] == [
@@ -62,7 +64,7 @@ def test_a_renamed_table_keeps_its_topic_and_its_lanes(shop: Shop) -> None:
     assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
 
 
-def test_a_migration_can_change_rows_and_then_alter_the_table(shop: Shop) -> None:
+def test_transaction_can_change_rows_and_then_alter_the_captured_table(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1), (2); SELECT outbox.capture('orders')")
     with shop.owner.transaction():
         shop.owner.execute(
@@ -73,13 +75,13 @@ def test_a_migration_can_change_rows_and_then_alter_the_table(shop: Shop) -> Non
     assert [each["op"] for each in shop.payloads()] == ["created", "deleted", "deleted", "updated", "updated"]
 
 
-def test_a_captured_table_can_be_dropped_and_frees_its_topic(shop: Shop) -> None:
+def test_dropping_a_captured_table_makes_its_topic_available_again(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders'); DROP TABLE orders")
     shop.owner.execute("CREATE TABLE sales (id int PRIMARY KEY); SELECT outbox.capture('sales', 'orders')")
     assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
 
 
-def test_a_captured_table_can_join_a_captured_parent_only_after_its_capture_is_removed(shop: Shop) -> None:
+def test_captured_table_cannot_be_attached_to_a_captured_parent_until_stop_capture(shop: Shop) -> None:
     attach = "ALTER TABLE orders ATTACH PARTITION low DEFAULT"
     shop.owner.execute(f"{PARTITIONED} ALTER TABLE orders DETACH PARTITION low")
     shop.owner.execute("SELECT outbox.capture('orders'), outbox.capture('low')")
@@ -89,7 +91,7 @@ def test_a_captured_table_can_join_a_captured_parent_only_after_its_capture_is_r
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_columns_may_have_the_names_of_the_triggers_variables(shop: Shop) -> None:
+def test_columns_may_have_the_same_names_as_trigger_variables(shop: Shop) -> None:
     shop.owner.execute('CREATE TABLE odd ("new" int PRIMARY KEY, "old" int, n int, key int)')
     shop.owner.execute("SELECT outbox.capture('odd', shape => 'row')")
     shop.writer.execute("INSERT INTO odd VALUES (1, 2, 3, 4); UPDATE odd SET n = 5")
@@ -97,7 +99,7 @@ def test_columns_may_have_the_names_of_the_triggers_variables(shop: Shop) -> Non
 
 
 @pytest.mark.parametrize("change", ["DROP total", "RENAME total TO amount"])
-def test_a_named_column_that_is_gone_is_left_out_and_listed(shop: Shop, change: str) -> None:
+def test_missing_captured_column_is_omitted_from_events_and_listed_as_missing(shop: Shop, change: str) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status,total}', as_text => '{total}')")
     shop.owner.execute(f"ALTER TABLE orders {change}")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new')")
@@ -106,14 +108,16 @@ def test_a_named_column_that_is_gone_is_left_out_and_listed(shop: Shop, change: 
 
 
 @pytest.mark.parametrize("columns", [None, ["status"]])
-def test_every_change_counts_while_a_column_of_changed_is_gone(shop: Shop, columns: list | None) -> None:
+def test_any_row_change_emits_an_event_while_a_column_in_the_changed_option_is_missing(
+    shop: Shop, columns: list | None
+) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => %s, changed => '{total}')", [columns])
     shop.owner.execute("ALTER TABLE orders RENAME total TO amount; INSERT INTO orders VALUES (1, 'new', 5)")
     shop.writer.execute("UPDATE orders SET amount = 6; UPDATE orders SET amount = 6")
     assert [each["op"] for each in shop.payloads()] == ["created", "updated"]
 
 
-def test_every_change_counts_while_a_column_of_columns_is_gone(shop: Shop) -> None:
+def test_any_row_change_emits_an_event_while_a_column_in_the_columns_option_is_missing(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status,total}')")
     shop.owner.execute("ALTER TABLE orders RENAME total TO amount; INSERT INTO orders VALUES (1, 'new', 5)")
     shop.writer.execute("UPDATE orders SET amount = 6; UPDATE orders SET amount = 6")
@@ -121,7 +125,7 @@ def test_every_change_counts_while_a_column_of_columns_is_gone(shop: Shop) -> No
 
 
 @pytest.mark.parametrize("key", ["id", "status, id"])
-def test_jobs_whose_key_is_gone_are_faults_until_the_capture_is_renewed(shop: Shop, key: str) -> None:
+def test_renamed_key_column_routes_jobs_to_capture_fault_until_the_table_is_recaptured(shop: Shop, key: str) -> None:
     shop.owner.execute(f"ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD PRIMARY KEY ({key})")
     shop.owner.execute("SELECT outbox.capture('orders'); ALTER TABLE orders RENAME id TO number")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new'); UPDATE orders SET total = 1")
@@ -135,20 +139,20 @@ def test_jobs_whose_key_is_gone_are_faults_until_the_capture_is_renewed(shop: Sh
     [("", None, FAULT), ("é" * 128, None, FAULT), ("a" * 255, "a" * 255, None), (None, None, None)],
     ids=["empty", "too long", "longest", "null"],
 )
-def test_a_job_whose_tenant_is_unusable_is_a_fault(shop: Shop, account, tenant, destination) -> None:
+def test_empty_or_too_long_tenant_routes_the_job_to_capture_fault(shop: Shop, account, tenant, destination) -> None:
     shop.owner.execute(FOR_TENANTS)
     shop.writer.execute("INSERT INTO orders (account) VALUES (%s)", [account])
     shop.owner.execute("SELECT outbox.capture_snapshot(t.*) FROM orders t")
     assert [(each.tenant, each.destination) for each in shop.events()] == [(tenant, destination)] * 2
 
 
-def test_a_job_whose_tenant_column_is_gone_is_a_fault(shop: Shop) -> None:
+def test_missing_tenant_column_routes_jobs_to_capture_fault(shop: Shop) -> None:
     shop.owner.execute(f"{FOR_TENANTS}; ALTER TABLE orders RENAME account TO customer")
     shop.writer.execute("INSERT INTO orders (customer) VALUES ('acme'); UPDATE orders SET status = 'paid'")
     assert [(each.tenant, each.destination) for each in shop.events()] == [(None, FAULT)] * 2
 
 
-def test_a_corrected_tenant_gets_its_row(shop: Shop) -> None:
+def test_correcting_an_invalid_tenant_sends_a_created_event_to_the_new_tenant(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders (account) VALUES (''); {FOR_TENANTS}")
     shop.writer.execute("UPDATE orders SET account = 'acme'")
     assert [each[:4] for each in shop.events()] == [
@@ -157,14 +161,14 @@ def test_a_corrected_tenant_gets_its_row(shop: Shop) -> None:
     ]
 
 
-def test_a_table_that_has_lost_its_definition_stays_writable_and_makes_faults(shop: Shop) -> None:
+def test_dropping_the_definition_trigger_routes_jobs_to_capture_fault(shop: Shop) -> None:
     shop.owner.execute(f"{FOR_TENANTS}; DROP TRIGGER outbox_capture ON orders")
     shop.writer.execute("INSERT INTO orders (account) VALUES ('acme')")
     assert [each[:4] for each in shop.events()] == [("orders.created", "orders:1", None, FAULT)]
 
 
 @UNSENDABLE
-def test_a_row_that_cannot_be_sent_gives_its_key_and_a_mark(shop: Shop, value: str) -> None:
+def test_unsendable_row_is_replaced_by_its_key_and_the_omitted_flag(shop: Shop, value: str) -> None:
     shop.owner.execute(f"{WITH_DOCUMENT} SELECT outbox.capture('orders')")
     shop.writer.execute(f"INSERT INTO orders (document) VALUES ({value})")
     shop.writer.execute("UPDATE orders SET total = 1; UPDATE orders SET total = 1; UPDATE orders SET id = 2")
@@ -190,7 +194,9 @@ def test_a_row_that_cannot_be_sent_gives_its_key_and_a_mark(shop: Shop, value: s
         ),
     ],
 )
-def test_the_mark_in_the_other_shapes(shop: Shop, value: str, shape: str, expected: list) -> None:
+def test_unsendable_row_is_omitted_in_the_row_key_and_supabase_shapes(
+    shop: Shop, value: str, shape: str, expected: list
+) -> None:
     shop.owner.execute(f"{WITH_DOCUMENT} SELECT outbox.capture('orders', shape => '{shape}')")
     shop.writer.execute(f"INSERT INTO orders (document) VALUES ({value}); DELETE FROM orders")
     why = {"omitted_because": REASONS[value]}
@@ -198,14 +204,14 @@ def test_the_mark_in_the_other_shapes(shop: Shop, value: str, shape: str, expect
     assert [(each.destination, each.text and each.payload) for each in shop.events()] == expected
 
 
-def test_a_payload_of_exactly_the_limit_is_sent(shop: Shop) -> None:
+def test_payload_of_exactly_1_mib_is_sent_and_a_larger_payload_goes_to_capture_fault(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status}', shape => 'row')")
     room = 2**20 - len('{"status": ""}')
     shop.writer.execute("INSERT INTO orders (status) VALUES (repeat('x', %s)), (repeat('x', %s))", [room, room + 1])
     assert [each.destination for each in shop.events()] == [None, FAULT]
 
 
-def test_a_repaired_row_is_sent_whole_without_its_old_values(shop: Shop) -> None:
+def test_fixing_an_unsendable_row_sends_the_new_row_without_old_values(shop: Shop) -> None:
     shop.owner.execute(f"{WITH_DOCUMENT} INSERT INTO orders (document) VALUES ({NO_JSON})")
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{document}')")
     shop.writer.execute("UPDATE orders SET document = '1'")
@@ -213,7 +219,7 @@ def test_a_repaired_row_is_sent_whole_without_its_old_values(shop: Shop) -> None
 
 
 @UNSENDABLE
-def test_a_column_that_is_not_sent_leaves_no_mark(shop: Shop, value: str) -> None:
+def test_unsendable_value_in_an_uncaptured_column_does_not_affect_events(shop: Shop, value: str) -> None:
     shop.owner.execute(WITH_DOCUMENT + FOR_TENANTS)
     shop.writer.execute(f"INSERT INTO orders VALUES (1, 'new', 5, 'acme', {value})")
     shop.writer.execute("UPDATE orders SET total = 6; UPDATE orders SET status = 'paid'")
@@ -223,7 +229,7 @@ def test_a_column_that_is_not_sent_leaves_no_mark(shop: Shop, value: str) -> Non
     ]
 
 
-def test_a_column_of_changed_counts_also_if_it_cannot_become_json(shop: Shop) -> None:
+def test_changed_option_detects_changes_in_a_column_that_cannot_be_converted_to_json(shop: Shop) -> None:
     shop.owner.execute(f"{WITH_DOCUMENT} INSERT INTO orders (document) VALUES ({NO_JSON})")
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status}', changed => '{document}')")
     shop.writer.execute(r"""UPDATE orders SET document = '"other \u0000"'""")
@@ -231,7 +237,7 @@ def test_a_column_of_changed_counts_also_if_it_cannot_become_json(shop: Shop) ->
 
 
 @pytest.mark.parametrize(("failure", "state"), [("RAISE 'a secret'", "P0001"), ("ASSERT false", "P0004")])
-def test_a_cast_that_fails_gives_the_mark_without_its_message(shop: Shop, failure: str, state: str) -> None:
+def test_failing_json_cast_omits_the_row_and_reports_only_the_sqlstate(shop: Shop, failure: str, state: str) -> None:
     shop.owner.execute(f"""
         CREATE TYPE mood AS ENUM ('bad');
         CREATE FUNCTION refuse(mood) RETURNS json LANGUAGE plpgsql AS $$ BEGIN {failure}; END $$;
@@ -242,7 +248,7 @@ def test_a_cast_that_fails_gives_the_mark_without_its_message(shop: Shop, failur
     assert shop.payloads() == [ORDERS | {"op": "created", "key": {"id": 1}, "omitted": True, "omitted_because": why}]
 
 
-def test_nested_arrays_keep_their_form_in_keys_rows_and_old_values(shop: Shop) -> None:
+def test_nested_arrays_stay_nested_in_keys_rows_and_old_values(shop: Shop) -> None:
     shop.owner.execute("CREATE TABLE grid (a int[], b int, cells int[], PRIMARY KEY (a, b))")
     shop.owner.execute("SELECT outbox.capture('grid', as_text => '{cells}')")
     shop.writer.execute("INSERT INTO grid VALUES ('{{1},{2}}', 3, '{{4,NULL}}'); UPDATE grid SET cells = '{}'")

@@ -1,4 +1,4 @@
-"""What a capture with `columns` costs follows those columns."""
+"""The cost of a capture with the `columns` option depends on the listed columns rather than on the whole row."""
 # ruff: noqa: S608
 
 import re
@@ -11,7 +11,7 @@ from tests.support.schema.captured import Shop, fetch_value
 
 pytestmark = pytest.mark.slow
 
-#: Converting a `mood` to JSON draws a number, and so is counted.
+#: Each conversion of a `mood` value to JSON advances the `conversions` sequence, so tests can count conversions.
 COUNTED = """
 CREATE TYPE mood AS ENUM ('good'); CREATE SEQUENCE conversions;
 CREATE FUNCTION counted(mood) RETURNS json LANGUAGE sql RETURN to_json(nextval('app.conversions'));
@@ -27,20 +27,20 @@ def peak_kib(session) -> int:
 
 
 @pytest.mark.linux
-def test_a_large_json_value_that_is_not_sent_is_not_parsed(shop: Shop) -> None:
+def test_large_json_value_in_an_uncaptured_column_is_not_parsed(shop: Shop) -> None:
     shop.owner.execute("ALTER TABLE orders ADD document json")
     shop.owner.execute("INSERT INTO orders (document) SELECT ('[' || repeat('1,', 2000000) || '1]')::json")
     shop.owner.execute(CHOSEN)
     shop.writer.execute("INSERT INTO orders (total) VALUES (1); UPDATE orders SET total = 2 WHERE id = 2")
     before = peak_kib(shop.writer)
     shop.writer.execute("UPDATE orders SET total = 3 WHERE id = 1")
-    # Parsing these 4 MB takes more than 100 MiB.
+    # Parsing the 4 MB document would use more than 100 MiB of memory.
     assert peak_kib(shop.writer) - before < 8 * 1024
     assert shop.payloads()[-1]["row"] == {"id": 1, "total": 3}
 
 
 @pytest.mark.parametrize("options", ["", ", tenant => 'account', changed => '{status}', as_text => '{total}'"])
-def test_a_large_row_gives_the_events_of_a_small_one(shop: Shop, options: str) -> None:
+def test_large_and_small_rows_emit_the_same_events(shop: Shop, options: str) -> None:
     shop.owner.execute(f"""ALTER TABLE orders ADD "c" text, ADD "r s" int, ADD document text;
                            SELECT outbox.capture('orders', columns => '{{total,c,r s,total}}'{options})""")
     events = []
@@ -54,29 +54,29 @@ def test_a_large_row_gives_the_events_of_a_small_one(shop: Shop, options: str) -
     assert len(events[0]) >= 5
 
 
-def test_a_large_row_converts_no_other_column(shop: Shop) -> None:
+def test_uncaptured_columns_of_a_large_row_are_not_converted_to_json(shop: Shop) -> None:
     shop.owner.execute(f"{COUNTED} ALTER TABLE orders ADD m mood DEFAULT 'good', ADD document text; {CHOSEN}")
     shop.writer.execute(f"INSERT INTO orders (document) VALUES ({NOISE.format(1000)})")
     assert (len(shop.lanes()), fetch_value(shop.owner, "SELECT is_called FROM conversions")) == (1, False)
 
 
-def test_a_large_row_survives_the_loss_of_a_chosen_column(shop: Shop) -> None:
+def test_large_row_still_emits_events_after_a_captured_column_is_renamed(shop: Shop) -> None:
     shop.owner.execute(f"ALTER TABLE orders ADD document text; {CHOSEN}; ALTER TABLE orders RENAME total TO amount")
     shop.writer.execute(f"INSERT INTO orders (document) VALUES ({NOISE.format(1000)}); UPDATE orders SET amount = 1")
     assert [(each["op"], each["row"]) for each in shop.payloads()] == [("created", {"id": 1}), ("updated", {"id": 1})]
 
 
-async def test_large_values_that_are_read_all_the_same_get_a_warning(shop: Shop) -> None:
+async def test_capture_warns_about_large_values_in_uncaptured_columns(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders (status) VALUES ({NOISE.format(300_000)})")
-    [said] = warnings(shop.owner, CHOSEN)
-    assert said.endswith("keep columns that are large and not sent in another table")
-    assert await problems(shop.dsn) == {"large_values": said}
+    [message] = warnings(shop.owner, CHOSEN)
+    assert message.endswith("keep columns that are large and not sent in another table")
+    assert await problems(shop.dsn) == {"large_values": message}
     shop.owner.execute("SELECT outbox.capture('orders')")
     assert await problems(shop.dsn) == {}
 
 
 @pytest.mark.timed
-def test_the_cost_grows_with_the_number_of_columns_and_not_with_its_square(shop: Shop) -> None:
+def test_capture_cost_grows_linearly_with_the_number_of_columns(shop: Shop) -> None:
     def milliseconds(columns: int) -> float:
         names = [f"c{n}" for n in range(columns)]
         shop.owner.execute(f"CREATE TABLE t{columns} ({', '.join(f'{each} int DEFAULT 1' for each in names)})")

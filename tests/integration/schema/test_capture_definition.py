@@ -1,4 +1,4 @@
-"""What outbox.capture refuses, what outbox.captures reports, and the switch for one transaction."""
+"""Argument validation in `outbox.capture`, the output of `outbox.captures`, and `outbox.skip_capture`."""
 # ruff: noqa: S608
 
 from concurrent.futures import ThreadPoolExecutor
@@ -46,7 +46,9 @@ SKIP = "SELECT outbox.skip_capture('orders');"
         (f"{PARTITIONED} SELECT outbox.capture('low')", "'orders'", "app.orders shares rows with app.low"),
     ],
 )
-def test_an_invalid_definition_is_refused_with_its_cause(shop: Shop, before: str, arguments: str, said: str) -> None:
+def test_invalid_capture_definition_is_rejected_with_the_reason(
+    shop: Shop, before: str, arguments: str, said: str
+) -> None:
     shop.owner.execute(before)
     with pytest.raises(Error) as refused:
         shop.owner.execute(f"SELECT outbox.capture({arguments})")
@@ -54,7 +56,7 @@ def test_an_invalid_definition_is_refused_with_its_cause(shop: Shop, before: str
     assert refused.value.diag.message_hint or refused.value.diag.message_detail
 
 
-def test_a_topic_may_begin_like_the_relays(shop: Shop) -> None:
+def test_topic_relays_is_not_mistaken_for_the_reserved_topic_relay(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', 'relays')")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert shop.lanes() == [("relays.created", "relays:1")]
@@ -63,7 +65,7 @@ def test_a_topic_may_begin_like_the_relays(shop: Shop) -> None:
 @pytest.mark.parametrize(
     ("level", "error"), [("READ COMMITTED", errors.DuplicateObject), ("REPEATABLE READ", errors.SerializationFailure)]
 )
-def test_of_two_sessions_that_want_one_topic_only_the_first_gets_it(new_shop: Shop, level: str, error: type) -> None:
+def test_second_of_two_concurrent_captures_with_the_same_topic_fails(new_shop: Shop, level: str, error: type) -> None:
     shop, second = new_shop, new_shop.connect("capture_owner")
     shop.owner.execute("CREATE TABLE sales (id int PRIMARY KEY)")
     waits = f"SELECT pg_blocking_pids({second.info.backend_pid}) <> '{{}}'"
@@ -76,7 +78,7 @@ def test_of_two_sessions_that_want_one_topic_only_the_first_gets_it(new_shop: Sh
     assert fetch_value(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "orders"
 
 
-def test_the_error_has_the_statement_that_an_owner_without_create_needs(new_shop: Shop) -> None:
+def test_hint_for_a_missing_create_privilege_contains_a_statement_that_fixes_the_error(new_shop: Shop) -> None:
     shop = new_shop
     shop.admin.execute(f"REVOKE CREATE ON DATABASE {shop.admin.info.dbname} FROM capture_outbox")
     with pytest.raises(errors.InsufficientPrivilege) as refused:
@@ -96,20 +98,20 @@ def test_the_error_has_the_statement_that_an_owner_without_create_needs(new_shop
         "DROP TRIGGER outbox_capture_insert ON orders",
     ],
 )
-def test_a_trigger_that_does_not_fire_is_listed_until_the_capture_is_renewed(shop: Shop, damage: str) -> None:
+def test_disabled_or_dropped_trigger_lists_the_capture_as_disabled_until_recaptured(shop: Shop, damage: str) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE + damage)
     assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is False
     shop.owner.execute(CAPTURE)
     assert fetch_value(shop.owner, "SELECT enabled FROM outbox.captures()") is True
 
 
-def test_another_primary_key_is_listed(shop: Shop) -> None:
+def test_changing_the_primary_key_sets_key_is_primary_to_false(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD PRIMARY KEY (id, account)")
     assert fetch_value(shop.owner, "SELECT key_is_primary FROM outbox.captures()") is False
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
-def test_the_switch_covers_only_its_table_and_its_session(shop: Shop, table: str) -> None:
+def test_skip_capture_affects_only_the_given_table_and_the_current_session(shop: Shop, table: str) -> None:
     shop.owner.execute(f"{table} {CAPTURE} CREATE TABLE line (id int PRIMARY KEY); SELECT outbox.capture('line')")
     shop.owner.execute(f"BEGIN; {SKIP} INSERT INTO orders VALUES (1); INSERT INTO line VALUES (1)")
     shop.writer.execute("INSERT INTO orders VALUES (2)")
@@ -117,7 +119,7 @@ def test_the_switch_covers_only_its_table_and_its_session(shop: Shop, table: str
     assert shop.lanes() == [("line.created", "line:1"), ("orders.created", "orders:2")]
 
 
-def test_the_switch_ends_with_its_transaction_also_if_the_setting_is_kept(shop: Shop) -> None:
+def test_skip_capture_ends_with_the_transaction_even_if_its_setting_persists(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.owner.execute(
         f"{SKIP} SELECT set_config('outbox.skip_capture', current_setting('outbox.skip_capture'), false)"
@@ -126,11 +128,11 @@ def test_the_switch_ends_with_its_transaction_also_if_the_setting_is_kept(shop: 
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_a_rollback_to_a_savepoint_undoes_the_switch(shop: Shop) -> None:
+def test_rollback_to_savepoint_undoes_skip_capture(shop: Shop) -> None:
     shop.owner.execute(f"BEGIN; {CAPTURE} SAVEPOINT s; {SKIP} ROLLBACK TO s; INSERT INTO orders VALUES (1); COMMIT")
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_the_switch_refuses_a_table_that_is_not_captured(shop: Shop) -> None:
+def test_skip_capture_rejects_a_table_that_is_not_captured(shop: Shop) -> None:
     with pytest.raises(errors.UndefinedObject, match="orders is not captured"):
         shop.owner.execute(SKIP)

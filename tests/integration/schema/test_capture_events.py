@@ -1,4 +1,4 @@
-"""What the events of a captured table contain."""
+"""The topics, entity keys and payloads of the events that a captured table emits."""
 # ruff: noqa: S608
 
 import hashlib
@@ -10,12 +10,12 @@ from tests.support.schema.captured import Shop, fetch_value
 ORDERS = {"schema": "app", "table": "orders"}
 NEW = {"id": 1, "status": "new", "total": 5, "account": None}
 PAID = NEW | {"status": "paid"}
-LIFE = "INSERT INTO orders VALUES (1, 'new', 5); UPDATE orders SET status = 'paid'; DELETE FROM orders"
+INSERT_UPDATE_DELETE = "INSERT INTO orders VALUES (1, 'new', 5); UPDATE orders SET status = 'paid'; DELETE FROM orders"
 
 
-def test_one_statement_gives_a_table_three_topics_and_each_row_a_lane(shop: Shop) -> None:
+def test_capture_emits_created_updated_and_deleted_events_with_one_entity_key_per_row(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders')")
-    shop.writer.execute(LIFE)
+    shop.writer.execute(INSERT_UPDATE_DELETE)
     assert shop.lanes() == [(f"orders.{op}", "orders:1") for op in ("created", "updated", "deleted")]
 
 
@@ -36,14 +36,14 @@ SHAPES = {
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_each_shape_has_its_payloads(shop: Shop, shape: str) -> None:
+def test_payloads_match_the_shape_option(shop: Shop, shape: str) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', shape => %s)", [shape])
-    shop.writer.execute(LIFE)
+    shop.writer.execute(INSERT_UPDATE_DELETE)
     assert [event.text and event.payload for event in shop.events()] == SHAPES[shape]
 
 
 @pytest.mark.parametrize("key", ["k", "k" * 301], ids=["short key", "long key"])
-def test_an_update_has_the_same_event_without_options_as_with_all_columns(shop: Shop, key: str) -> None:
+def test_update_event_is_the_same_without_the_columns_option_as_with_all_columns_listed(shop: Shop, key: str) -> None:
     shop.owner.execute("ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD PRIMARY KEY (account)")
     shop.owner.execute("INSERT INTO orders VALUES (1, 'new', 5, %s)", [key])
     seen = []
@@ -55,21 +55,21 @@ def test_an_update_has_the_same_event_without_options_as_with_all_columns(shop: 
     assert seen[0] == seen[1]
 
 
-def test_a_second_call_replaces_the_definition(shop: Shop) -> None:
+def test_calling_capture_again_replaces_the_definition(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders'); SELECT outbox.capture('orders', 'sale', shape => 'key')")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert shop.events() == [("sale.created", "sale:1", None, None, '{"id": 1}')]
 
 
-def test_stop_capture_ends_the_events_and_says_whether_there_were_any(shop: Shop) -> None:
+def test_stop_capture_drops_the_triggers_and_returns_whether_the_table_was_captured(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders')")
     assert [fetch_value(shop.owner, "SELECT outbox.stop_capture('orders')") for _ in range(2)] == [True, False]
-    shop.writer.execute(LIFE)
+    shop.writer.execute(INSERT_UPDATE_DELETE)
     assert shop.events() == []
     assert fetch_value(shop.owner, "SELECT count(*) FROM pg_trigger WHERE tgrelid = 'orders'::regclass") == 0
 
 
-def test_a_composite_key_is_an_array_in_the_order_of_the_primary_key(shop: Shop) -> None:
+def test_entity_key_of_a_composite_key_is_an_array_in_primary_key_order(shop: Shop) -> None:
     shop.owner.execute("CREATE TABLE line (a int, b text, PRIMARY KEY (b, a)); SELECT outbox.capture('line')")
     shop.writer.execute("INSERT INTO line VALUES (1, 'x'); UPDATE line SET a = 2")
     assert [(event.entity_key, event.payload["op"], event.payload["key"]) for event in shop.events()] == [
@@ -79,7 +79,7 @@ def test_a_composite_key_is_an_array_in_the_order_of_the_primary_key(shop: Shop)
     ]
 
 
-def test_a_long_key_is_hashed_and_fits_with_the_longest_topic(shop: Shop) -> None:
+def test_key_over_300_bytes_is_hashed_so_the_entity_key_fits_with_the_longest_topic(shop: Shop) -> None:
     topic = "t" * 200
     shop.owner.execute(f"CREATE TABLE page (url text PRIMARY KEY); SELECT outbox.capture('page', '{topic}')")
     shop.writer.execute("INSERT INTO page VALUES (''), (repeat('x', 300)), (repeat('x', 301))")
@@ -102,7 +102,7 @@ def test_a_long_key_is_hashed_and_fits_with_the_longest_topic(shop: Shop) -> Non
         (", columns => '{status}', changed => '{total}'", "total = 6", [{}]),
     ],
 )
-def test_an_update_makes_an_event_only_if_a_chosen_column_changes(
+def test_update_emits_an_event_only_if_a_watched_column_changes(
     shop: Shop, definition: str, change: str, old: list
 ) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1, 'new', 5); SELECT outbox.capture('orders'{definition})")
@@ -111,7 +111,7 @@ def test_an_update_makes_an_event_only_if_a_chosen_column_changes(
 
 
 @pytest.mark.parametrize("definition", ["", ", changed => '{total}'"])
-def test_a_changed_key_is_a_delete_and_a_create(shop: Shop, definition: str) -> None:
+def test_primary_key_update_emits_a_deleted_and_a_created_event(shop: Shop, definition: str) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1, 'new', 5); SELECT outbox.capture('orders'{definition})")
     shop.writer.execute("UPDATE orders SET id = 2, status = 'paid'")
     assert [(event.entity_key, event.payload) for event in shop.events()] == [
@@ -120,7 +120,7 @@ def test_a_changed_key_is_a_delete_and_a_create(shop: Shop, definition: str) -> 
     ]
 
 
-def test_a_row_that_changes_its_tenant_shows_neither_tenant_the_values_of_the_other(shop: Shop) -> None:
+def test_moving_a_row_to_another_tenant_does_not_leak_values_between_the_tenants(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'of a', 5, 'a')")
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status}', tenant => 'account')")
     shop.writer.execute("UPDATE orders SET account = 'b', status = 'of b'")
@@ -131,7 +131,7 @@ def test_a_row_that_changes_its_tenant_shows_neither_tenant_the_values_of_the_ot
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_with_columns_nothing_else_leaves(shop: Shop, shape: str) -> None:
+def test_columns_option_keeps_unlisted_columns_out_of_every_payload_shape(shop: Shop, shape: str) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', NULL, '{status}', '{status,account}', 'account', %s)", [shape])
     shop.owner.execute("ALTER TABLE orders ADD later text DEFAULT 'secret'")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new', 777, 'secret')")
@@ -141,7 +141,7 @@ def test_with_columns_nothing_else_leaves(shop: Shop, shape: str) -> None:
     assert [text for text in texts if "secret" in text or "777" in text] == []
 
 
-def test_a_snapshot_sends_a_row_to_the_subscribers_or_to_one_destination(shop: Shop) -> None:
+def test_capture_snapshot_sends_a_row_to_all_subscribers_or_to_one_destination(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'new', 5); SELECT outbox.capture('orders')")
     shop.owner.execute("SELECT outbox.capture_snapshot(t.*), outbox.capture_snapshot(t.*, 'search') FROM orders t")
     payload = ORDERS | {"op": "snapshot", "key": {"id": 1}, "row": NEW}
@@ -150,7 +150,7 @@ def test_a_snapshot_sends_a_row_to_the_subscribers_or_to_one_destination(shop: S
     ]
 
 
-def test_the_example_is_the_payload_of_an_insert_and_writes_nothing(shop: Shop) -> None:
+def test_capture_example_returns_the_insert_payload_in_a_read_only_transaction(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id,total}', as_text => '{id}')")
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new', 5)")
     shop.owner.execute("SET default_transaction_read_only = on")
@@ -158,13 +158,13 @@ def test_the_example_is_the_payload_of_an_insert_and_writes_nothing(shop: Shop) 
     assert [event.text for event in shop.events()] == [example]
 
 
-def test_an_empty_table_has_an_example(shop: Shop) -> None:
+def test_capture_example_works_for_an_empty_table(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', shape => 'row')")
     example = fetch_value(shop.owner, "SELECT outbox.capture_example(jsonb_populate_record(NULL::orders, '{}'))")
     assert example == dict.fromkeys(NEW)
 
 
-def test_captures_lists_the_definitions(shop: Shop) -> None:
+def test_captures_function_lists_each_capture_with_its_options(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', 'sale', '{id,total}', '{status}', 'account', 'row', '{id}')")
     assert shop.owner.execute("SELECT * FROM outbox.captures()").fetchall() == [
         ("orders", "sale", ["id"], ["id", "total"], ["status"], "account", "row", ["id"], True, [], True)

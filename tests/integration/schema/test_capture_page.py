@@ -1,4 +1,4 @@
-"""The examples of docs/produce/triggers.md and the other pages on triggers, run by an owner who is no superuser."""
+"""Runs the examples in docs/produce/triggers.md and related pages as a table owner who is not a superuser."""
 
 import json
 import subprocess
@@ -22,7 +22,8 @@ from tests.support.schema.rows import connected
 PAGE = "docs/produce/triggers.md"
 OWN_TRIGGERS = "docs/produce/own-triggers.md"
 
-#: Changes all orders again, as a trigger that keeps a total does. Its name sorts before those of the page.
+#: An application trigger that updates the rows a second time, like a trigger that maintains a total. Its name sorts
+#: before the names of the documented triggers, so it fires first.
 AGAIN = """
 CREATE FUNCTION ship() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN UPDATE orders SET status = 'shipped' WHERE status = 'paid'; RETURN NULL; END $$;
@@ -57,7 +58,7 @@ for migration in ("0002", "0001"):
     call_command("migrate", "shop", migration)
     connection.cursor().execute("INSERT INTO shop_order DEFAULT VALUES")
 """
-#: All that a statement could run or maintain, by its definition.
+#: Lists the schemas, triggers, constraints, columns and functions, which are the objects that could affect a write.
 OBJECTS = """
 SELECT 'schema', nspname::text FROM pg_namespace WHERE nspname !~ '^pg_'
 UNION ALL SELECT 'trigger', pg_get_triggerdef(oid) FROM pg_trigger
@@ -75,14 +76,14 @@ def run(shop: Shop, name: str, page: str = PAGE) -> None:
 
 
 @pytest.mark.parametrize(("shape", "payload"), table("docs/reference/captures.md", "shape"))
-def test_the_payload_of_each_shape(shop: Shop, shape: str, payload: str) -> None:
+def test_each_payload_shape_matches_the_reference_docs(shop: Shop, shape: str, payload: str) -> None:
     shop.owner.execute("ALTER TABLE orders DROP total, DROP account; INSERT INTO orders VALUES (42, 'new')")
     shop.owner.execute("SELECT outbox.capture('orders', shape => %s)", [shape.strip("`")])
     shop.writer.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
     assert shop.payloads() == [json.loads(payload.strip("`"))]
 
 
-def test_the_switch_lasts_for_its_transaction(shop: Shop) -> None:
+def test_documented_skip_capture_example_lasts_for_one_transaction(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'NEW')")
     run(shop, "statement")
     run(shop, "switch")
@@ -90,7 +91,7 @@ def test_the_switch_lasts_for_its_transaction(shop: Shop) -> None:
     assert [payload["old"] for payload in shop.payloads()] == [{"status": "new"}]
 
 
-def test_a_capture_takes_the_place_of_a_webhook_of_supabase(shop: Shop) -> None:
+def test_documented_example_replaces_a_supabase_webhook_with_a_capture(shop: Shop) -> None:
     shop.owner.execute("""
         CREATE FUNCTION http_request() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'the old way'; END $$;
         CREATE TRIGGER my_webhook AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION http_request()""")
@@ -99,7 +100,7 @@ def test_a_capture_takes_the_place_of_a_webhook_of_supabase(shop: Shop) -> None:
     assert [sorted(payload) for payload in shop.payloads()] == [["old_record", "record", "schema", "table", "type"]]
 
 
-def test_the_recipe_keeps_the_order_if_a_trigger_of_the_application_writes_the_rows_again(shop: Shop) -> None:
+def test_documented_trigger_keeps_event_order_when_another_trigger_updates_the_rows(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'new'), (2, 'new')")
     shop.owner.execute(AGAIN)
     run(shop, "recipe", OWN_TRIGGERS)
@@ -109,7 +110,7 @@ def test_the_recipe_keeps_the_order_if_a_trigger_of_the_application_writes_the_r
         assert [topic for topic, key in lanes if key == order] == ["order.paid", "order.shipped"]
 
 
-def test_the_recipe_sends_a_row_that_moves_between_partitions_once(shop: Shop) -> None:
+def test_documented_trigger_emits_one_delete_and_one_create_for_a_partition_move(shop: Shop) -> None:
     shop.owner.execute("""
         DROP TABLE orders;
         CREATE TABLE orders (id int, status text, PRIMARY KEY (id, status)) PARTITION BY LIST (status);
@@ -122,7 +123,7 @@ def test_the_recipe_sends_a_row_that_moves_between_partitions_once(shop: Shop) -
     assert shop.lanes() == [("order.deleted", "order-1"), ("order.created", "order-1")]
 
 
-def test_a_migration_of_alembic_starts_and_stops_it(new_shop: Shop) -> None:
+def test_documented_alembic_migration_starts_and_stops_the_capture(new_shop: Shop) -> None:
     revision: dict[str, Any] = {}
     exec(snippet(PAGE, "alembic"), revision)  # noqa: S102
     options = conninfo_to_dict(new_shop.dsn, user="capture_owner", options="-c search_path=app")
@@ -135,7 +136,7 @@ def test_a_migration_of_alembic_starts_and_stops_it(new_shop: Shop) -> None:
     assert new_shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_a_migration_of_django_starts_and_stops_it(shop: Shop, tmp_path: Path) -> None:
+def test_documented_django_migration_starts_and_stops_the_capture(shop: Shop, tmp_path: Path) -> None:
     if shop.admin.info.server_version < DatabaseFeatures.minimum_database_version[0] * 10_000:
         pytest.skip("this Django refuses so old a PostgreSQL")
     folder = tmp_path / "shop/migrations"
@@ -151,7 +152,7 @@ def test_a_migration_of_django_starts_and_stops_it(shop: Shop, tmp_path: Path) -
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_the_pytest_plugin_delivers_the_events(new_shop: Shop, tmp_path: Path) -> None:
+def test_pytest_plugin_delivers_capture_events(new_shop: Shop, tmp_path: Path) -> None:
     # As in most test databases, one user owns both the outbox and the tables.
     new_shop.admin.execute("ALTER TABLE orders OWNER TO capture_outbox")
     dsn = make_conninfo(new_shop.dsn, user="capture_outbox", options="-c search_path=app")
@@ -163,7 +164,7 @@ def test_the_pytest_plugin_delivers_the_events(new_shop: Shop, tmp_path: Path) -
     assert "1 passed" in done.stdout, done.stdout + done.stderr
 
 
-async def test_the_migration_adds_only_functions(new_database: str) -> None:
+async def test_migration_0049_capture_adds_only_functions(new_database: str) -> None:
     place = [each.name for each in load_migrations()].index("0049_capture")
     found = []
     for count in (place, place + 1):

@@ -1,4 +1,4 @@
-"""Captures after a dump and a restore, in `relay check --schema`, and when the outbox is removed."""
+"""Captures after pg_dump and pg_restore, in `relay check --schema`, and after the outbox schema is dropped."""
 # ruff: noqa: S608
 
 from pathlib import Path
@@ -21,7 +21,7 @@ CAPTURE = "SELECT outbox.capture('orders', columns => '{total}', changed => '{to
 DEFINITIONS = "SELECT jsonb_agg(c) FROM outbox.captures() c"
 
 
-async def sentences(dsn: str) -> list[str]:
+async def schema_differences(dsn: str) -> list[str]:
     async with Database(dsn, name="drift") as database:
         return [each.message for each in await diff_schema(database)]
 
@@ -31,17 +31,17 @@ async def sentences(dsn: str) -> list[str]:
     [(), ("--schema=app", "--schema=outbox*"), ("--no-privileges",)],
     ids=["whole", "named schemas", "without privileges"],
 )
-async def test_a_restore_makes_no_events_and_the_capture_goes_on(
+async def test_full_restore_emits_no_events_and_keeps_the_capture_working(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path, options: tuple[str, ...]
 ) -> None:
-    # A restore gives the columns after a dropped one other numbers.
+    # Drop a column, because a restore renumbers the columns that follow a dropped column.
     shop.owner.execute(f"{PARTITIONED} ALTER TABLE orders DROP status; INSERT INTO orders VALUES (50, 5); {CAPTURE}")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *options, shop.dsn)
     restore(postgres, tmp_path / "dump", new_database)
-    told: list[str] = []
-    await migrate(new_database, report=told.append)
-    assert told == ["restored the grants of schema outbox" if "--no-privileges" in options else "nothing to do"]
-    assert await sentences(new_database) == []
+    messages: list[str] = []
+    await migrate(new_database, report=messages.append)
+    assert messages == ["restored the grants of schema outbox" if "--no-privileges" in options else "nothing to do"]
+    assert await schema_differences(new_database) == []
 
     with psycopg.connect(new_database, autocommit=True, options="-c search_path=app") as admin:
         assert fetch_value(admin, DEFINITIONS) == fetch_value(shop.admin, DEFINITIONS)
@@ -54,7 +54,7 @@ async def test_a_restore_makes_no_events_and_the_capture_goes_on(
 
 
 @pytest.mark.parametrize(("options", "count"), [((), 1), (("--disable-triggers",), 0)])
-def test_a_restore_of_rows_makes_events_unless_triggers_are_off(
+def test_data_only_restore_emits_events_unless_triggers_are_disabled(
     shop: Shop, postgres: Postgres, tmp_path: Path, options: tuple[str, ...], count: int
 ) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE}")
@@ -66,7 +66,9 @@ def test_a_restore_of_rows_makes_events_unless_triggers_are_off(
     assert len(shop.lanes()) == count
 
 
-def test_no_change_is_committed_while_the_outbox_is_away(new_shop: Shop, postgres: Postgres, tmp_path: Path) -> None:
+def test_writes_to_a_captured_table_fail_until_the_dropped_outbox_schema_is_restored(
+    new_shop: Shop, postgres: Postgres, tmp_path: Path
+) -> None:
     shop = new_shop
     shop.owner.execute(CAPTURE)
     dump(postgres, shop.dsn, tmp_path / "dump")
@@ -78,7 +80,7 @@ def test_no_change_is_committed_while_the_outbox_is_away(new_shop: Shop, postgre
     assert shop.lanes() == [("orders.created", "orders:2")]
 
 
-def test_the_statement_of_the_page_removes_all_captures(shop: Shop) -> None:
+def test_documented_statement_removes_all_captures(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
     shop.connect("capture_outbox").execute(snippet("docs/produce/triggers.md", "remove").encode())
     assert fetch_value(shop.admin, "SELECT count(*) FROM pg_trigger WHERE tgname ~ '^outbox_capture'") == 0
@@ -88,7 +90,7 @@ def test_the_statement_of_the_page_removes_all_captures(shop: Shop) -> None:
     assert shop.lanes() == [("orders.created", "orders:2")]
 
 
-def test_the_statement_of_the_page_uninstalls_the_relay(new_shop: Shop) -> None:
+def test_documented_uninstall_drops_the_schemas_and_leaves_captured_tables_writable(new_shop: Shop) -> None:
     new_shop.owner.execute(f"{CAPTURE} INSERT INTO orders VALUES (1)")
     new_shop.connect("capture_outbox").execute(snippet("docs/deploy/database.md", "sql uninstall").encode())
     new_shop.writer.execute("INSERT INTO orders VALUES (2)")
@@ -108,24 +110,24 @@ def test_the_statement_of_the_page_uninstalls_the_relay(new_shop: Shop) -> None:
         ),
     ],
 )
-async def test_a_change_of_the_captures_schema_is_named_until_it_is_prepared_again(
+async def test_altered_outbox_capture_schema_is_reported_until_prepare_capture_runs(
     shop: Shop, change: str, said: str
 ) -> None:
     shop.owner.execute(CAPTURE)
     shop.admin.execute(change)
-    [sentence] = await sentences(shop.dsn)
+    [sentence] = await schema_differences(shop.dsn)
     assert said in sentence
     shop.owner.execute("SELECT outbox.prepare_capture()")
-    assert await sentences(shop.dsn) == []
+    assert await schema_differences(shop.dsn) == []
 
 
-async def test_a_schema_that_waits_for_the_first_capture_is_no_difference(new_shop: Shop) -> None:
+async def test_empty_outbox_capture_schema_is_not_reported_as_a_difference(new_shop: Shop) -> None:
     new_shop.admin.execute("CREATE SCHEMA outbox_capture AUTHORIZATION capture_outbox")
-    assert await sentences(new_shop.dsn) == []
+    assert await schema_differences(new_shop.dsn) == []
 
 
 @pytest.mark.parametrize(("captured", "level"), [(True, "fault"), (False, "warning")])
-async def test_the_check_reports_a_restore_without_privileges_until_it_is_repaired(
+async def test_check_reports_missing_grants_after_a_restore_until_migrate_runs(
     postgres: Postgres, copy: str, new_database: str, tmp_path: Path, *, captured: bool, level: str
 ) -> None:
     async def levels() -> list[str]:

@@ -1,4 +1,4 @@
-"""Those who write a captured table need no privilege for it, and nobody gains one."""
+"""Writing to a captured table requires no outbox privileges, and a capture gives no role additional privileges."""
 # ruff: noqa: S608
 
 import pytest
@@ -11,12 +11,12 @@ FAULT = "capture-fault"
 
 
 def call(table: str = "orders", topic: str = "orders") -> str:
-    """Returns a call of the triggers' function with a made-up event."""
+    """Returns a SQL call of `outbox_capture.write`, the function that the triggers use, with a forged event."""
     event = "ROW('created', '1', 'acme', false, '{}', NULL)::outbox_capture.event"
     return f"outbox_capture.write('{table}'::regclass, '{topic}', ARRAY[{event}])"
 
 
-def test_a_writer_needs_only_the_privilege_of_its_statement(shop: Shop) -> None:
+def test_writing_a_captured_table_requires_only_the_usual_table_privileges(shop: Shop) -> None:
     shop.owner.execute(f"""{CAPTURE} REVOKE ALL ON orders, orders_id_seq FROM capture_writer;
         GRANT INSERT (id), UPDATE (total), DELETE ON orders TO capture_writer""")
     shop.writer.execute("INSERT INTO orders VALUES (1); UPDATE orders SET total = 1; DELETE FROM orders")
@@ -35,7 +35,7 @@ def test_a_writer_needs_only_the_privilege_of_its_statement(shop: Shop) -> None:
         "CREATE TRIGGER mine AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION outbox_capture.never()",
     ],
 )
-def test_a_writer_gains_no_privilege(shop: Shop, statement: str) -> None:
+def test_writing_a_captured_table_grants_no_access_to_outbox_objects(shop: Shop, statement: str) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("BEGIN; INSERT INTO orders VALUES (1)")
     with pytest.raises(errors.InsufficientPrivilege):
@@ -43,19 +43,19 @@ def test_a_writer_gains_no_privilege(shop: Shop, statement: str) -> None:
 
 
 @pytest.mark.parametrize("function", ["capture", "stop_capture", "skip_capture"])
-def test_a_producer_who_does_not_own_the_table_cannot_change_its_capture(shop: Shop, function: str) -> None:
+def test_producer_that_does_not_own_the_table_cannot_change_its_capture(shop: Shop, function: str) -> None:
     shop.owner.execute(f"{CAPTURE} GRANT ALL ON orders TO schema_producer")
     with pytest.raises(errors.InsufficientPrivilege, match="must be owner"):
         shop.connect("schema_producer").execute(f"SELECT outbox.{function}('orders')")
 
 
-def test_an_owner_who_is_no_producer_cannot_capture(shop: Shop) -> None:
+def test_table_owner_without_the_producer_role_cannot_create_a_capture(shop: Shop) -> None:
     shop.admin.execute("ALTER TABLE orders OWNER TO capture_analyst")
     with pytest.raises(errors.InsufficientPrivilege, match="function capture"):
         shop.connect("capture_analyst").execute(CAPTURE)
 
 
-def test_a_writer_cannot_switch_the_capture_off_also_not_for_a_cascade(shop: Shop) -> None:
+def test_non_owner_cannot_skip_the_capture_even_for_a_cascaded_delete(shop: Shop) -> None:
     shop.owner.execute(f"""
         CREATE TABLE line (id int PRIMARY KEY REFERENCES orders ON DELETE CASCADE);
         INSERT INTO orders VALUES (1); INSERT INTO line VALUES (1); {CAPTURE} SELECT outbox.capture('line')""")
@@ -66,7 +66,7 @@ def test_a_writer_cannot_switch_the_capture_off_also_not_for_a_cascade(shop: Sho
     assert shop.lanes() == [("orders.deleted", "orders:1"), ("line.deleted", "line:1")]
 
 
-def test_a_cast_of_the_application_runs_as_the_writer(shop: Shop) -> None:
+def test_user_defined_json_cast_runs_as_the_writing_role(shop: Shop) -> None:
     shop.owner.execute(f"""
         CREATE TYPE who AS ENUM ('me');
         CREATE FUNCTION tell(who) RETURNS json LANGUAGE sql RETURN to_json(current_user::text);
@@ -76,7 +76,7 @@ def test_a_cast_of_the_application_runs_as_the_writer(shop: Shop) -> None:
     assert [each["row"]["runner"] for each in shop.payloads()] == ["capture_writer"]
 
 
-def test_the_triggers_use_no_object_of_the_writer(shop: Shop) -> None:
+def test_capture_triggers_ignore_objects_on_the_writers_search_path(shop: Shop) -> None:
     shop.owner.execute(f"""{CAPTURE}
         CREATE FUNCTION to_jsonb(orders) RETURNS jsonb LANGUAGE sql RETURN '{{"id": 666}}'::jsonb;
         CREATE FUNCTION starts_with(text, text) RETURNS boolean LANGUAGE sql RETURN true""")
@@ -85,19 +85,19 @@ def test_the_triggers_use_no_object_of_the_writer(shop: Shop) -> None:
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_a_writer_cannot_read_a_hidden_column_in_the_plans_of_the_triggers(shop: Shop) -> None:
+def test_debug_print_plan_does_not_leak_a_column_that_the_writer_cannot_read(shop: Shop) -> None:
     shop.owner.execute(f"""INSERT INTO orders (account) VALUES ('hidden'); {CAPTURE}
         REVOKE ALL ON orders FROM capture_writer; GRANT UPDATE (status) ON orders TO capture_writer""")
     words: list[str] = []
     shop.writer.add_notice_handler(lambda notice: words.extend((notice.message_detail or "").split()))
     shop.writer.execute("SET client_min_messages = log; SET debug_print_plan = on")
     shop.writer.execute("UPDATE orders SET status = 'known'")
-    # A plan shows each constant as decimal bytes.
+    # debug_print_plan prints each constant as a list of decimal byte values.
     known, hidden = (" ".join(map(str, text)) in " ".join(words) for text in (b"known", b"hidden"))
     assert (known, hidden) == (True, False)
 
 
-def test_a_trigger_that_a_writer_has_replaced_is_listed_until_the_capture_is_renewed(shop: Shop) -> None:
+def test_replaced_trigger_lists_the_capture_as_disabled_until_recaptured(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("""
         CREATE OR REPLACE TRIGGER outbox_capture_update BEFORE UPDATE ON orders
@@ -108,7 +108,7 @@ def test_a_trigger_that_a_writer_has_replaced_is_listed_until_the_capture_is_ren
 
 
 @pytest.mark.parametrize("function", ["lock('mine', NULL, false)", "save('mine', NULL, '{}', 0)"], ids=["read", "end"])
-def test_a_producer_cannot_reach_a_snapshot_by_giving_its_topic_to_another_table(shop: Shop, function: str) -> None:
+def test_producer_cannot_access_another_tables_snapshot_by_forging_its_topic(shop: Shop, function: str) -> None:
     shop.owner.execute(f"{CAPTURE} SELECT outbox.snapshot_lock('orders', NULL, true)")
     other = shop.connect("schema_producer")
     other.execute("""
@@ -119,7 +119,7 @@ def test_a_producer_cannot_reach_a_snapshot_by_giving_its_topic_to_another_table
         other.execute(f"SELECT outbox.snapshot_{function}")
 
 
-def test_the_sequence_for_lastval_keeps_no_id(shop: Shop) -> None:
+def test_last_id_sequence_does_not_retain_the_inserted_row_id(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} SELECT setval('orders_id_seq', 7000)")
     shop.writer.execute("INSERT INTO orders DEFAULT VALUES")
     assert fetch_value(shop.admin, "SELECT last_value FROM outbox_capture.last_id") == 0
@@ -143,7 +143,9 @@ def test_the_sequence_for_lastval_keeps_no_id(shop: Shop) -> None:
     ],
     ids=["directly", "through a view", "for its own table", "with its own definition", "with a lookalike"],
 )
-def test_a_reader_of_all_data_cannot_insert_a_job(shop: Shop, statement: str, level: str) -> None:
+def test_pg_read_all_data_member_cannot_insert_a_job_through_capture_functions(
+    shop: Shop, statement: str, level: str
+) -> None:
     shop.owner.execute(CAPTURE)
     with pytest.raises(errors.InsufficientPrivilege, match="permission denied for function outbox_capture"):
         shop.connect("capture_analyst").execute(f"BEGIN ISOLATION LEVEL {level}; {statement}")
@@ -151,7 +153,9 @@ def test_a_reader_of_all_data_cannot_insert_a_job(shop: Shop, statement: str, le
 
 @pytest.mark.parametrize("user", ["capture_writer", None], ids=["another login", "superuser"])
 @pytest.mark.parametrize("table", ["orders", "mine"])
-def test_a_call_that_a_reader_leaves_for_another_session_reaches_nobody(shop: Shop, user, table: str) -> None:
+def test_forged_event_in_a_view_goes_to_capture_fault_when_another_role_reads_the_view(
+    shop: Shop, user, table: str
+) -> None:
     shop.owner.execute(f"{CAPTURE} GRANT CREATE ON SCHEMA app TO capture_analyst")
     shop.connect("capture_analyst").execute(
         f"CREATE TABLE mine (); CREATE VIEW v AS SELECT {call(table)}; GRANT ALL ON mine, v TO PUBLIC"
@@ -162,7 +166,7 @@ def test_a_call_that_a_reader_leaves_for_another_session_reaches_nobody(shop: Sh
     assert [(each.tenant, each.destination) for each in shop.events()] == [(None, FAULT)]
 
 
-def test_a_reader_with_an_old_snapshot_cannot_insert_a_job(shop: Shop) -> None:
+def test_read_only_role_cannot_forge_an_event_from_a_transaction_older_than_the_capture(shop: Shop) -> None:
     analyst = shop.connect("capture_analyst")
     analyst.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; CREATE TEMP TABLE mine AS SELECT 1")
     shop.owner.execute(CAPTURE)
@@ -170,19 +174,19 @@ def test_a_reader_with_an_old_snapshot_cannot_insert_a_job(shop: Shop) -> None:
         analyst.execute(f"SELECT {call('mine')}")
 
 
-def test_a_reader_who_writes_one_table_cannot_use_another_topic(shop: Shop) -> None:
+def test_writing_a_captured_table_does_not_allow_forging_events_with_another_topic(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} GRANT INSERT ON orders TO capture_analyst")
     with pytest.raises(errors.InsufficientPrivilege, match="outbox_capture"):
         shop.connect("capture_analyst").execute(f"INSERT INTO orders VALUES (1); SELECT {call(topic='order')}")
 
 
-def test_a_reader_may_write_a_captured_table_through_a_view(shop: Shop) -> None:
+def test_role_with_insert_only_on_a_view_can_write_the_captured_table(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} CREATE VIEW v AS TABLE orders; GRANT INSERT ON v TO capture_analyst")
     shop.connect("capture_analyst").execute("INSERT INTO v VALUES (1)")
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_a_producer_cannot_write_the_relays_events_with_a_definition_of_its_own(shop: Shop) -> None:
+def test_producer_cannot_emit_reserved_relay_topics_with_a_forged_capture_definition(shop: Shop) -> None:
     shop.owner.execute(f"""{CAPTURE} CREATE TABLE mine AS SELECT 1;
         CREATE TRIGGER outbox_capture AFTER TRUNCATE ON mine
             EXECUTE FUNCTION outbox_capture.definition('relay.job', '')""")
@@ -190,20 +194,20 @@ def test_a_producer_cannot_write_the_relays_events_with_a_definition_of_its_own(
         shop.owner.execute(f"INSERT INTO mine VALUES (1); SELECT {call('mine', 'relay.job')}")
 
 
-def test_a_snapshot_cannot_name_an_endpoint(shop: Shop) -> None:
+def test_capture_snapshot_rejects_an_endpoint_as_the_destination(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
     shop.owner.execute("INSERT INTO orders (account) VALUES ('acme')")
     with pytest.raises(errors.CheckViolation, match="job_destination"):
         shop.owner.execute("SELECT outbox.capture_snapshot(t.*, 'ep.other') FROM orders t")
 
 
-def test_a_schema_that_somebody_else_has_prepared_is_refused(new_shop: Shop) -> None:
+def test_capture_rejects_an_outbox_capture_schema_owned_by_another_role(new_shop: Shop) -> None:
     new_shop.admin.execute("CREATE SCHEMA outbox_capture AUTHORIZATION capture_writer")
     with pytest.raises(errors.InsufficientPrivilege, match="belongs to capture_writer"):
         new_shop.owner.execute(CAPTURE)
 
 
-def test_default_privileges_neither_open_the_schema_nor_stop_the_writers(new_shop: Shop) -> None:
+def test_default_privileges_neither_expose_outbox_capture_nor_break_writes(new_shop: Shop) -> None:
     new_shop.admin.execute("""
         ALTER DEFAULT PRIVILEGES FOR ROLE capture_outbox GRANT ALL ON SCHEMAS TO PUBLIC, capture_writer;
         ALTER DEFAULT PRIVILEGES FOR ROLE capture_outbox REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC""")

@@ -1,4 +1,4 @@
-"""Every kind of statement behaves on a captured table as on any other, and makes its events in the order of writes."""
+"""A capture does not change the behavior of any kind of statement, and emits events in the order of the writes."""
 # ruff: noqa: S608
 
 import pytest
@@ -21,7 +21,7 @@ def needs(shop: Shop, major: int) -> None:
 
 
 @pytest.mark.parametrize("user", ["capture_writer", None], ids=["writer", "superuser"])
-def test_lastval_is_the_id_of_the_new_row(shop: Shop, user: str | None) -> None:
+def test_lastval_returns_the_new_row_id_rather_than_a_job_id(shop: Shop, user: str | None) -> None:
     shop.owner.execute(f"{CAPTURE}; SELECT setval('orders_id_seq', 7000)")
     session = shop.connect(user)
     session.execute("INSERT INTO orders (total) VALUES (1), (2)")
@@ -38,21 +38,21 @@ def test_each_session_keeps_its_own_lastval(shop: Shop) -> None:
     assert [fetch_value(session, "SELECT lastval()") for session in (shop.writer, shop.owner)] == [1, 2]
 
 
-def test_a_writer_that_has_drawn_no_id_gets_none_from_lastval(shop: Shop) -> None:
+def test_lastval_fails_instead_of_returning_a_job_id_if_the_writer_used_no_sequence(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("INSERT INTO orders VALUES (1), (2)")
     with pytest.raises((errors.ObjectNotInPrerequisiteState, errors.InsufficientPrivilege)):
         shop.writer.execute("SELECT lastval()")
 
 
-def test_a_session_that_ends_at_any_error_can_write(shop: Shop) -> None:
+def test_captured_table_is_writable_with_exit_on_error_enabled(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("SET exit_on_error = on")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-def test_returning_and_row_counts_are_those_of_the_statement(shop: Shop) -> None:
+def test_capture_does_not_affect_returning_or_row_counts(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     for statement, status in [
         ("INSERT INTO orders (total) VALUES (5), (5)", "INSERT 0 2"),
@@ -64,7 +64,7 @@ def test_returning_and_row_counts_are_those_of_the_statement(shop: Shop) -> None
         assert (cursor.statusmessage, cursor.fetchall()) == (status, [(1,), (2,)])
 
 
-def test_the_settings_of_the_writer_stay_as_they_are(shop: Shop) -> None:
+def test_capture_does_not_change_the_writers_session_settings(shop: Shop) -> None:
     settings = "SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name !~ '^plpgsql'"
     shop.owner.execute(CAPTURE)
     shop.writer.execute("BEGIN; SET timezone = 'Asia/Kathmandu'; SET datestyle = 'German'; SET bytea_output = 'escape'")
@@ -73,7 +73,7 @@ def test_the_settings_of_the_writer_stay_as_they_are(shop: Shop) -> None:
     assert fetch_value(shop.writer, settings) == before
 
 
-def test_the_same_row_gives_the_same_bytes_in_any_session(shop: Shop) -> None:
+def test_events_are_identical_regardless_of_session_settings(shop: Shop) -> None:
     shop.owner.execute("""
         CREATE TABLE visit (at timestamptz PRIMARY KEY, took interval, share float8, raw bytea,
                             days daterange, t regclass);
@@ -95,7 +95,7 @@ def test_the_same_row_gives_the_same_bytes_in_any_session(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
-def test_copy(shop: Shop, table: str) -> None:
+def test_copy_emits_a_created_event_per_row(shop: Shop, table: str) -> None:
     shop.owner.execute(table + CAPTURE)
     with shop.writer.cursor() as cursor:
         with cursor.copy("COPY orders (id, total) FROM STDIN") as copy:
@@ -108,14 +108,16 @@ def test_copy(shop: Shop, table: str) -> None:
 @pytest.mark.parametrize(
     ("action", "first"), [("NOTHING", []), ("UPDATE SET total = excluded.total", [("updated", 1, 6)])]
 )
-def test_on_conflict(shop: Shop, table: str, action: str, first: list) -> None:
+def test_insert_on_conflict_emits_events_only_for_written_rows(
+    shop: Shop, table: str, action: str, first: list
+) -> None:
     shop.owner.execute(f"{table} INSERT INTO orders (id, total) VALUES (1, 5); {CAPTURE}")
     shop.writer.execute(f"INSERT INTO orders (id, total) VALUES (1, 6), (2, 6) ON CONFLICT (id) DO {action}")
     assert changes(shop) == [*first, ("created", 2, 6)]
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
-def test_merge(shop: Shop, table: str) -> None:
+def test_merge_emits_events_for_inserted_updated_and_deleted_rows(shop: Shop, table: str) -> None:
     needs(shop, 15)
     shop.owner.execute(f"{table} INSERT INTO orders (id, total) VALUES (1, 5), (2, 5), (3, 5); {CAPTURE}")
     cursor = shop.writer.execute("""
@@ -129,7 +131,7 @@ def test_merge(shop: Shop, table: str) -> None:
     assert sorted(changes(shop)) == sorted(expected)
 
 
-def test_a_cascade_makes_events_for_a_writer_who_may_not_touch_the_table(shop: Shop) -> None:
+def test_cascade_emits_events_even_if_the_writer_has_no_privileges_on_the_child_table(shop: Shop) -> None:
     shop.owner.execute("""
         CREATE TABLE line (id int PRIMARY KEY, total int REFERENCES orders ON UPDATE CASCADE ON DELETE CASCADE);
         REVOKE ALL ON line FROM capture_writer;
@@ -140,7 +142,7 @@ def test_a_cascade_makes_events_for_a_writer_who_may_not_touch_the_table(shop: S
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
 @pytest.mark.parametrize(("kind", "major"), [("STORED", 14), ("VIRTUAL", 18)])
-def test_a_generated_column_has_its_value(shop: Shop, table: str, kind: str, major: int) -> None:
+def test_events_include_generated_column_values(shop: Shop, table: str, kind: str, major: int) -> None:
     needs(shop, major)
     shop.owner.execute(f"{table} {CAPTURE}; ALTER TABLE orders ADD twice int GENERATED ALWAYS AS (2 * total) {kind}")
     shop.writer.execute("INSERT INTO orders (total) VALUES (5); UPDATE orders SET total = 6; DELETE FROM orders")
@@ -151,14 +153,14 @@ def test_a_generated_column_has_its_value(shop: Shop, table: str, kind: str, maj
     ]
 
 
-def test_a_virtual_column_is_computed_by_the_write(shop: Shop) -> None:
+def test_error_in_a_virtual_generated_column_fails_the_write(shop: Shop) -> None:
     needs(shop, 18)
     shop.owner.execute(f"{CAPTURE}; ALTER TABLE orders ADD share int GENERATED ALWAYS AS (100 / total) VIRTUAL")
     with pytest.raises(errors.DivisionByZero):
         shop.writer.execute("INSERT INTO orders (total) VALUES (0)")
 
 
-def test_row_level_security_hides_no_change_and_still_applies(shop: Shop) -> None:
+def test_row_level_security_still_applies_and_does_not_hide_events(shop: Shop) -> None:
     shop.owner.execute(f"""
         ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
         CREATE POLICY blind ON orders FOR INSERT WITH CHECK (total > 0); {CAPTURE}""")
@@ -169,14 +171,14 @@ def test_row_level_security_hides_no_change_and_still_applies(shop: Shop) -> Non
     assert changes(shop) == [("created", 1, 5)]
 
 
-def test_a_change_that_is_rolled_back_has_no_event(shop: Shop) -> None:
+def test_rolled_back_change_emits_no_event(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("BEGIN; INSERT INTO orders VALUES (1); ROLLBACK")
     shop.writer.execute("BEGIN; INSERT INTO orders VALUES (2); SAVEPOINT s; DELETE FROM orders; ROLLBACK TO s; COMMIT")
     assert shop.lanes() == [("orders.created", "orders:2")]
 
 
-def test_a_change_whose_job_cannot_be_inserted_fails(shop: Shop) -> None:
+def test_write_fails_if_its_job_cannot_be_inserted(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("SET lock_timeout = '1ms'")
     with shop.admin.transaction():
@@ -186,21 +188,21 @@ def test_a_change_whose_job_cannot_be_inserted_fails(shop: Shop) -> None:
     assert fetch_value(shop.owner, "SELECT count(*) FROM orders") == 0
 
 
-def test_the_jobs_of_a_statement_need_no_subtransaction(shop: Shop) -> None:
+def test_capture_inserts_jobs_without_a_subtransaction_per_row(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("INSERT INTO orders (total) SELECT generate_series(1, 100)")
     assert fetch_value(shop.admin, "SELECT count(DISTINCT xmin::text) FROM outbox.job") == 1
 
 
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
-def test_a_transaction_that_is_older_than_the_capture_makes_events(shop: Shop, level: str) -> None:
+def test_transaction_started_before_the_capture_emits_events(shop: Shop, level: str) -> None:
     shop.writer.execute(f"BEGIN ISOLATION LEVEL {level}; SELECT 1")
     shop.owner.execute(CAPTURE)
     shop.writer.execute("INSERT INTO orders VALUES (1), (2); COMMIT")
     assert changes(shop) == [("created", 1, None), ("created", 2, None)]
 
 
-def test_a_server_that_counts_no_writes_makes_events(shop: Shop) -> None:
+def test_capture_emits_events_with_track_counts_off(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.admin.execute("SET track_counts = off; SET SESSION AUTHORIZATION capture_writer")
     shop.admin.execute("INSERT INTO orders VALUES (1); RESET SESSION AUTHORIZATION")
@@ -222,7 +224,7 @@ def test_a_server_that_counts_no_writes_makes_events(shop: Shop) -> None:
         "SET LOCAL session_replication_role = replica; DELETE FROM orders",
     ],
 )
-def test_what_is_not_captured(shop: Shop, statement: str) -> None:
+def test_truncate_ddl_and_writes_with_triggers_disabled_emit_no_events(shop: Shop, statement: str) -> None:
     shop.owner.execute(f"{PARTITIONED} INSERT INTO orders VALUES (1); {CAPTURE}")
     shop.admin.execute(statement)
     assert shop.events() == []
@@ -243,7 +245,7 @@ def test_what_is_not_captured(shop: Shop, statement: str) -> None:
     ],
     ids=["created", "attached with other column numbers", "two levels"],
 )
-def test_a_later_partition_is_captured_also_if_its_creator_is_no_producer(shop: Shop, partition: str) -> None:
+def test_new_partition_is_captured_even_if_its_creator_lacks_the_producer_role(shop: Shop, partition: str) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
     shop.admin.execute("ALTER TABLE orders OWNER TO capture_writer; GRANT CREATE ON SCHEMA app TO capture_writer")
     shop.writer.execute(partition)
@@ -255,14 +257,14 @@ def test_a_later_partition_is_captured_also_if_its_creator_is_no_producer(shop: 
 
 
 @pytest.mark.parametrize("referenced", ["", "CREATE TABLE line (id int REFERENCES orders ON UPDATE CASCADE);"])
-def test_a_row_that_moves_between_partitions_is_deleted_and_created_once(shop: Shop, referenced: str) -> None:
+def test_row_moved_between_partitions_emits_one_deleted_and_one_created_event(shop: Shop, referenced: str) -> None:
     shop.owner.execute(f"{PARTITIONED} {referenced} INSERT INTO orders (id, total) VALUES (1, 5); {CAPTURE}")
     assert shop.writer.execute("UPDATE orders SET id = 101, total = 6").rowcount == 1
     assert changes(shop) == [("deleted", 1, 5), ("created", 101, 6)]
 
 
 @pytest.mark.parametrize("captured", ["middle", "leaf"])
-def test_a_partition_can_be_captured_alone(shop: Shop, captured: str) -> None:
+def test_partition_can_be_captured_without_its_parent(shop: Shop, captured: str) -> None:
     shop.owner.execute(f"""{PARTITIONED}
         CREATE TABLE middle PARTITION OF orders FOR VALUES FROM (200) TO (300) PARTITION BY RANGE (id);
         CREATE TABLE leaf PARTITION OF middle DEFAULT; SELECT outbox.capture('{captured}')""")
@@ -270,9 +272,9 @@ def test_a_partition_can_be_captured_alone(shop: Shop, captured: str) -> None:
     assert changes(shop) == [("created", 200, None), ("deleted", 200, None)]
 
 
-def test_a_partition_makes_events_until_it_is_detached(shop: Shop) -> None:
+def test_partition_emits_events_until_its_concurrent_detach_is_finalized(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
-    # The command waits for this transaction, and so stays half done.
+    # DETACH PARTITION CONCURRENTLY times out waiting for this transaction, which leaves the detach pending.
     shop.writer.execute("BEGIN; TABLE orders")
     shop.owner.execute("SET lock_timeout = '20ms'")
     with pytest.raises(errors.LockNotAvailable):
@@ -292,7 +294,7 @@ def test_a_partition_makes_events_until_it_is_detached(shop: Shop) -> None:
         "CONSTRAINT TRIGGER {} AFTER UPDATE ON orders INITIALLY DEFERRED FOR EACH ROW",
     ],
 )
-def test_events_are_in_order_if_a_trigger_of_the_application_writes_the_rows_again(
+def test_events_stay_in_order_when_an_application_trigger_updates_the_rows_again(
     shop: Shop, trigger: str, name: str
 ) -> None:
     shop.owner.execute(f"""
@@ -308,7 +310,7 @@ def test_events_are_in_order_if_a_trigger_of_the_application_writes_the_rows_aga
     assert [[total for _, row, total in found if row == lane] for lane in (1, 2)] == [[1, 2, 3]] * 2
 
 
-def test_a_row_that_a_trigger_deletes_at_once_ends_as_deleted(shop: Shop) -> None:
+def test_row_deleted_by_an_after_insert_trigger_emits_created_before_deleted(shop: Shop) -> None:
     shop.owner.execute(f"""{CAPTURE};
         CREATE FUNCTION undo() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN DELETE FROM orders; RETURN NULL; END';
         CREATE TRIGGER a_undo AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION undo()""")
@@ -316,7 +318,7 @@ def test_a_row_that_a_trigger_deletes_at_once_ends_as_deleted(shop: Shop) -> Non
     assert [each[:2] for each in changes(shop)] == [("created", 1), ("created", 2), ("deleted", 1), ("deleted", 2)]
 
 
-def test_an_event_has_the_row_as_a_before_trigger_left_it(shop: Shop) -> None:
+def test_events_reflect_changes_made_by_a_before_trigger(shop: Shop) -> None:
     shop.owner.execute(f"""{CAPTURE};
         CREATE FUNCTION tidy() RETURNS trigger LANGUAGE plpgsql AS $$
         BEGIN IF NEW.id = 2 THEN RETURN NULL; END IF; NEW.total := 9; RETURN NEW; END $$;

@@ -1,4 +1,4 @@
-"""A capture among the tools that copy, swap, restore and replicate tables: it goes on, or it is reported."""
+"""When a table is copied, swapped, restored or replicated, its capture keeps working or a problem is reported."""
 # ruff: noqa: S608
 
 import json
@@ -37,7 +37,7 @@ def follow_hint(shop: Shop, statement: str) -> None:
     shop.owner.execute(statement)
 
 
-async def test_a_swapped_table_is_reported_until_the_hint_is_followed(shop: Shop) -> None:
+async def test_swapped_table_is_reported_as_replaced_until_the_error_hint_is_applied(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} {SWAP}")
     assert (await problems(shop.dsn))["replaced"].startswith("app.orders has replaced app.retired")
     follow_hint(shop, CAPTURE)
@@ -45,13 +45,13 @@ async def test_a_swapped_table_is_reported_until_the_hint_is_followed(shop: Shop
     assert (shop.lanes(), await problems(shop.dsn)) == ([("orders.created", "orders:1")], {})
 
 
-def test_a_delete_in_the_retired_table_reaches_no_subscriber(shop: Shop) -> None:
+def test_delete_from_a_swapped_out_table_is_routed_to_capture_fault(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} {SWAP}")
     shop.writer.execute("DELETE FROM retired")
     assert [(each.topic, each.destination) for each in shop.events()] == [("orders.deleted", "capture-fault")]
 
 
-async def test_a_copy_that_got_the_triggers_reaches_no_subscriber(shop: Shop) -> None:
+async def test_table_copy_with_copied_triggers_routes_its_jobs_to_capture_fault(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} CREATE TABLE shadow (LIKE orders INCLUDING ALL)")
     for (trigger,) in shop.owner.execute("SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname ~ '^outbox_c'"):
         shop.owner.execute(trigger.replace(" ON app.orders ", " ON app.shadow "))
@@ -60,7 +60,7 @@ async def test_a_copy_that_got_the_triggers_reaches_no_subscriber(shop: Shop) ->
     assert "`relay capture remove app.shadow`" in (await problems(shop.dsn))["replaced"]
 
 
-async def test_a_copy_from_an_edited_dump_is_reported_until_it_has_its_own_topic(shop: Shop) -> None:
+async def test_table_copied_from_an_edited_dump_is_reported_until_it_has_its_own_topic(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} CREATE TABLE twin (LIKE orders INCLUDING ALL)")
     for (trigger,) in shop.owner.execute("SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname ~ '^outbox_c'"):
         renamed = trigger.replace(" ON app.orders ", " ON app.twin ").replace('"app", "orders"', '"app", "twin"')
@@ -72,7 +72,7 @@ async def test_a_copy_from_an_edited_dump_is_reported_until_it_has_its_own_topic
     assert await problems(shop.dsn) == {}
 
 
-async def test_a_renamed_table_goes_on_with_a_warning_until_it_is_captured_again(shop: Shop) -> None:
+async def test_renamed_table_keeps_emitting_events_and_is_reported_until_recaptured(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO sales; CREATE VIEW orders AS TABLE sales")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert (shop.lanes(), list(await problems(shop.dsn))) == ([("orders.created", "orders:1")], ["renamed"])
@@ -80,7 +80,7 @@ async def test_a_renamed_table_goes_on_with_a_warning_until_it_is_captured_again
     assert await problems(shop.dsn) == {}
 
 
-def test_the_next_shadow_table_does_not_replace_one_that_was_captured_as_a_shadow(shop: Shop) -> None:
+def test_table_captured_as_a_shadow_keeps_emitting_events_when_the_shadow_name_is_reused(shop: Shop) -> None:
     shop.owner.execute("""
         ALTER TABLE orders RENAME TO shadow; SELECT outbox.capture('shadow', topic => 'orders');
         ALTER TABLE shadow RENAME TO orders; CREATE TABLE shadow (LIKE orders INCLUDING ALL)""")
@@ -88,7 +88,7 @@ def test_the_next_shadow_table_does_not_replace_one_that_was_captured_as_a_shado
     assert shop.lanes() == [("orders.created", "orders:1")]
 
 
-async def test_a_table_that_is_retired_to_another_schema_is_reported(shop: Shop) -> None:
+async def test_table_moved_to_another_schema_and_recreated_is_reported_as_replaced(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.admin.execute("ALTER TABLE orders SET SCHEMA public; CREATE TABLE orders (LIKE public.orders INCLUDING ALL)")
     found = await problems(shop.dsn)
@@ -96,7 +96,7 @@ async def test_a_table_that_is_retired_to_another_schema_is_reported(shop: Shop)
     assert list(found) == ["replaced"]
 
 
-def test_a_snapshot_ends_when_its_table_is_swapped(shop: Shop) -> None:
+def test_snapshot_step_fails_after_the_table_is_swapped(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} SELECT outbox.snapshot_lock('orders', NULL, true)")
     shop.owner.execute(SWAP)
     with pytest.raises(errors.InvalidTableDefinition, match=r"app\.orders has taken the place of app\.retired"):
@@ -104,7 +104,9 @@ def test_a_snapshot_ends_when_its_table_is_swapped(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "early")])
-async def test_a_table_that_becomes_a_partition_goes_on_and_is_reported(shop: Shop, parent, child) -> None:
+async def test_table_renamed_and_attached_as_a_partition_emits_events_and_is_reported(
+    shop: Shop, parent, child
+) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO {child}")
     shop.owner.execute(UNDER.format(parent=parent, child=child))
     shop.writer.execute(f"INSERT INTO {parent} VALUES (1), (100)")
@@ -115,7 +117,7 @@ async def test_a_table_that_becomes_a_partition_goes_on_and_is_reported(shop: Sh
     assert await problems(shop.dsn) == {}
 
 
-async def test_a_partition_that_keeps_its_name_has_only_a_warning_and_can_send_a_snapshot(shop: Shop) -> None:
+async def test_table_attached_as_a_partition_is_reported_but_can_still_send_a_snapshot(shop: Shop) -> None:
     shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE} {UNDER.format(parent='all_orders', child='orders')}")
     shop.writer.execute("INSERT INTO all_orders VALUES (2), (100)")
     assert list(await problems(shop.dsn)) == ["attached"]
@@ -127,12 +129,12 @@ async def test_a_partition_that_keeps_its_name_has_only_a_warning_and_can_send_a
     assert "attached" not in await problems(shop.dsn)
 
 
-async def test_a_partition_that_was_captured_as_one_is_sound(shop: Shop) -> None:
+async def test_capturing_an_existing_partition_reports_no_problems(shop: Shop) -> None:
     shop.owner.execute(f"{PARTITIONED} SELECT outbox.capture('low')")
     assert await problems(shop.dsn) == {}
 
 
-def test_a_clean_restore_of_one_table_removes_its_capture(shop: Shop, postgres: Postgres, tmp_path) -> None:
+def test_pg_restore_clean_of_a_single_table_removes_its_capture(shop: Shop, postgres: Postgres, tmp_path) -> None:
     shop.owner.execute(f"ALTER TABLE orders ALTER id DROP DEFAULT; {CAPTURE}")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
     restore(postgres, tmp_path / "dump", shop.dsn, "--clean", "--table=orders")
@@ -140,7 +142,7 @@ def test_a_clean_restore_of_one_table_removes_its_capture(shop: Shop, postgres: 
 
 
 @pytest.mark.parametrize("table", ["", PARTITIONED], ids=["plain", "partitioned"])
-def test_a_second_definition_keeps_enable_always(shop: Shop, table: str) -> None:
+def test_redefining_a_capture_keeps_enable_always_on_its_triggers(shop: Shop, table: str) -> None:
     shop.owner.execute(table + CAPTURE)
     for verb in ("insert", "update", "delete"):
         shop.owner.execute(f"ALTER TABLE orders ENABLE ALWAYS TRIGGER outbox_capture_{verb}")
@@ -157,7 +159,9 @@ def test_a_second_definition_keeps_enable_always(shop: Shop, table: str) -> None
         ("changed => '{total}', tenant => 'account'", []),
     ],
 )
-def test_a_second_definition_warns_who_loses_its_events(new_shop: Shop, options: str, losers: list) -> None:
+def test_redefining_a_capture_warns_about_subscribers_that_would_lose_events(
+    new_shop: Shop, options: str, losers: list
+) -> None:
     new_shop.admin.execute("""
         INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{orders.deleted}'), ('mail', '{user.*}');
         INSERT INTO outbox.topic VALUES ('orders.created', '', NULL, '{*}', true)""")
@@ -166,12 +170,12 @@ def test_a_second_definition_warns_who_loses_its_events(new_shop: Shop, options:
     assert [each.partition(" so ")[2].partition(" will ")[0] for each in said] == losers
 
 
-def test_a_topic_without_subscribers_is_replaced_in_silence(shop: Shop) -> None:
+def test_changing_a_topic_without_subscribers_emits_no_warning(shop: Shop) -> None:
     assert warnings(shop.owner, f"{CAPTURE} SELECT outbox.capture('orders', topic => 'search')") == []
 
 
 @pytest.mark.parametrize("way", ["dropped", "excluded"])
-def test_a_write_without_the_outbox_names_the_capture_and_its_removal(
+def test_write_error_without_the_outbox_schema_explains_how_to_remove_the_capture(
     new_shop: Shop, postgres: Postgres, new_database: str, tmp_path, way: str
 ) -> None:
     new_shop.owner.execute(CAPTURE)
@@ -191,7 +195,7 @@ def test_a_write_without_the_outbox_names_the_capture_and_its_removal(
     writer.execute("INSERT INTO orders VALUES (2)")
 
 
-def test_the_switch_of_a_parent_leaves_the_capture_of_an_inheriting_table_on(shop: Shop) -> None:
+def test_skip_capture_on_a_parent_does_not_affect_an_inheriting_table(shop: Shop) -> None:
     shop.owner.execute(
         f"CREATE TABLE rush (PRIMARY KEY (id)) INHERITS (orders); {CAPTURE} SELECT outbox.capture('rush')"
     )
@@ -201,15 +205,15 @@ def test_the_switch_of_a_parent_leaves_the_capture_of_an_inheriting_table_on(sho
     assert shop.lanes() == [("rush.created", "rush:2")]
 
 
-async def test_inheriting_tables_that_make_no_events_are_reported(shop: Shop) -> None:
+async def test_uncaptured_inheriting_table_is_reported(shop: Shop) -> None:
     shop.owner.execute(f"CREATE TABLE rush (PRIMARY KEY (id)) INHERITS (orders); {CAPTURE}")
     assert "not included in snapshots (app.rush)" in (await problems(shop.dsn))["children"]
     shop.owner.execute("SELECT outbox.capture('rush')")
     assert await problems(shop.dsn) == {}
 
 
-async def test_a_snapshot_has_the_rows_of_inheriting_tables_that_got_the_triggers(shop: Shop) -> None:
-    """TimescaleDB gives each of its chunks the row triggers of the table."""
+async def test_snapshot_includes_inheriting_tables_that_have_the_capture_triggers(shop: Shop) -> None:
+    """Simulates TimescaleDB, which copies a table's row triggers to each of its chunks."""
     shop.owner.execute(
         "CREATE TABLE chunk (PRIMARY KEY (id)) INHERITS (orders); INSERT INTO chunk VALUES (1), (2), (3)"
     )
@@ -227,7 +231,7 @@ async def test_a_snapshot_has_the_rows_of_inheriting_tables_that_got_the_trigger
     ]  # fmt: skip
 
 
-async def test_the_index_that_is_suggested_for_a_temporal_key_ends_the_sorting(shop: Shop) -> None:
+async def test_suggested_index_for_a_temporal_key_avoids_full_scans_in_snapshot_steps(shop: Shop) -> None:
     if shop.admin.info.server_version < 180000:
         pytest.skip("WITHOUT OVERLAPS needs PostgreSQL 18")
     shop.owner.execute("""
@@ -249,7 +253,7 @@ async def test_the_index_that_is_suggested_for_a_temporal_key_ends_the_sorting(s
 
 
 @pytest.mark.long
-async def test_a_table_that_a_subscription_writes_is_reported_until_its_triggers_fire() -> None:
+async def test_logical_replication_target_is_reported_until_its_triggers_are_enabled_always() -> None:
     options = OPTIONS | {"wal_level": "logical"}
     with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as server:
         source, target = server.dsn(), server.create_database("target")
@@ -266,7 +270,7 @@ async def test_a_table_that_a_subscription_writes_is_reported_until_its_triggers
             assert (await problems(target), fetch_value(second, MODES)) == ({}, "A")
 
 
-async def test_a_capture_of_an_earlier_schema_gets_the_new_functions(new_database: str) -> None:
+async def test_migrate_upgrades_the_trigger_functions_of_an_existing_capture(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:51])
     with psycopg.connect(new_database, autocommit=True) as session:
         session.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE} INSERT INTO orders VALUES (1)")

@@ -38,7 +38,9 @@ def recorded(shop: Shop) -> list[str]:
     ],
     ids=["table", "partitioned table", "partition", "parent of a captured partition", "renamed table", "cascade"],
 )
-def test_a_role_without_outbox_privileges_leaves_one_record_and_no_job(shop: Shop, setup: str, statement: str) -> None:
+def test_truncate_by_a_role_without_outbox_privileges_is_recorded_and_creates_no_job(
+    shop: Shop, setup: str, statement: str
+) -> None:
     shop.owner.execute(setup)
     shop.writer.execute(statement)
     assert (recorded(shop), shop.events()) == (["orders"], [])
@@ -55,12 +57,12 @@ def test_a_role_without_outbox_privileges_leaves_one_record_and_no_job(shop: Sho
     ],
     ids=["rollback", "skipped table", "skipped partition", "detached partition", "replaced table"],
 )
-def test_an_irrelevant_truncate_is_not_recorded(shop: Shop, statements: str) -> None:
+def test_truncate_is_not_recorded_if_rolled_back_skipped_or_no_longer_captured(shop: Shop, statements: str) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
     assert (warnings(shop.owner, statements), recorded(shop)) == ([], [])
 
 
-def test_only_the_owner_can_skip_the_record(shop: Shop) -> None:
+def test_non_owner_cannot_prevent_a_truncate_from_being_recorded(shop: Shop) -> None:
     shop.owner.execute(CAPTURE)
     shop.writer.execute("""
         SELECT set_config('outbox.skip_capture', pg_current_xact_id() || ':' || 'orders'::regclass::oid, true);
@@ -68,7 +70,7 @@ def test_only_the_owner_can_skip_the_record(shop: Shop) -> None:
     assert recorded(shop) == ["orders"]
 
 
-def test_only_the_owner_can_dismiss_the_record(shop: Shop) -> None:
+def test_only_the_table_owner_can_dismiss_a_recorded_truncate(shop: Shop) -> None:
     shop.admin.execute(f"{CAPTURE} ALTER TABLE orders OWNER TO capture_writer")
     with pytest.raises(errors.InsufficientPrivilege, match="must be owner"):
         shop.owner.execute(DISMISS)
@@ -91,7 +93,7 @@ def test_concurrent_truncates_do_not_conflict(shop: Shop, level: str) -> None:
 
 
 @pytest.mark.parametrize("level", LEVELS)
-def test_a_truncate_during_a_dismissal_stays_recorded(shop: Shop, level: str) -> None:
+def test_truncate_concurrent_with_capture_dismiss_stays_recorded(shop: Shop, level: str) -> None:
     shop.owner.execute(f"{CAPTURE} TRUNCATE orders")
     with shop.owner.transaction():
         shop.owner.execute(DISMISS)
@@ -100,7 +102,7 @@ def test_a_truncate_during_a_dismissal_stays_recorded(shop: Shop, level: str) ->
 
 
 @pytest.mark.parametrize("earlier", ["SELECT", "SELECT outbox.capture('orders', 'former')"])
-def test_a_transaction_that_is_older_than_the_definition_is_recorded(shop: Shop, earlier: str) -> None:
+def test_truncate_in_a_transaction_started_before_the_capture_is_recorded(shop: Shop, earlier: str) -> None:
     shop.owner.execute(earlier)
     shop.writer.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
     shop.owner.execute(CAPTURE)
@@ -109,7 +111,7 @@ def test_a_transaction_that_is_older_than_the_definition_is_recorded(shop: Shop,
 
 
 @pytest.mark.parametrize("failure", ["BEGIN; LOCK outbox.truncation", "DROP SCHEMA outbox CASCADE"])
-def test_a_truncate_that_cannot_be_recorded_succeeds_with_a_warning(new_shop: Shop, failure: str) -> None:
+def test_truncate_that_cannot_be_recorded_succeeds_with_a_warning(new_shop: Shop, failure: str) -> None:
     new_shop.owner.execute(f"INSERT INTO orders VALUES (1); {CAPTURE}")
     new_shop.admin.execute(failure)
     [warning] = warnings(new_shop.writer, "SET exit_on_error = on; TRUNCATE orders")
@@ -129,7 +131,9 @@ def test_a_truncate_that_cannot_be_recorded_succeeds_with_a_warning(new_shop: Sh
     ],
     ids=["new partition", "disabled trigger", "logical replication"],
 )
-async def test_a_gap_is_reported_until_the_table_is_captured_again(shop: Shop, change: str, statement: str) -> None:
+async def test_inactive_truncate_trigger_is_reported_until_the_table_is_recaptured(
+    shop: Shop, change: str, statement: str
+) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE + change)
     assert list(await problems(shop.dsn)) == ["truncate_untracked"]
     shop.owner.execute(CAPTURE)
@@ -138,7 +142,7 @@ async def test_a_gap_is_reported_until_the_table_is_captured_again(shop: Shop, c
 
 
 @pytest.mark.slow
-async def test_a_capture_of_an_earlier_release_asks_to_be_defined_again(new_database: str) -> None:
+async def test_capture_from_before_1_14_is_reported_as_truncate_untracked_until_recaptured(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:64])
     with psycopg.connect(new_database, autocommit=True) as admin:
         admin.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE}")
@@ -173,7 +177,9 @@ async def test_adding_the_capture_again_does_not_hide_a_truncate(shop: Shop) -> 
 
 
 @pytest.mark.slow
-def test_a_restore_keeps_the_record_and_the_triggers(shop: Shop, postgres: Postgres, new_database, tmp_path) -> None:
+def test_parallel_restore_keeps_the_recorded_truncate_and_the_truncate_triggers(
+    shop: Shop, postgres: Postgres, new_database, tmp_path
+) -> None:
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} TRUNCATE orders")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", shop.dsn)
     # A parallel restore truncates each table before it loads the rows.

@@ -1,4 +1,4 @@
-"""Every type of column, and every kind of name, arrives as docs/reference/captures.md says."""
+"""Captures serialize every column type and unusual identifiers as docs/reference/captures.md describes."""
 # ruff: noqa: S608
 
 import json
@@ -16,7 +16,7 @@ SELECT y.typname, y.oid::regtype::text, y.typarray <> 0 FROM pg_type y
    AND y.typtype NOT IN ('p', 'c') AND NOT EXISTS (SELECT FROM pg_type e WHERE e.typarray = y.oid)
 """
 
-#: Types whose value arrives as this very text.
+#: Sample values of the types whose JSON form is a string that contains the input text unchanged.
 AS_WRITTEN = {
     "aclitem": "capture_writer=r/capture_owner",
     "bit": "1",
@@ -84,7 +84,7 @@ AS_WRITTEN = {
     "xml": "<a>b</a>",
     "yes_or_no": "YES",
 }
-#: For each type, a value and its JSON.
+#: Maps each type to a sample input and the JSON that is expected in the payload.
 VALUES = {name: (text, json.dumps(text)) for name, text in AS_WRITTEN.items()} | {
     "bool": ("t", "true"),
     "bytea": ("abc", r'"\\x616263"'),
@@ -104,7 +104,7 @@ VALUES = {name: (text, json.dumps(text)) for name, text in AS_WRITTEN.items()} |
     "timestamp": ("2026-01-02 03:04:05.678", '"2026-01-02T03:04:05.678"'),
     "timestamptz": ("2026-01-02 04:04:05+01", '"2026-01-02T03:04:05+00:00"'),
 }
-#: PostgreSQL accepts no text for these, so only their NULL is tested.
+#: PostgreSQL accepts no text input for these types, so they are tested only with NULL.
 INTERNAL = {
     "gtsvector",
     "pg_brin_bloom_summary",
@@ -122,11 +122,11 @@ SET extra_float_digits = -3; SET bytea_output = 'escape'; SET lc_monetary = 'C'
 
 
 def exact(text: str) -> object:
-    """Parses JSON, and keeps the digits of each number."""
+    """Parses JSON without rounding, by keeping each decimal number as its original digits."""
     return json.loads(text, parse_float=lambda digits: ("number", digits))
 
 
-def test_every_shipped_type_and_its_array_arrive_whatever_the_writer_has_set(shop: Shop) -> None:
+def test_every_builtin_type_and_its_array_are_serialized_regardless_of_session_settings(shop: Shop) -> None:
     types = shop.admin.execute(SHIPPED).fetchall()
     missing = SINCE_19 if shop.admin.info.server_version < 190_000 else set()
     assert {name for name, _, _ in types} == (VALUES.keys() | INTERNAL) - missing
@@ -134,7 +134,7 @@ def test_every_shipped_type_and_its_array_arrive_whatever_the_writer_has_set(sho
     known = dict(VALUES)
     try:
         shop.admin.execute("SELECT '<a/>'::xml")
-    except errors.FeatureNotSupported:  # The embedded server has no libxml, so its xml can only be NULL.
+    except errors.FeatureNotSupported:  # The embedded server is built without libxml, so xml is tested only as NULL.
         del known["xml"]
     for name, written, has_array in types:
         text, arrives = known.get(name, (None, "null"))
@@ -142,7 +142,7 @@ def test_every_shipped_type_and_its_array_arrive_whatever_the_writer_has_set(sho
         columns.append(f'"{name}" {written}')
         values.append(value)
         expected[name] = exact(arrives)
-        if has_array and name not in {"int2vector", "oidvector"}:  # ARRAY[] would flatten these
+        if has_array and name not in {"int2vector", "oidvector"}:  # ARRAY[] would flatten these vector types.
             columns.append(f'"{name}[]" {written}[]')
             values.append(f"ARRAY[{value}, NULL]")
             expected[f"{name}[]"] = [exact(arrives), None]
@@ -159,7 +159,7 @@ def test_every_shipped_type_and_its_array_arrive_whatever_the_writer_has_set(sho
     assert updated["row"] == deleted["row"] == dict.fromkeys(expected) | {"id": 1}
 
 
-def test_the_examples_in_the_table_of_types(shop: Shop) -> None:
+def test_type_examples_in_the_docs_match_the_payload(shop: Shop) -> None:
     examples = [(row[2].strip("`"), row[3].strip("`")) for row in table(PAGE, "type") if row[2]]
     select = "SELECT 0 AS id, " + ", ".join(f"{value} AS c{place}" for place, (value, _) in enumerate(examples))
     shop.owner.execute(f"SET lc_monetary = 'C'; CREATE TABLE shown AS {select} WITH NO DATA".encode())
@@ -169,7 +169,7 @@ def test_the_examples_in_the_table_of_types(shop: Shop) -> None:
     assert exact(event.text) == {"id": 0} | {f"c{place}": exact(text) for place, (_, text) in enumerate(examples)}
 
 
-def test_an_enum_a_domain_a_composite_and_a_range_of_the_application(shop: Shop) -> None:
+def test_user_defined_enum_domain_composite_and_range_types_are_serialized(shop: Shop) -> None:
     shop.owner.execute("""
         CREATE TYPE mood AS ENUM ('fine');
         CREATE DOMAIN amount AS int NOT NULL;
@@ -181,25 +181,26 @@ def test_an_enum_a_domain_a_composite_and_a_range_of_the_application(shop: Shop)
     assert shop.payloads() == [{"id": 1, "m": "fine", "p": {"a": "fine", "B c": 2}, "s": "[1.5,2)"}]
 
 
-def test_as_text_keeps_the_digits_that_a_double_loses(shop: Shop) -> None:
+def test_as_text_preserves_digits_that_a_double_would_lose(shop: Shop) -> None:
     shop.owner.execute("ALTER TABLE orders ALTER id TYPE bigint, ALTER total TYPE numeric")
     shop.owner.execute("SELECT outbox.capture('orders'); INSERT INTO orders VALUES (9007199254740993, 'new', 19.90)")
     shop.owner.execute(snippet(PAGE, "as_text").encode())
     shop.writer.execute("UPDATE orders SET total = 20.00")
-    plain, as_text = (json.loads(event.text, parse_int=float) for event in shop.events())  # as JavaScript parses
+    # Parse all numbers as doubles, as JavaScript does.
+    plain, as_text = (json.loads(event.text, parse_int=float) for event in shop.events())
     assert (int(plain["key"]["id"]), plain["row"]["total"]) == (9007199254740992, 19.9)
     assert (as_text["key"], as_text["old"]) == ({"id": "9007199254740993"}, {"total": "19.90"})
     assert (as_text["row"]["id"], as_text["row"]["total"]) == ("9007199254740993", "20.00")
 
 
-def test_as_text_reaches_the_numbers_within_a_value(shop: Shop) -> None:
+def test_as_text_also_converts_numbers_nested_in_arrays_and_json(shop: Shop) -> None:
     shop.owner.execute("CREATE TABLE deep (id int PRIMARY KEY, a bigint[], j jsonb)")
     shop.owner.execute("SELECT outbox.capture('deep', shape => 'row', as_text => '{a,j}')")
     shop.writer.execute("""INSERT INTO deep VALUES (1, '{-1,NULL}', '{"k1": [1.50, true, "a \\" 2"]}')""")
     assert shop.payloads() == [{"id": 1, "a": ["-1", None], "j": {"k1": ["1.50", True, 'a " 2']}}]
 
 
-def test_names_with_spaces_quotes_dots_and_upper_case(shop: Shop) -> None:
+def test_capture_supports_identifiers_with_spaces_quotes_dots_and_uppercase(shop: Shop) -> None:
     name, odd = '"My Shop"."Order ""Lines"" v1.2"', 'it\'s "new", {a}'
     shop.admin.execute('CREATE SCHEMA "My Shop" AUTHORIZATION capture_owner')
     columns = '"Line No" int PRIMARY KEY, "Account.Id" text, "it\'s ""new"", {a}" text, "line no" text'

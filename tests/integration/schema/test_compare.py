@@ -1,4 +1,4 @@
-"""Comparing a database's schema with the migrations, and migrations with mistakes in them."""
+"""Comparing a database's schema version with the migrations, and validating migration files."""
 
 from pathlib import Path
 
@@ -18,20 +18,20 @@ async def test_compare_reports_a_missing_schema(new_database: str) -> None:
     assert "relay migrate" in found.message
 
 
-async def test_compare_changes_nothing(new_database: str) -> None:
+async def test_compare_does_not_create_the_schema(new_database: str) -> None:
     await compare_schema_version(new_database)
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
 
 
-async def test_compare_names_the_missing_migrations(new_database: str) -> None:
+async def test_compare_lists_the_missing_migrations(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:2])
     found = await compare_schema_version(new_database)
     assert (found.status, found.usable) == ("behind", False)
     assert all(name in found.message for name in NAMES[2:])
 
 
-async def test_a_changed_migration_is_refused_by_name(copy: str) -> None:
+async def test_checksum_mismatch_stops_migrate_with_the_name_of_the_migration(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("UPDATE outbox.migration SET checksum = 'other' WHERE version = 2")
     found = await compare_schema_version(copy)
@@ -43,7 +43,7 @@ async def test_a_changed_migration_is_refused_by_name(copy: str) -> None:
 
 
 @pytest.mark.parametrize("may_run", [True, False], ids=["usable", "not usable"])
-async def test_a_newer_schema_decides_whether_older_replicas_may_run(
+async def test_newer_schema_is_usable_only_if_its_migrations_allow_old_replicas(
     copy: str, may_run: bool  # noqa: FBT001
 ) -> None:  # fmt: skip
     async with connected(copy) as connection:
@@ -67,13 +67,15 @@ async def test_a_newer_schema_decides_whether_older_replicas_may_run(
         ("0002_job.sql", "-- old replicas: may run\n-- transaction: none\n", "without a gap"),
     ],
 )
-def test_a_file_with_a_wrong_name_or_header_is_refused(tmp_path: Path, name: str, text: str, message: str) -> None:
+def test_migration_file_with_an_invalid_name_or_header_is_rejected(
+    tmp_path: Path, name: str, text: str, message: str
+) -> None:
     (tmp_path / name).write_text(text)
     with pytest.raises(SchemaError, match=message):
         load_migrations(tmp_path)
 
 
-def test_the_header_decides_how_a_migration_is_applied(tmp_path: Path) -> None:
+def test_migration_header_sets_old_replicas_may_run_and_transactional(tmp_path: Path) -> None:
     (tmp_path / "0001_a.sql").write_text("-- old replicas: must stop\n-- transaction: none\n")
     (tmp_path / "0002_b.sql").write_text("-- old replicas: may run\n-- transaction:  one\n")
     (tmp_path / "README.md").write_text("")

@@ -1,4 +1,4 @@
-"""docs/produce/contract.md agrees with the database."""
+"""Checks the producer contract in docs/produce/contract.md against the database."""
 
 import re
 
@@ -13,12 +13,12 @@ from tests.support.repository import ROOT
 TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
 
 
-def test_its_columns_are_the_ones_a_producer_may_write() -> None:
-    # test_defaults.py shows that the database refuses a value in each other column.
+def test_documented_columns_match_the_columns_that_a_producer_may_write() -> None:
+    # test_defaults.py checks that the database rejects a producer's value in every other column.
     assert {row[0].strip("`") for row in table("docs/produce/contract.md", "column")} == WRITABLE
 
 
-async def test_the_example_that_it_links_to_runs_for_a_producer(connection: Connection, producer: Connection) -> None:
+async def test_producer_can_run_the_documented_insert_example(connection: Connection, producer: Connection) -> None:
     await producer.execute("CREATE TEMP TABLE orders (id int, status text)")
     await producer.execute(snippet("docs/produce/README.md", "event").encode())
     assert await rows(connection, "SELECT topic, entity_key, status FROM outbox.job") == [
@@ -26,13 +26,13 @@ async def test_the_example_that_it_links_to_runs_for_a_producer(connection: Conn
     ]
 
 
-async def test_its_error_is_the_one_that_postgresql_raises(producer: Connection) -> None:
+async def test_documented_error_matches_the_error_that_postgresql_raises(producer: Connection) -> None:
     [(expected, sqlstate)] = re.findall(r"ERROR: (.*?)  \(SQLSTATE (\d+)\)", TEXT)
     with pytest.raises(psycopg.Error) as refused:
         await producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('x', '', '{}')")
     assert (refused.value.diag.message_primary, refused.value.sqlstate) == (expected, sqlstate)
 
 
-def test_it_names_every_status() -> None:
+def test_contract_page_mentions_every_job_status() -> None:
     [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", (ROOT / "schema" / "job.sql").read_text())
     assert set(re.findall(r"'(\w+)'", rule)) <= set(re.findall(r"`(\w+)`", TEXT))

@@ -1,6 +1,6 @@
 """The files schema/*.sql build the same schema as the migrations.
 
-The two databases are compared as pg_dump prints them, so the comparison needs no list of what a schema can contain.
+The tests compare the pg_dump output of the two databases, so they need no list of the object types to check.
 """
 
 import difflib
@@ -14,16 +14,17 @@ from tests.support.markdown import ROOT, inline_code, table, text
 from tests.support.postgres import Postgres
 from tests.support.schema.dump_restore import run_pg_program
 
-#: The definition of each object, by its type and name.
+#: Maps each object's type and name to the lines of its definition.
 Dump = dict[str, list[str]]
 
-# The map of the folder has the files in the order in which they depend on each other.
+# The table in schema/README.md lists the files in dependency order.
 FILES = re.findall(r"\[`(\w+\.sql)`\]", " ".join(row[0] for row in table("schema/README.md", "file")))
 
-# One mistake of each kind, by the object for which it must be reported.
+# Deliberate schema changes of each kind, keyed by the object that the comparison must report.
 MISTAKES = {
     "TABLE extra": "CREATE TABLE outbox.extra ()",
-    "TABLE sample": "ALTER TABLE outbox.sample DROP taken_by, ADD taken_by text NOT NULL",  # only the order differs
+    # Changes only the column order.
+    "TABLE sample": "ALTER TABLE outbox.sample DROP taken_by, ADD taken_by text NOT NULL",
     "TABLE replay": "ALTER TABLE outbox.replay ALTER collected SET DEFAULT true",
     "TABLE replay_job": "ALTER TABLE outbox.replay_job ALTER answer TYPE varchar",
     "TABLE attempt": "ALTER TABLE outbox.attempt DROP CONSTRAINT attempt_response_is_at_most_4_kib",
@@ -42,10 +43,10 @@ MISTAKES = {
     "ROLES": "ALTER ROLE outbox_reader LOGIN",
 }
 
-# The migrations have created the roles in this cluster already, so the files create theirs under this prefix.
+# The migrations have already created the roles in this cluster, so the roles from schema/*.sql get this prefix.
 _PREFIX = "shown_"
 _HEADING = re.compile(r"^--\n-- Name: (.*?); Type: (.*?); Schema: .*\n--$", re.MULTILINE)
-# Empty lines, and what pg_dump writes around the objects. \restrict has a random key.
+# Matches empty lines and pg_dump's boilerplate. The \restrict lines contain a random key that differs between dumps.
 _FRAME = re.compile(r"(--|-- PostgreSQL database dump complete|\\(un)?restrict .*)?")
 
 
@@ -69,7 +70,7 @@ def dumps(postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFa
 
 
 def apply(postgres: Postgres, dsn: str, folder: Path, scripts: dict[str, str]) -> None:
-    """Runs SQL scripts with psql, so that an error names its file and line."""
+    """Runs SQL scripts with psql, so that error messages include the file name and line number."""
     for name, script in scripts.items():
         (folder / name).write_text(script.replace("outbox_", f"{_PREFIX}outbox_"))
     files = [f"--file={folder / name}" for name in scripts]
@@ -77,13 +78,13 @@ def apply(postgres: Postgres, dsn: str, folder: Path, scripts: dict[str, str]) -
 
 
 def dump(postgres: Postgres, dsn: str, folder: Path, prefix: str = "") -> Dump:
-    """Returns the objects of a database and the relay's roles, whose names lose their `prefix`."""
+    """Returns the definitions of a database's objects and of the relay's roles, with `prefix` removed from names."""
 
     def output(name: str, option: str) -> str:
         run_pg_program(postgres, name, option, f"--dbname={dsn}", f"--file={folder / 'dump'}")
         return (folder / "dump").read_text()
 
-    # No migration creates outbox_endpoints, but an earlier test with endpoints may have, in the same cluster.
+    # Ignore the role outbox_endpoints. No migration creates it, but an earlier test in this cluster may have.
     ours = rf"^.* (?:ROLE|TO) {prefix}outbox_(?!endpoints).*$"
     roles = re.findall(ours, output("pg_dumpall", "--roles-only"), re.MULTILINE)
     objects = {"ROLES": [line.replace(f"{prefix}outbox_", "outbox_") for line in roles]}
@@ -91,7 +92,7 @@ def dump(postgres: Postgres, dsn: str, folder: Path, prefix: str = "") -> Dump:
     _, *parts = _HEADING.split(output("pg_dump", "--schema-only").replace(f"{prefix}outbox_", "outbox_"))
     for name, kind, definition in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
         lines = [line for line in definition.splitlines() if not _FRAME.fullmatch(line)]
-        # The order of grants has no meaning.
+        # The order of grants is irrelevant.
         objects[f"{kind} {name}"] = sorted(lines) if kind == "ACL" else lines
     return objects
 
@@ -106,17 +107,17 @@ def differences(migrations: Dump, files: Dump) -> dict[str, str]:
     return found
 
 
-def test_the_files_build_the_same_schema_as_the_migrations(dumps: Dumps) -> None:
+def test_schema_files_build_the_same_schema_as_the_migrations(dumps: Dumps) -> None:
     if found := differences(dumps.migrations, dumps.files):
         advice = "Edit schema/*.sql to show what the migrations build: add the lines with -, and remove those with +."
         pytest.fail("\n\n".join([advice, *found.values()]), pytrace=False)
 
 
-def test_the_comparison_finds_each_kind_of_mistake(dumps: Dumps) -> None:
+def test_schema_comparison_detects_each_kind_of_difference(dumps: Dumps) -> None:
     assert differences(dumps.files, dumps.files_with_mistakes).keys() == MISTAKES.keys()
 
 
-def test_a_difference_shows_the_object_and_both_lines(dumps: Dumps) -> None:
+def test_schema_diff_shows_the_object_name_and_both_versions_of_the_line(dumps: Dumps) -> None:
     lines = differences(dumps.files, dumps.files_with_mistakes)["TABLE replay"].splitlines()
     assert [line for line in lines if line.startswith(("-", "+"))] == [
         "--- TABLE replay in schema/migrations/",
@@ -126,10 +127,10 @@ def test_a_difference_shows_the_object_and_both_lines(dumps: Dumps) -> None:
     ]
 
 
-def test_the_map_of_the_folder_has_every_file() -> None:
+def test_schema_readme_lists_every_sql_file() -> None:
     assert sorted(FILES) == sorted(file.name for file in (ROOT / "schema").glob("*.sql"))
 
 
-def test_the_map_of_the_folder_has_the_tables_of_each_file() -> None:
+def test_schema_readme_lists_the_tables_of_each_sql_file() -> None:
     for name, (_, _, tables) in zip(FILES, table("schema/README.md", "file"), strict=False):
         assert inline_code(tables) == re.findall(r"^CREATE TABLE outbox\.(\w+)", text(f"schema/{name}"), re.MULTILINE)

@@ -30,7 +30,7 @@ WRITES = (
 
 
 def install(shop: Shop, table: str = "") -> None:
-    """Also fires each trigger, so that the owner's session has cached plans, like a pooled connection."""
+    """Installs and fires the documented triggers, so that the session has cached plans like a pooled connection."""
     shop.owner.execute(table + snippet(PAGE, "recipe"))
     shop.owner.execute("INSERT INTO orders VALUES (1, 'new'), (2, 'new'); UPDATE orders SET status = 'paid'")
     shop.owner.execute("DELETE FROM orders WHERE id = 2")
@@ -62,13 +62,13 @@ def assert_sends_events(shop: Shop, status: str = "status") -> None:
         "UPDATE orders SET total = 0; ALTER TABLE orders ALTER total TYPE bigint",
     ],
 )
-def test_an_open_session_sends_the_same_events_after_a_migration(shop: Shop, table: str, migration: str) -> None:
+def test_open_session_emits_the_same_events_after_the_table_is_altered(shop: Shop, table: str, migration: str) -> None:
     install(shop, table)
     shop.connect("capture_owner").execute(migration)
     assert_sends_events(shop)
 
 
-def test_the_type_of_the_key_can_change(shop: Shop) -> None:
+def test_custom_triggers_allow_changing_the_primary_key_type(shop: Shop) -> None:
     install(shop)
     shop.connect("capture_owner").execute("ALTER TABLE orders ALTER id TYPE bigint")
     assert_sends_events(shop)
@@ -85,24 +85,24 @@ def test_writes_fail_rather_than_lose_events_while_a_column_is_missing(shop: Sho
 
 
 @TABLES
-def test_the_documented_rename_keeps_the_events_unchanged(shop: Shop, table: str) -> None:
+def test_documented_column_rename_keeps_the_events_unchanged(shop: Shop, table: str) -> None:
     install(shop, table)
     shop.connect("capture_owner").execute(snippet(PAGE, "rename"))
     assert_sends_events(shop, "state")
 
 
-def test_the_table_can_be_renamed(shop: Shop) -> None:
+def test_table_with_custom_triggers_can_be_renamed(shop: Shop) -> None:
     install(shop)
     shop.owner.execute("ALTER TABLE orders RENAME TO sales; DELETE FROM sales")
     assert shop.lanes() == [("order.deleted", "order-1")]
 
 
-def test_the_table_can_be_dropped_without_cascade(shop: Shop) -> None:
+def test_table_with_custom_triggers_can_be_dropped_without_cascade(shop: Shop) -> None:
     install(shop)
     shop.owner.execute("DROP TABLE orders")
 
 
-def test_a_writer_needs_no_outbox_privileges_with_security_definer(shop: Shop) -> None:
+def test_writer_needs_no_outbox_privileges_if_the_trigger_is_security_definer(shop: Shop) -> None:
     recipe = snippet(PAGE, "recipe").replace("'last_id'", "'app.last_id'")
     recipe = recipe.replace("SET search_path FROM CURRENT", "SECURITY DEFINER SET search_path = pg_catalog, pg_temp")
     shop.owner.execute(recipe)
@@ -110,7 +110,7 @@ def test_a_writer_needs_no_outbox_privileges_with_security_definer(shop: Shop) -
     assert shop.lanes() == [("order.created", "order-1"), ("order.paid", "order-1")]
 
 
-def test_the_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop) -> None:
+def test_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop) -> None:
     install(shop)
     shop.owner.execute("ALTER TABLE orders ADD parent int REFERENCES orders DEFERRABLE INITIALLY DEFERRED")
     shop.owner.execute(snippet(PAGE, "disable").replace("lower(status)", "'old', parent = id"))
@@ -119,7 +119,7 @@ def test_the_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop
 
 
 @pytest.mark.long
-def test_the_adapted_restore_commands_skip_the_triggers(
+def test_documented_restore_commands_can_be_adapted_to_skip_custom_triggers(
     shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
 ) -> None:
     install(shop)

@@ -1,4 +1,4 @@
-"""A producer may name every column in an INSERT, as ORMs do, but sets only those of the contract."""
+"""A producer may list every job column in an INSERT, as ORMs do, but must leave internal columns at their defaults."""
 
 import pytest
 from psycopg import errors
@@ -33,7 +33,7 @@ WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE V
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_default_is_accepted_in_every_column(connection, producer, count):
+async def test_insert_accepts_the_default_keyword_in_every_optional_column(connection, producer, count):
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     others = [name for name in await column(connection, COLUMNS) if name not in {"topic", "payload"}]
@@ -43,7 +43,7 @@ async def test_default_is_accepted_in_every_column(connection, producer, count):
     assert await column(connection, "SELECT destination FROM outbox.job ORDER BY id") == ["one", "two"] * count
 
 
-async def test_any_other_value_in_a_column_of_the_relay_is_refused(connection, producer):
+async def test_producer_cannot_insert_a_non_default_value_in_an_internal_column(connection, producer):
     assert CHOSEN.keys() == set(await column(connection, COLUMNS)) - WRITABLE
     for name, chosen in CHOSEN.items():
         statement = f"INSERT INTO outbox.job (topic, payload, {name}) OVERRIDING SYSTEM VALUE VALUES ('x', '{{}}', %s)"  # noqa: S608
@@ -53,39 +53,39 @@ async def test_any_other_value_in_a_column_of_the_relay_is_refused(connection, p
 
 
 @pytest.mark.parametrize("chosen", [-1, 1, 3, 1000, None])
-async def test_a_session_that_has_inserted_jobs_cannot_choose_an_id(connection, producer, chosen):
+async def test_producer_cannot_choose_a_job_id_even_after_inserting_jobs_in_the_session(connection, producer, chosen):
     assert [await insert(producer), await insert(producer)] == [1, 2]
     await connection.execute("DELETE FROM outbox.job WHERE id = 1")
     with pytest.raises(errors.InsufficientPrivilege):
         await producer.execute(WITH_ID, [chosen])
 
 
-async def test_the_columns_of_the_contract_may_be_written(connection):
+async def test_producer_role_has_insert_privilege_on_every_documented_column(connection):
     query = "SELECT name FROM unnest(%s::text[]) AS name WHERE has_column_privilege(%s, 'outbox.job', name, 'INSERT')"
     assert set(await column(connection, query, list(WRITABLE), "outbox_producer")) == WRITABLE
 
 
-async def test_copy_cannot_choose_an_id(producer):
+async def test_producer_cannot_choose_a_job_id_with_copy(producer):
     with pytest.raises(errors.InsufficientPrivilege):
         async with producer.cursor().copy("COPY outbox.job (id, topic, payload) FROM STDIN") as copy:
             await copy.write_row([1000, "x", "{}"])
 
 
-async def test_an_id_that_is_chosen_after_a_job_of_the_same_transaction_is_replaced(connection, producer):
+async def test_explicit_job_id_is_replaced_if_the_transaction_already_inserted_a_job(connection, producer):
     async with producer.transaction():
         await insert(producer)
         await producer.execute(WITH_ID, [-5])
     assert await column(connection, "SELECT id FROM outbox.job ORDER BY id") == [1, 2]
 
 
-async def test_a_value_may_come_from_a_function_that_inserts_a_job(connection, producer):
+async def test_inserted_value_may_come_from_a_function_that_inserts_another_job(connection, producer):
     await producer.execute(
         "INSERT INTO outbox.job (topic, payload) VALUES ('outer', to_json(outbox.enqueue_ordered('inner', 'e', '{}')))"
     )
     assert await column(connection, "SELECT topic FROM outbox.job ORDER BY id") == ["inner", "outer"]
 
 
-async def test_the_owner_restores_jobs_with_their_ids(connection):
+async def test_table_owner_can_insert_a_job_with_an_explicit_id(connection):
     await connection.execute(WITH_ID, [1000])
     assert await value(connection, "SELECT id FROM outbox.job") == 1000
 
@@ -95,7 +95,9 @@ async def test_the_owner_restores_jobs_with_their_ids(connection):
     [("'x', true", errors.InsufficientPrivilege), ("'relay.job.dead', false", errors.CheckViolation)],
     ids=["a column of the relay", "a reserved topic"],
 )
-async def test_a_producer_stays_one_after_copies_and_whatever_it_sets(connection, producer, values, error):
+async def test_producer_cannot_bypass_validation_by_setting_outbox_inserter_during_fan_out(
+    connection, producer, values, error
+):
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     with pytest.raises(error):

@@ -1,4 +1,4 @@
-"""A user's views, rules and functions that depend on the schema survive every migration."""
+"""User-defined views, rules and functions that depend on the `outbox` schema keep working after every migration."""
 
 import re
 
@@ -23,7 +23,7 @@ ANNOUNCE = """
 CREATE FUNCTION announce(id bigint) RETURNS bigint LANGUAGE sql
 RETURN outbox.enqueue_ordered('order.paid', 'o' || id, '{}', 'shop')
 """
-# What a dependent object binds to: a function's oid, or a column's place and type.
+# Selects what a dependent object is bound to: a function's OID, or a column's position and type.
 DOCUMENTED = """
 SELECT proname::text, oid::text FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace AND proname = ANY (%s)
  UNION ALL
@@ -40,19 +40,22 @@ async def differences(dsn):
 
 @pytest.fixture
 async def announcing(new_database):
-    """A database whose function `announce` is older than both migrations that replace what it calls."""
+    """A database at schema 41 with a user function, `announce`, that calls `outbox.enqueue_ordered`.
+
+    Two later migrations replace `outbox.enqueue_ordered`.
+    """
     await migrate(new_database, load_migrations()[:41])
     async with connected(new_database) as connection:
         await connection.execute(ANNOUNCE)
     return new_database
 
 
-# An earlier version's `relay migrate` stopped at 41 or 42 if the database had such objects.
+# A database with dependent objects can be stuck at schema 41 or 42, because older releases could not migrate it.
 @pytest.mark.parametrize(
     ("schema", "upgrade"),
     [(9, migrate_with_script), (41, migrate_with_command), (42, migrate_with_command), (42, migrate_with_script)],
 )
-async def test_dependent_objects_keep_working_and_the_schema_has_no_difference(new_database, schema, upgrade):
+async def test_dependent_objects_survive_an_upgrade_without_causing_schema_differences(new_database, schema, upgrade):
     await migrate(new_database, load_migrations()[:schema])
     async with connected(new_database) as connection:
         uses = await create_dependents(connection)
@@ -61,12 +64,12 @@ async def test_dependent_objects_keep_working_and_the_schema_has_no_difference(n
     assert await differences(new_database) == []
 
 
-async def test_objects_on_todays_schema_work(copy):
+async def test_dependent_objects_work_on_the_current_schema(copy):
     async with connected(copy) as connection:
         await assert_dependents_work(connection, await create_dependents(connection))
 
 
-async def test_no_migration_drops_a_documented_object_unless_a_step_keeps_it(new_database):
+async def test_migrations_drop_no_documented_object_except_the_known_replaced_functions(new_database):
     await migrate(new_database, load_migrations()[:1])
     dropped = []
     async with connected(new_database) as connection:
@@ -79,14 +82,14 @@ async def test_no_migration_drops_a_documented_object_unless_a_step_keeps_it(new
     assert dropped == list(steps.REPLACED_FUNCTIONS.items())
 
 
-async def test_every_function_that_a_page_calls_has_dependents(connection):
+async def test_dependent_object_tests_cover_every_function_that_the_docs_call(connection):
     pages = "".join(page.read_text() for page in ROOT.glob("docs/**/*.md") if page.parent.name != "design")
     functions = await column(connection, "SELECT proname FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace")
     assert set(re.findall(r"\boutbox\.(\w+)\(", pages)) & set(functions) == set(CALLS)
 
 
 @each_migration_method
-async def test_an_object_may_be_used_by_exactly_those_who_may_call_todays_function(announcing, upgrade):
+async def test_dependent_function_requires_execute_on_the_current_enqueue_ordered(announcing, upgrade):
     await upgrade(announcing)
     async with connected(announcing) as connection:
         await connection.execute("GRANT USAGE ON SCHEMA outbox TO pg_monitor")
@@ -98,7 +101,7 @@ async def test_an_object_may_be_used_by_exactly_those_who_may_call_todays_functi
         assert await column(connection, "SELECT entity_key FROM outbox.job") == ["o2"]
 
 
-async def test_an_owner_without_superuser_migrates_under_the_objects_of_another_user(new_database):
+async def test_non_superuser_owner_can_migrate_despite_another_users_dependent_objects(new_database):
     name = new_database.rpartition("/")[2]
     owner = new_database.replace("postgres@", f"owner_of_{name}@")
     async with connected(new_database) as connection:
@@ -111,7 +114,7 @@ async def test_an_owner_without_superuser_migrates_under_the_objects_of_another_
         assert not await value(connection, "SELECT pg_has_role(%s, %s, 'MEMBER')", f"owner_of_{name}", USER)
 
 
-async def test_an_object_works_after_a_restore_without_privileges(announcing, postgres, tmp_path):
+async def test_dependent_function_works_after_a_restore_without_privileges(announcing, postgres, tmp_path):
     await migrate(announcing)
     run_pg_program(postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", announcing)
     restored = postgres.create_database(f"{announcing.rpartition('/')[2]}_restored")
@@ -123,7 +126,7 @@ async def test_an_object_works_after_a_restore_without_privileges(announcing, po
     assert await differences(restored) == []
 
 
-async def test_a_migration_names_the_object_that_depends_on_something_internal(copy):
+async def test_migration_error_identifies_a_view_that_depends_on_an_internal_function(copy):
     async with connected(copy) as connection:
         await connection.execute("CREATE VIEW public.mine AS SELECT outbox.is_event_topic('a')")
     with pytest.raises(SchemaError, match=r"view public\.mine depends on function .* `relay migrate` again"):

@@ -1,4 +1,4 @@
-"""What is refused of distributed PostgreSQL, as far as PostgreSQL alone can show it. See also tests/system/citus."""
+"""The relay rejects distributed PostgreSQL variants, simulated here. tests/system/citus tests a real Citus cluster."""
 
 import asyncio
 import struct
@@ -19,8 +19,8 @@ def message(kind: bytes, body: bytes) -> bytes:
 
 
 @asynccontextmanager
-async def greeting(parameters: Mapping[str, str]) -> AsyncIterator[str]:
-    """Yields the DSN of a server that accepts any login, reports these parameters, and understands no statement."""
+async def fake_server(parameters: Mapping[str, str]) -> AsyncIterator[str]:
+    """Yields the DSN of a fake server that accepts any login, reports `parameters`, and disconnects on any query."""
 
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(int.from_bytes(await reader.readexactly(4)) - 4)
@@ -33,7 +33,7 @@ async def greeting(parameters: Mapping[str, str]) -> AsyncIterator[str]:
         yield f"host=127.0.0.1 port={server.sockets[0].getsockname()[1]} sslmode=disable gssencmode=disable"
 
 
-async def assert_refused(sandbox: Sandbox, folder: Path, dsn: str, words: str) -> None:
+async def assert_commands_fail(sandbox: Sandbox, folder: Path, dsn: str, words: str) -> None:
     installation = Installation(sandbox, folder, dsn)
     installation.configure({"billing": {"url": "https://billing.example/"}})
     for command in ("check", "migrate", "run"):
@@ -48,11 +48,11 @@ async def assert_refused(sandbox: Sandbox, folder: Path, dsn: str, words: str) -
         ({"server_version": "15.2-YB-2.25.1.0-b0"}, "YugabyteDB"),
     ],
 )
-async def test_another_system_is_refused_by_name(
+async def test_cockroachdb_and_yugabytedb_are_rejected_by_name(
     sandbox: Sandbox, tmp_path: Path, parameters: dict[str, str], name: str
 ) -> None:
-    async with greeting(parameters) as dsn:
-        await assert_refused(sandbox, tmp_path, dsn, f" is {name}, ")
+    async with fake_server(parameters) as dsn:
+        await assert_commands_fail(sandbox, tmp_path, dsn, f" is {name}, ")
         several = Installation(sandbox, tmp_path, dsn)
         several.configure({}, databases={"named": {"north": {"dsn": dsn}}})
         for command in ("check", "migrate"):
@@ -60,7 +60,7 @@ async def test_another_system_is_refused_by_name(
             assert (done.code != 0, f" is {name}, " in done.output + done.error) == (True, True), done
 
 
-async def test_a_table_with_the_trigger_of_citus_is_refused(
+async def test_job_table_with_a_citus_trigger_is_rejected(
     sandbox: Sandbox, tmp_path: Path, postgres: Postgres, template: str
 ) -> None:
     dsn = postgres.create_database("distributed", template=template)
@@ -69,4 +69,4 @@ async def test_a_table_with_the_trigger_of_citus_is_refused(
             "CREATE FUNCTION citus_truncate_trigger() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';"
             " CREATE TRIGGER truncate_trigger_1 AFTER TRUNCATE ON outbox.job EXECUTE FUNCTION citus_truncate_trigger()"
         )
-    await assert_refused(sandbox, tmp_path, dsn, "Citus manages outbox.job")
+    await assert_commands_fail(sandbox, tmp_path, dsn, "Citus manages outbox.job")

@@ -1,4 +1,4 @@
-"""`relay migrate` on what an earlier release has left in states that are rare."""
+"""`relay migrate` upgrades databases that an earlier release left in unusual states."""
 
 from pathlib import Path
 
@@ -31,7 +31,7 @@ async def at_50(new_database: str) -> str:
 
 
 @pytest.mark.parametrize("by", ["command", "script"])
-async def test_a_filter_that_no_replica_has_checked_yet_is_checked_after_the_upgrade(at_50: str, by: str) -> None:
+async def test_upgrade_keeps_an_unvalidated_endpoint_filter_queued_for_validation(at_50: str, by: str) -> None:
     with psycopg.connect(at_50, autocommit=True) as connection:
         connection.execute(ENDPOINT)
         await migrate(at_50) if by == "command" else connection.execute(build_script(50).encode())
@@ -39,7 +39,7 @@ async def test_a_filter_that_no_replica_has_checked_yet_is_checked_after_the_upg
     assert unsealed.keys() == {"headers", "filter"}
 
 
-async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str) -> None:
+async def test_upgrade_reports_each_table_whose_changes_now_go_to_capture_fault(at_50: str) -> None:
     with psycopg.connect(at_50, autocommit=True) as connection:
         for table in ("orders", "sound", "parted"):
             connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY); SELECT outbox.capture('{table}')")
@@ -47,19 +47,19 @@ async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str
             ALTER TABLE orders RENAME TO retired; CREATE TABLE orders (id int PRIMARY KEY);
             ALTER TABLE parted RENAME TO early; CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
             ALTER TABLE parted ATTACH PARTITION early DEFAULT""")
-        told: list[str] = []
-        await migrate(at_50, report=told.append)
+        messages: list[str] = []
+        await migrate(at_50, report=messages.append)
         connection.execute("INSERT INTO retired VALUES (1); INSERT INTO sound VALUES (1); INSERT INTO early VALUES (1)")
         held = connection.execute("SELECT topic FROM outbox.job WHERE destination = 'capture-fault'").fetchall()
-    [said] = [each for each in told if "capture-fault" in each]
-    assert said.startswith("row changes in public.retired now go to capture-fault, because public.orders has")
+    [message] = [each for each in messages if "capture-fault" in each]
+    assert message.startswith("row changes in public.retired now go to capture-fault, because public.orders has")
     assert held == [("orders.created",)]
 
 
 @pytest.mark.parametrize(
     "version", [pytest.param(each, marks=pytest.mark.long) for each in (32, 42, 44, 47, 51)] + [50]
 )
-async def test_a_dump_of_an_earlier_schema_without_rows_is_upgraded(
+async def test_schema_only_dump_of_an_earlier_version_can_be_upgraded(
     postgres: Postgres, new_database: str, tmp_path: Path, version: int
 ) -> None:
     await migrate(new_database, load_migrations()[:version])
@@ -72,7 +72,7 @@ async def test_a_dump_of_an_earlier_schema_without_rows_is_upgraded(
         assert ((await compare_schema_version(new_database)).status, await diff_schema(database)) == ("same", [])
 
 
-async def test_an_earlier_schema_without_rows_is_refused_if_it_differs(at_50: str) -> None:
+async def test_earlier_schema_without_migration_records_is_rejected_if_it_was_altered(at_50: str) -> None:
     with psycopg.connect(at_50, autocommit=True) as connection:
         connection.execute("TRUNCATE outbox.migration; DROP INDEX outbox.job_died")
     with pytest.raises(SchemaError, match="has no rows"):

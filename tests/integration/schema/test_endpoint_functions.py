@@ -1,4 +1,4 @@
-"""The functions with which applications add, change and delete endpoints."""
+"""The SQL functions that applications use to add, change and delete customer endpoints."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from tests.support.schema.rows import connected
 ALL = "SELECT to_jsonb(e) FROM outbox.endpoint e ORDER BY name"
 COUNT = "SELECT count(*) FROM outbox.endpoint"
 
-# Whatever an error must not repeat has the word `token`.
+# Invalid values for each argument. Values that must not appear in an error message contain the word `token`.
 INVALID: dict[str, list[object]] = {
     "url": [
         "",
@@ -55,7 +55,7 @@ async def assert_refused(connection: Connection, function: str, field: str, argu
     assert "token" not in str(refused.value)
 
 
-async def test_an_invalid_argument_of_an_addition_is_named_and_no_credential_is_repeated(
+async def test_add_endpoint_error_identifies_the_invalid_argument_without_leaking_secrets(
     connection: Connection,
 ) -> None:
     for field, values in (INVALID | ONLY_WHEN_ADDING).items():
@@ -64,7 +64,9 @@ async def test_an_invalid_argument_of_an_addition_is_named_and_no_credential_is_
     assert await value(connection, COUNT) == 0
 
 
-async def test_an_invalid_argument_of_a_change_is_named_and_no_credential_is_repeated(connection: Connection) -> None:
+async def test_change_endpoint_error_identifies_the_invalid_argument_without_leaking_secrets(
+    connection: Connection,
+) -> None:
     valid = {"tenant": "acme", "name": await add(connection), "url": URL}
     before = await rows(connection, ALL)
     for field, values in (INVALID | {"state": ["deleted"]}).items():
@@ -73,13 +75,13 @@ async def test_an_invalid_argument_of_a_change_is_named_and_no_credential_is_rep
     assert await rows(connection, ALL) == before
 
 
-async def test_no_endpoint_is_added_unless_they_are_enabled(connection: Connection) -> None:
+async def test_add_endpoint_fails_if_endpoints_are_not_enabled(connection: Connection) -> None:
     await connection.execute("UPDATE outbox.endpoint_setting SET enabled = false")
     with pytest.raises(errors.CheckViolation, match="endpoints are not enabled"):
         await add(connection)
 
 
-async def test_an_idempotency_key_returns_the_tenants_own_endpoint(connection: Connection) -> None:
+async def test_add_endpoint_idempotency_key_is_scoped_to_the_tenant(connection: Connection) -> None:
     first, again, other = [await add(connection, tenant, idempotency_key="k") for tenant in ("acme", "acme", "globex")]
     assert first == again != other
 
@@ -87,7 +89,7 @@ async def test_an_idempotency_key_returns_the_tenants_own_endpoint(connection: C
 @pytest.mark.parametrize(
     ("level", "error"), [("READ COMMITTED", errors.CheckViolation), ("REPEATABLE READ", errors.SerializationFailure)]
 )
-async def test_of_two_concurrent_additions_only_one_gets_the_last_place(
+async def test_concurrent_add_endpoint_calls_cannot_exceed_the_tenant_limit(
     database: str, connection: Connection, level: str, error: type[Exception]
 ) -> None:
     for _ in range(2):
@@ -105,7 +107,7 @@ async def test_of_two_concurrent_additions_only_one_gets_the_last_place(
     assert await value(connection, COUNT) == 3
 
 
-async def test_the_limit_is_for_each_tenant_and_a_deletion_makes_room(connection: Connection) -> None:
+async def test_endpoint_limit_is_per_tenant_and_excludes_deleted_endpoints(connection: Connection) -> None:
     names = [await add(connection) for _ in range(3)]
     await assert_refused(connection, "add_endpoint", "tenant", {"tenant": "acme", "url": URL})
     await add(connection, "globex")
@@ -114,7 +116,9 @@ async def test_the_limit_is_for_each_tenant_and_a_deletion_makes_room(connection
 
 
 @pytest.mark.parametrize("tenant", ["globex", None])
-async def test_another_tenants_endpoint_is_not_found(connection: Connection, tenant: str | None) -> None:
+async def test_tenant_cannot_change_or_delete_another_tenants_endpoint(
+    connection: Connection, tenant: str | None
+) -> None:
     name = await add(connection)
     before = await rows(connection, ALL)
     with pytest.raises(errors.NoDataFound):
@@ -123,23 +127,23 @@ async def test_another_tenants_endpoint_is_not_found(connection: Connection, ten
     assert await rows(connection, ALL) == before
 
 
-async def test_not_even_the_owner_can_give_an_endpoint_to_another_tenant(connection: Connection) -> None:
+async def test_even_the_table_owner_cannot_change_an_endpoints_tenant(connection: Connection) -> None:
     await add(connection)
     with pytest.raises(errors.CheckViolation, match="keeps its name and its tenant"):
         await connection.execute("UPDATE outbox.endpoint SET tenant = 'globex'")
 
 
-async def test_a_tenant_cannot_undo_the_operators_disabling(connection: Connection) -> None:
+async def test_tenant_cannot_enable_an_endpoint_that_an_operator_disabled(connection: Connection) -> None:
     own = {"tenant": "acme", "name": await add(connection)}
     await connection.execute("UPDATE outbox.endpoint SET state = 'disabled', state_by = 'operator'")
-    # If this made the disabling the tenant's own, the tenant could undo it.
+    # Disabling the endpoint again must not change `state_by`, or the tenant could then enable the endpoint.
     await call(connection, "change_endpoint", **own, state="disabled", description="mine")
     for state in ("active", "paused"):
         await assert_refused(connection, "change_endpoint", "state", {**own, "state": state})
     assert await rows(connection, "SELECT state, state_by FROM outbox.endpoint") == [("disabled", "operator")]
 
 
-async def test_a_new_origin_clears_the_headers(connection: Connection) -> None:
+async def test_changing_the_url_origin_clears_the_endpoints_headers(connection: Connection) -> None:
     own = {"tenant": "acme", "name": await add(connection, headers='{"A": "b"}')}
     headers = "SELECT unsealed -> 'headers' FROM outbox.endpoint"
     await call(connection, "change_endpoint", **own, url="https://ACME.example/other")
@@ -148,7 +152,7 @@ async def test_a_new_origin_clears_the_headers(connection: Connection) -> None:
     assert await value(connection, headers) == {}
 
 
-async def test_the_audit_log_has_each_change_and_no_credential(connection: Connection) -> None:
+async def test_audit_log_records_each_endpoint_change_without_credentials(connection: Connection) -> None:
     own = {"tenant": "acme", "name": await add(connection, secret="a-secret-token", actor="bob"), "actor": "bob"}
     await call(connection, "change_endpoint", **own, url=URL, headers='{"A": "token"}')
     await call(connection, "delete_endpoint", **own)
@@ -157,7 +161,7 @@ async def test_the_audit_log_has_each_change_and_no_credential(connection: Conne
     assert "token" not in str(await rows(connection, "TABLE outbox.operation"))
 
 
-async def test_no_function_that_users_call_is_compiled_because_it_avoids_sequential_scans(connection):
+async def test_user_facing_functions_that_disable_seqscan_also_disable_jit(connection):
     found = await rows(
         connection,
         "SELECT p.proname, 'jit=off' = ANY (p.proconfig) FROM pg_proc p"

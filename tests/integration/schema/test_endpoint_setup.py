@@ -1,4 +1,4 @@
-"""What `relay migrate` and `relay sync` do for endpoints, and what a backup keeps of them."""
+"""How `relay migrate` and `relay sync` set up customer endpoints, and how endpoints survive a dump and restore."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -37,7 +37,7 @@ async def owner(copy: str) -> AsyncIterator[Connection]:
 
 @pytest.fixture
 def installation(sandbox: Sandbox, tmp_path: Path, copy: str) -> Installation:
-    """A configuration with endpoints, which has been neither migrated nor synced."""
+    """An installation with endpoints configured, on which `relay migrate` and `relay sync` have not run yet."""
     installation = Installation(sandbox, tmp_path, copy)
     installation.environment["ENDPOINT_KEY"] = KEY
     installation.configure({"billing": {"url": "https://billing.example/"}}, endpoints=SECTION)
@@ -50,7 +50,7 @@ async def assert_sync_is_refused(installation: Installation, owner: Connection, 
     assert await column(owner, "SELECT name FROM outbox.destination") == []
 
 
-async def test_the_check_accepts_the_indexes_that_only_endpoints_get(
+async def test_migrate_builds_the_endpoint_indexes_and_check_schema_accepts_the_result(
     installation: Installation, owner: Connection
 ) -> None:
     assert await rows(owner, INDEXES) == []
@@ -60,7 +60,9 @@ async def test_the_check_accepts_the_indexes_that_only_endpoints_get(
     assert checked.code == 0, checked.output
 
 
-async def test_migrate_check_fails_until_the_indexes_are_built(installation: Installation, owner: Connection) -> None:
+async def test_migrate_check_fails_until_the_endpoint_indexes_are_built(
+    installation: Installation, owner: Connection
+) -> None:
     before = await installation.command("migrate", "--check")
     assert (before.code, await rows(owner, INDEXES)) == (1, [])
     assert load_migrations()[-1].name in before.output
@@ -69,13 +71,17 @@ async def test_migrate_check_fails_until_the_indexes_are_built(installation: Ins
     assert (await installation.command("migrate", "--check")).code == 0
 
 
-async def test_migrate_check_asks_for_no_index_without_the_section(installation: Installation) -> None:
+async def test_migrate_check_requires_no_endpoint_indexes_without_an_endpoints_section(
+    installation: Installation,
+) -> None:
     installation.configure({"billing": {"url": "https://billing.example/"}})
     done = await installation.command("migrate", "--check")
     assert (done.code, done.output) == (0, f"the schema is at {load_migrations()[-1].name}\n")
 
 
-async def test_an_interrupted_build_is_repaired(copy: str, installation: Installation, owner: Connection) -> None:
+async def test_migrate_rebuilds_an_endpoint_index_left_invalid_by_a_canceled_build(
+    copy: str, installation: Installation, owner: Connection
+) -> None:
     async with connected(copy) as builder, connected(copy) as producer, producer.transaction():
         await insert(producer)
         build = asyncio.create_task(builder.execute("CREATE INDEX CONCURRENTLY job_tenant ON outbox.job (tenant, id)"))
@@ -90,13 +96,13 @@ async def test_an_interrupted_build_is_repaired(copy: str, installation: Install
     assert await rows(owner, INDEXES) == BUILT
 
 
-async def test_sync_is_refused_without_the_indexes(installation: Installation, owner: Connection) -> None:
+async def test_sync_fails_without_the_endpoint_indexes(installation: Installation, owner: Connection) -> None:
     await assert_sync_is_refused(installation, owner, "endpoints need two more indexes: run `relay migrate`")
     assert await column(owner, TOPICS) == []
 
 
 @pytest.mark.parametrize("dead", [f"-{HEARTBEAT_TTL_S + 1} s", "1 h"], ids=["silent", "before the clock was set back"])
-async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
+async def test_sync_fails_while_a_replica_without_endpoint_support_is_running(
     copy: str, installation: Installation, owner: Connection, dead: str
 ) -> None:
     await migrate(copy, endpoints=True)
@@ -112,21 +118,23 @@ async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
     assert await column(owner, TOPICS) == ["invoice.sent", "order.paid", "order.shipped"]
 
 
-async def test_sync_is_refused_with_a_lower_generation(installation: Installation, owner: Connection) -> None:
+async def test_sync_rejects_a_config_generation_older_than_the_topic_catalog(
+    installation: Installation, owner: Connection
+) -> None:
     await enable(installation, {"topics": {"newer": {}}}, registry={"generation": 2})
     installation.configure({}, endpoints=SECTION, registry={"generation": 1})
     await assert_sync_is_refused(installation, owner, "the catalog has generation 2")
     assert await column(owner, TOPICS) == ["newer"]
 
 
-async def test_sync_names_the_topics_that_leave_the_catalogue(installation: Installation) -> None:
+async def test_sync_lists_the_topics_removed_from_the_catalog(installation: Installation) -> None:
     await enable(installation, {"topics": {"order.paid": {}, "user.added": {}}})
     installation.configure({}, endpoints=SECTION)
     assert "endpoints no longer receive user.added;" in (await installation.command("sync")).output
 
 
 @pytest.mark.parametrize("role", ["outbox_endpoints", "outbox_reader"])
-async def test_a_role_reads_an_endpoints_state_but_no_credential(
+async def test_endpoints_and_reader_roles_can_read_endpoint_state_but_not_credentials(
     copy: str, owner: Connection, tmp_path: Path, role: str
 ) -> None:
     await migrate(copy, endpoints=True)
@@ -146,7 +154,7 @@ async def test_a_role_reads_an_endpoints_state_but_no_credential(
     assert "token" not in str(readable)
 
 
-async def test_the_applications_role_changes_endpoints_only_through_the_functions(
+async def test_outbox_endpoints_role_can_change_endpoints_only_through_the_sql_functions(
     copy: str, owner: Connection, tmp_path: Path
 ) -> None:
     await migrate(copy, endpoints=True)
@@ -167,7 +175,7 @@ async def test_the_applications_role_changes_endpoints_only_through_the_function
     assert await call(owner, "delete_endpoint", tenant="acme", name=name)
 
 
-async def test_enqueue_ordered_keeps_its_grants_when_it_gains_the_tenant(new_database: str) -> None:
+async def test_enqueue_ordered_keeps_its_grants_when_a_migration_adds_the_tenant_argument(new_database: str) -> None:
     grants = """
         SELECT a.grantee::regrole::text, a.is_grantable FROM pg_proc p, aclexplode(p.proacl) a
          WHERE p.oid = 'outbox.enqueue_ordered'::regproc ORDER BY 1
@@ -182,7 +190,7 @@ async def test_enqueue_ordered_keeps_its_grants_when_it_gains_the_tenant(new_dat
 
 
 @pytest.mark.parametrize("data_only", [False, True], ids=["everything", "data only"])
-async def test_a_dump_with_endpoints_and_their_jobs_is_restored_whole(
+async def test_dump_and_restore_preserve_endpoints_and_their_jobs(
     postgres: Postgres, copy: str, owner: Connection, new_database: str, tmp_path: Path, *, data_only: bool
 ) -> None:
     await migrate(copy, endpoints=True)

@@ -1,4 +1,4 @@
-"""Which endpoints get a job: only those of its tenant, and only for a topic of the catalogue."""
+"""A customer endpoint receives only the jobs of its own tenant, and only for topics in the topic catalog."""
 
 from pathlib import Path
 
@@ -18,7 +18,7 @@ async def _catalogue(database: str, tmp_path: Path) -> None:
     await write_catalog(database, tmp_path)
 
 
-async def test_a_job_reaches_only_the_endpoints_of_its_tenant(connection: Connection, producer: Connection) -> None:
+async def test_job_is_routed_only_to_its_own_tenants_endpoints(connection: Connection, producer: Connection) -> None:
     tenants = ["acme", "Acme", "acme ", "acme2", "%", "*", "acmé"]
     names = [await add(connection, tenant) for tenant in tenants]
     for tenant in (*tenants, None):
@@ -36,7 +36,7 @@ async def test_a_job_reaches_only_the_endpoints_of_its_tenant(connection: Connec
         ("{invoice.sent}", ["invoice.sent"]),
     ],
 )
-async def test_a_pattern_matches_only_topics_of_the_catalogue(
+async def test_endpoint_topic_pattern_matches_only_topics_in_the_catalog(
     connection: Connection, producer: Connection, topics: str, expected: list[str]
 ) -> None:
     name = await add(connection, topics=topics)
@@ -54,7 +54,7 @@ async def test_a_pattern_matches_only_topics_of_the_catalogue(
         (None, "order.paid", ("unrouted", None)),
     ],
 )
-async def test_only_an_unwanted_job_with_a_tenant_and_a_topic_of_the_catalogue_is_finished_at_once(
+async def test_job_without_subscribers_is_discarded_only_if_it_has_a_tenant_and_catalog_topic(
     connection: Connection, producer: Connection, tenant: str | None, topic: str, state: tuple[str, str | None]
 ) -> None:
     await add(connection, topics="{order.*}")
@@ -62,7 +62,7 @@ async def test_only_an_unwanted_job_with_a_tenant_and_a_topic_of_the_catalogue_i
     assert await rows(connection, STATES) == [state]
 
 
-async def test_a_job_whose_endpoints_cannot_be_read_is_kept_for_a_later_routing(
+async def test_job_inserted_while_the_endpoint_table_is_locked_can_be_routed_later(
     connection: Connection, producer: Connection
 ) -> None:
     name = await add(connection)
@@ -75,7 +75,7 @@ async def test_a_job_whose_endpoints_cannot_be_read_is_kept_for_a_later_routing(
     assert sorted(await routed(connection)) == [("billing", "acme", "order.paid"), (name, "acme", "order.paid")]
 
 
-async def test_an_endpoint_gets_the_jobs_of_the_transaction_that_adds_it(
+async def test_uncommitted_endpoint_receives_only_jobs_from_its_own_transaction(
     connection: Connection, producer: Connection
 ) -> None:
     async with connection.transaction():
@@ -86,7 +86,7 @@ async def test_an_endpoint_gets_the_jobs_of_the_transaction_that_adds_it(
 
 
 @pytest.mark.parametrize(("state", "gets"), [("paused", True), ("disabled", False)])
-async def test_a_paused_endpoint_gets_copies_and_a_disabled_one_does_not(
+async def test_jobs_are_routed_to_a_paused_endpoint_but_not_to_a_disabled_endpoint(
     connection: Connection, state: str, *, gets: bool
 ) -> None:
     name = await add(connection)
@@ -96,7 +96,7 @@ async def test_a_paused_endpoint_gets_copies_and_a_disabled_one_does_not(
 
 
 @pytest.mark.parametrize("tenant", ["acme", "globex", None])
-async def test_neither_a_producer_nor_the_owner_can_name_an_endpoint(
+async def test_neither_producer_nor_owner_can_insert_a_job_with_an_endpoint_as_destination(
     connection: Connection, producer: Connection, tenant: str | None
 ) -> None:
     name = await add(connection)
@@ -105,7 +105,9 @@ async def test_neither_a_producer_nor_the_owner_can_name_an_endpoint(
             await insert(inserter, destination=name, tenant=tenant)
 
 
-async def test_a_producers_own_trigger_cannot_name_an_endpoint(connection: Connection, producer: Connection) -> None:
+async def test_producer_trigger_cannot_insert_a_job_with_an_endpoint_as_destination(
+    connection: Connection, producer: Connection
+) -> None:
     name = await add(connection)
     await producer.execute("""
         CREATE TEMP TABLE orders (endpoint text);
@@ -120,13 +122,15 @@ async def test_a_producers_own_trigger_cannot_name_an_endpoint(connection: Conne
         await producer.execute("INSERT INTO orders VALUES (%s)", [name])
 
 
-async def test_a_job_with_a_destination_reaches_no_endpoint(connection: Connection, producer: Connection) -> None:
+async def test_job_with_an_explicit_destination_is_not_routed_to_endpoints(
+    connection: Connection, producer: Connection
+) -> None:
     await add(connection)
     await insert(producer, destination="billing", tenant="acme")
     assert await routed(connection) == [("billing", "acme", "order.paid")]
 
 
-async def test_two_endpoints_and_a_configured_destination_get_equal_jobs(
+async def test_endpoints_and_a_configured_destination_receive_identical_copies_of_a_job(
     connection: Connection, producer: Connection
 ) -> None:
     names = [await add(connection), await add(connection)]
@@ -138,7 +142,9 @@ async def test_two_endpoints_and_a_configured_destination_get_equal_jobs(
     assert copied == ["acme", "order-1", '{"b": 1.10}', "pending"]
 
 
-async def test_a_later_routing_keeps_the_tenant_and_the_catalogue(connection: Connection, producer: Connection) -> None:
+async def test_route_unrouted_respects_the_tenant_and_the_topic_catalog(
+    connection: Connection, producer: Connection
+) -> None:
     names = [await add(connection), await add(connection)]
     await connection.execute("UPDATE outbox.topic SET routed = false")
     for tenant, topic in (("acme", "order.paid"), ("globex", "order.paid"), ("acme", "internal"), (None, "order.paid")):
@@ -154,7 +160,7 @@ async def test_a_later_routing_keeps_the_tenant_and_the_catalogue(connection: Co
 
 
 @pytest.mark.parametrize("change", ["change_endpoint", "delete_endpoint"])
-async def test_a_producer_does_not_wait_for_an_endpoint_that_is_being_changed(
+async def test_insert_is_not_blocked_by_an_uncommitted_endpoint_change(
     database: str, connection: Connection, producer: Connection, change: str
 ) -> None:
     name = await add(connection)
@@ -166,7 +172,7 @@ async def test_a_producer_does_not_wait_for_an_endpoint_that_is_being_changed(
     assert await routed(connection) == [(name, "acme", "order.paid")]
 
 
-async def test_enqueue_ordered_takes_a_tenant(connection: Connection, producer: Connection) -> None:
+async def test_enqueue_ordered_routes_by_its_tenant_argument(connection: Connection, producer: Connection) -> None:
     name = await add(connection)
     await value(producer, "SELECT outbox.enqueue_ordered('order.paid', 'order-1', '{}', tenant => 'acme')")
     assert await routed(connection) == [(name, "acme", "order.paid")]

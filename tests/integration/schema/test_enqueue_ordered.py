@@ -1,4 +1,4 @@
-"""`outbox.enqueue_ordered` gives the ids of one entity in the order of commits."""
+"""`outbox.enqueue_ordered` assigns the job ids of one entity in commit order."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ async def _enqueue(connection: AsyncConnection, entity_key: str) -> int:
 WAITS = "SELECT wait_event_type = 'Lock' AND wait_event = 'advisory' FROM pg_stat_activity WHERE pid = %s"
 
 
-async def test_ids_of_one_entity_follow_the_order_of_commits(database: str, connection: AsyncConnection) -> None:
+async def test_job_ids_of_one_entity_follow_commit_order(database: str, connection: AsyncConnection) -> None:
     async with await AsyncConnection.connect(database) as first, await AsyncConnection.connect(database) as second:
         earlier = await _enqueue(first, "order-42")
         later = asyncio.ensure_future(_enqueue(second, "order-42"))
@@ -31,14 +31,16 @@ async def test_ids_of_one_entity_follow_the_order_of_commits(database: str, conn
         await second.commit()
 
 
-async def test_a_transaction_of_another_entity_does_not_wait(database: str, connection: AsyncConnection) -> None:
+async def test_enqueue_ordered_does_not_block_calls_for_another_entity(
+    database: str, connection: AsyncConnection
+) -> None:
     async with await AsyncConnection.connect(database) as first:
         await _enqueue(first, "order-42")
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             await _enqueue(connection, "order-43")
 
 
-async def test_a_rollback_releases_the_entity(database: str) -> None:
+async def test_rollback_releases_the_entity_lock(database: str) -> None:
     async with await AsyncConnection.connect(database) as first, await AsyncConnection.connect(database) as second:
         await _enqueue(first, "order-42")
         later = asyncio.ensure_future(_enqueue(second, "order-42"))
@@ -46,12 +48,12 @@ async def test_a_rollback_releases_the_entity(database: str) -> None:
         assert await later > 0
 
 
-async def test_its_row_is_checked_like_any_other(connection: AsyncConnection) -> None:
+async def test_enqueue_ordered_applies_the_same_validation_as_insert(connection: AsyncConnection) -> None:
     with pytest.raises(errors.CheckViolation, match="job_entity_key_is_1_to_512_bytes"):
         await _enqueue(connection, "k" * 513)
 
 
-async def test_only_a_producer_may_call_it(connection: AsyncConnection) -> None:
+async def test_producer_role_may_call_enqueue_ordered_and_reader_role_may_not(connection: AsyncConnection) -> None:
     await connection.execute(b"SET ROLE outbox_producer")
     assert await _enqueue(connection, "order-42") > 0
     await connection.execute(b"SET ROLE outbox_reader")

@@ -1,4 +1,4 @@
-"""The migration that adds `expires_at` replaces outbox.enqueue_ordered under the feet of its callers."""
+"""The migration that adds `expires_at` replaces `outbox.enqueue_ordered` while applications are calling it."""
 
 import asyncio
 
@@ -15,10 +15,10 @@ from tests.support.schema.rows import connected
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"
 
 
-async def test_callers_keep_their_grants_and_their_calls(new_database: str) -> None:
+async def test_replacing_enqueue_ordered_preserves_grants_and_prepared_statements(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:BEFORE])
     async with connected(new_database) as producer, connected(new_database) as watcher:
-        # The package of today works before the migration too.
+        # The current outbox_producer package must also work before the migration.
         await producer.execute(*outbox_producer.psycopg(outbox_producer.Job("t", "{}")))
         await producer.execute("GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO pg_monitor WITH GRANT OPTION")
         await producer.execute("SET ROLE outbox_producer")

@@ -1,4 +1,4 @@
-"""Which destinations get a job that names none."""
+"""Fan-out: a job inserted without a destination is copied to every destination that subscribes to its topic."""
 
 import psycopg
 import pytest
@@ -26,7 +26,7 @@ async def destinations(connection: Connection) -> list[str | None]:
         ("order_paid", ["everything"]),
     ],
 )
-async def test_a_topic_matches_its_name_its_prefixes_and_the_wildcard(
+async def test_topic_matches_exact_prefix_and_wildcard_subscriptions(
     connection: Connection, producer: Connection, topic: str, receivers: list[str]
 ) -> None:
     await subscribe(connection, "exact", "order.paid")
@@ -37,13 +37,15 @@ async def test_a_topic_matches_its_name_its_prefixes_and_the_wildcard(
     assert sorted(str(name) for name in await destinations(connection)) == sorted(receivers)
 
 
-async def test_a_destination_that_subscribes_twice_gets_one_job(connection: Connection, producer: Connection) -> None:
+async def test_destination_with_several_matching_subscriptions_gets_one_job(
+    connection: Connection, producer: Connection
+) -> None:
     await subscribe(connection, "shop", "*", "order.*", "order.paid", "order.paid")
     await insert(producer, destination=None)
     assert await destinations(connection) == ["shop"]
 
 
-async def test_only_a_named_destination_gets_the_job_registered_or_not(
+async def test_explicit_destination_bypasses_fan_out_even_if_it_is_not_registered(
     connection: Connection, producer: Connection
 ) -> None:
     await subscribe(connection, "everything", "*")
@@ -51,27 +53,29 @@ async def test_only_a_named_destination_gets_the_job_registered_or_not(
     assert await destinations(connection) == ["newcomer"]
 
 
-async def test_a_topic_without_a_subscriber_is_unrouted(connection: Connection, producer: Connection) -> None:
+async def test_job_without_a_subscriber_is_unrouted(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "crm", "invoice.*")
     job = await insert(producer, destination=None)
     assert await rows(connection, "SELECT id, destination, status FROM outbox.job") == [(job, None, "unrouted")]
 
 
-async def test_a_retired_destination_gets_nothing(connection: Connection, producer: Connection) -> None:
+async def test_fan_out_skips_a_retired_destination(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "old", "*")
     await connection.execute("UPDATE outbox.destination SET retired_at = now()")
     await insert(producer, destination=None)
     assert await destinations(connection) == [None]
 
 
-async def test_a_paused_destination_still_gets_jobs(connection: Connection, producer: Connection) -> None:
+async def test_fan_out_includes_a_paused_destination(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "shop", "*")
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'closed'")
     await insert(producer, destination=None)
     assert await destinations(connection) == ["shop"]
 
 
-async def test_returning_gives_the_first_copy(connection: Connection, producer: Connection) -> None:
+async def test_insert_returning_yields_the_id_of_the_first_fan_out_copy(
+    connection: Connection, producer: Connection
+) -> None:
     for name in ("c", "a", "b"):
         await subscribe(connection, name, "*")
     job = await insert(producer, destination=None)
@@ -90,7 +94,7 @@ async def test_returning_gives_the_first_copy(connection: Connection, producer: 
     ],
     ids=["payload", "body"],
 )
-async def test_copies_differ_only_in_id_and_destination(
+async def test_fan_out_copies_differ_only_in_id_and_destination(
     connection: Connection, producer: Connection, content: dict[str, object]
 ) -> None:
     for name in ("one", "two", "three"):
@@ -115,9 +119,7 @@ async def test_copies_differ_only_in_id_and_destination(
     assert copy["body"] == ("\\x00ff" if "body" in content else None)
 
 
-async def test_all_copies_of_an_event_have_the_same_idempotency_key(
-    connection: Connection, producer: Connection
-) -> None:
+async def test_fan_out_copies_share_one_idempotency_key(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     await insert(producer, destination=None)
@@ -143,13 +145,15 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("fault", BROKEN)
-async def test_a_broken_registry_does_not_fail_the_producer(connection: Connection, fault: str) -> None:
+async def test_broken_destination_table_leaves_jobs_unrouted_instead_of_failing_the_insert(
+    connection: Connection, fault: str
+) -> None:
     await subscribe(connection, "shop", "*")
     warnings: list[str] = []
     connection.add_notice_handler(lambda notice: warnings.append(notice.message_primary or ""))
     async with connection.transaction(force_rollback=True):
         await connection.execute("SET LOCAL ROLE schema_producer")
-        await insert(connection, destination=None)  # its plan is cached before the fault
+        await insert(connection, destination=None)  # Cache the trigger's plan before breaking the table.
         await connection.execute("RESET ROLE")
         await connection.execute(BROKEN[fault].encode())
         await connection.execute("SET LOCAL ROLE schema_producer")
@@ -162,7 +166,7 @@ async def test_a_broken_registry_does_not_fail_the_producer(connection: Connecti
     assert all('routing of topic "order.paid" failed' in text for text in warnings)
 
 
-async def test_routing_uses_no_extra_transaction_id(connection: Connection, producer: Connection) -> None:
+async def test_fan_out_uses_no_subtransactions(connection: Connection, producer: Connection) -> None:
     for name in ("one", "two", "three"):
         await subscribe(connection, name, "*")
     async with producer.transaction():
@@ -172,9 +176,7 @@ async def test_routing_uses_no_extra_transaction_id(connection: Connection, prod
     assert await column(connection, "SELECT xmin::text FROM outbox.job") == [xid] * 15
 
 
-async def test_many_rows_of_one_insert_keep_their_order_in_each_lane(
-    connection: Connection, producer: Connection
-) -> None:
+async def test_multi_row_insert_preserves_job_order_in_each_lane(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     await producer.execute(
@@ -184,7 +186,7 @@ async def test_many_rows_of_one_insert_keep_their_order_in_each_lane(
     await assert_in_order(connection, 300)
 
 
-async def test_copy_keeps_the_order_in_each_lane(connection: Connection, producer: Connection) -> None:
+async def test_copy_preserves_job_order_in_each_lane(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     async with (
@@ -196,7 +198,7 @@ async def test_copy_keeps_the_order_in_each_lane(connection: Connection, produce
     await assert_in_order(connection, 300)
 
 
-async def test_rows_of_one_transaction_keep_their_order_in_each_lane(
+async def test_separate_inserts_in_one_transaction_preserve_job_order_in_each_lane(
     connection: Connection, producer: Connection
 ) -> None:
     await subscribe(connection, "one", "*")
@@ -216,7 +218,7 @@ async def assert_in_order(connection: Connection, jobs: int) -> None:
     assert sorted(n for _, _, numbers in lanes for n in numbers) == sorted([*range(1, jobs + 1)] * 2)
 
 
-async def test_a_rollback_leaves_nothing(connection: Connection, producer: Connection) -> None:
+async def test_rollback_removes_all_fan_out_copies(connection: Connection, producer: Connection) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     async with producer.transaction(force_rollback=True):
@@ -225,7 +227,7 @@ async def test_a_rollback_leaves_nothing(connection: Connection, producer: Conne
 
 
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
-async def test_a_producer_may_use_any_isolation_level(connection: Connection, producer: Connection, level: str) -> None:
+async def test_fan_out_works_at_every_isolation_level(connection: Connection, producer: Connection, level: str) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     await producer.execute(f"SET default_transaction_isolation = '{level.lower()}'".encode())
@@ -233,7 +235,7 @@ async def test_a_producer_may_use_any_isolation_level(connection: Connection, pr
     assert await destinations(connection) == ["one", "two"]
 
 
-async def test_a_locked_registry_delays_the_producer_only_briefly(
+async def test_locked_destination_table_leaves_the_job_unrouted_after_a_lock_timeout(
     connection: Connection, producer: Connection, database: str
 ) -> None:
     await subscribe(connection, "shop", "*")
@@ -241,7 +243,7 @@ async def test_a_locked_registry_delays_the_producer_only_briefly(
     producer.add_notice_handler(lambda notice: warnings.append(notice.message_primary or ""))
     async with await psycopg.AsyncConnection.connect(database) as altering:
         await altering.execute("LOCK TABLE outbox.destination IN ACCESS EXCLUSIVE MODE")
-        # If the lookup had no lock timeout, this timeout would cancel the INSERT.
+        # If the subscriber lookup had no lock timeout, this statement timeout would cancel the INSERT.
         await producer.execute("SET statement_timeout = '20s'")
         job = await insert(producer, destination=None)
     assert await rows(connection, "SELECT id, destination, status FROM outbox.job") == [(job, None, "unrouted")]
@@ -261,7 +263,7 @@ MATCHING = {"two dimensions", "another lower bound"}
 
 
 @pytest.mark.parametrize("topics", MALFORMED)
-async def test_malformed_subscriptions_fail_no_insert(
+async def test_malformed_subscriptions_do_not_fail_the_insert(
     connection: Connection, producer: Connection, topics: str
 ) -> None:
     statement = "INSERT INTO outbox.destination (name, topics) VALUES ('odd', %s::text[])"
@@ -285,7 +287,7 @@ async def test_routing_works_with_a_thousand_destinations(connection: Connection
     assert sorted(map(str, names)) == sorted(f"d{n}" for n in range(1, 1001))
 
 
-async def test_the_lookup_of_subscribers_uses_the_index(connection: Connection) -> None:
+async def test_subscriber_lookup_uses_the_destination_topics_index(connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.destination (name, topics)"
         " SELECT 'd' || n, ARRAY['only.' || n] FROM generate_series(1, 5000) n"

@@ -1,4 +1,4 @@
-"""What a producer may insert, and the name of the constraint that refuses anything else."""
+"""Validation of inserted jobs: the values that a producer may insert, and the constraints that reject other values."""
 
 import json
 
@@ -12,7 +12,7 @@ from tests.support.queries import Connection, column, rows, value
 from tests.support.schema.rows import insert, subscribe
 
 
-async def test_every_constraint_has_a_test_row(connection: Connection) -> None:
+async def test_every_constraint_is_covered_by_an_invalid_test_row(connection: Connection) -> None:
     named = await column(
         connection,
         "SELECT conname FROM pg_constraint WHERE contype IN ('c', 'p', 'u', 'x', 'f') AND conrelid IN"
@@ -24,18 +24,18 @@ async def test_every_constraint_has_a_test_row(connection: Connection) -> None:
 
 
 @pytest.mark.parametrize("constraint", INVALID_ROWS)
-async def test_invalid_input_is_refused_by_a_constraint_that_says_why(producer: Connection, constraint: str) -> None:
-    refusals = []
+async def test_invalid_input_is_rejected_with_the_expected_constraint_name(
+    producer: Connection, constraint: str
+) -> None:
+    violated = []
     for columns in INVALID_ROWS[constraint]:
         with pytest.raises(errors.IntegrityError) as refused:
             await insert(producer, **columns)
-        refusals.append(refused.value.diag.constraint_name)
-    assert refusals == [constraint] * len(INVALID_ROWS[constraint])
+        violated.append(refused.value.diag.constraint_name)
+    assert violated == [constraint] * len(INVALID_ROWS[constraint])
 
 
-async def test_the_same_constraint_refuses_invalid_input_in_fan_out(
-    connection: Connection, producer: Connection
-) -> None:
+async def test_invalid_input_is_also_rejected_during_fan_out(connection: Connection, producer: Connection) -> None:
     for name in ("one", "two"):
         await subscribe(connection, name, "*")
     for columns in ({"entity_key": "x" * 10_000}, {"idempotency_key": "a.b"}, {"topic": "a b"}, {"priority": 4}):
@@ -45,7 +45,9 @@ async def test_the_same_constraint_refuses_invalid_input_in_fan_out(
 
 
 @pytest.mark.parametrize("within", ["60s", pytest.param("5s", marks=pytest.mark.timed)])
-async def test_a_very_long_topic_is_refused_quickly(connection: Connection, producer: Connection, within: str) -> None:
+async def test_very_long_topic_is_rejected_within_the_statement_timeout(
+    connection: Connection, producer: Connection, within: str
+) -> None:
     await subscribe(connection, "shop", "order.*")
     await producer.execute("SELECT set_config('statement_timeout', %s, false)", [within])
     with pytest.raises(errors.CheckViolation) as refused:
@@ -53,7 +55,7 @@ async def test_a_very_long_topic_is_refused_quickly(connection: Connection, prod
     assert refused.value.diag.constraint_name == "job_topic_is_dotted_words"
 
 
-async def test_a_row_needs_a_topic(producer: Connection) -> None:
+async def test_null_topic_is_rejected(producer: Connection) -> None:
     with pytest.raises(errors.NotNullViolation) as refused:
         await insert(producer, topic=None)
     assert refused.value.diag.column_name == "topic"
@@ -74,19 +76,19 @@ async def test_a_row_needs_a_topic(producer: Connection) -> None:
     ],
     ids=["nul", "emoji", "huge", "20 digits", "same key twice", "spaces", "empty text", "null", "1 MiB"],
 )
-async def test_a_payload_is_kept_as_written(connection: Connection, producer: Connection, text: str) -> None:
+async def test_payload_text_is_stored_unchanged(connection: Connection, producer: Connection, text: str) -> None:
     job = await insert(producer, payload=text)
     assert await value(connection, "SELECT payload::text FROM outbox.job WHERE id = %s", job) == text
 
 
-async def test_a_jsonb_expression_is_accepted_as_payload(connection: Connection, producer: Connection) -> None:
+async def test_jsonb_expression_is_accepted_as_payload(connection: Connection, producer: Connection) -> None:
     await producer.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'shop', 'x', jsonb_build_object('b', 1, 'a', 2)"
     )
     assert await value(connection, "SELECT payload::text FROM outbox.job") == '{"a": 2, "b": 1}'
 
 
-async def test_a_parameter_typed_as_text_needs_a_cast(producer: Connection) -> None:
+async def test_text_payload_requires_a_cast_to_json(producer: Connection) -> None:
     with pytest.raises(errors.DatatypeMismatch):
         await producer.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('shop', 'x', '{}'::text)")
     await producer.execute(
@@ -95,12 +97,12 @@ async def test_a_parameter_typed_as_text_needs_a_cast(producer: Connection) -> N
 
 
 @pytest.mark.parametrize("body", [b"", b"\x00\xff\r\n", bytes(MIB)], ids=["empty", "binary", "1 MiB"])
-async def test_a_body_is_kept_byte_for_byte(connection: Connection, producer: Connection, body: bytes) -> None:
+async def test_body_is_stored_byte_for_byte(connection: Connection, producer: Connection, body: bytes) -> None:
     await insert(producer, body=body, content_type="application/octet-stream")
     assert await value(connection, "SELECT body FROM outbox.job") == body
 
 
-async def test_null_means_the_default(connection: Connection, producer: Connection) -> None:
+async def test_null_in_an_optional_column_selects_the_default(connection: Connection, producer: Connection) -> None:
     names = ("run_at", "priority", "idempotency_key", "entity_key", "headers", "max_attempts")
     await insert(producer, **dict.fromkeys((*names, "body", "content_type", "traceparent", "tracestate")), payload="{}")
     await insert(producer)
@@ -110,9 +112,7 @@ async def test_null_means_the_default(connection: Connection, producer: Connecti
     assert first == second == (True, None, 1, 36)
 
 
-async def test_a_generated_idempotency_key_differs_from_row_to_row(
-    connection: Connection, producer: Connection
-) -> None:
+async def test_generated_idempotency_keys_are_unique_per_row(connection: Connection, producer: Connection) -> None:
     await producer.execute(
         "INSERT INTO outbox.job (destination, topic, idempotency_key, payload)"
         " SELECT 'shop', 'x', NULL, '{}' FROM generate_series(1, 10)"
@@ -121,18 +121,20 @@ async def test_a_generated_idempotency_key_differs_from_row_to_row(
 
 
 @pytest.mark.parametrize("when", ["2001-02-03 04:05:06+00", "-infinity"])
-async def test_a_run_at_in_the_past_means_now(connection: Connection, producer: Connection, when: str) -> None:
+async def test_past_run_at_is_replaced_with_the_current_time(
+    connection: Connection, producer: Connection, when: str
+) -> None:
     await insert(producer, run_at=when)
     assert await rows(connection, "SELECT run_at = created_at, scheduled_at FROM outbox.job") == [(True, None)]
 
 
-async def test_a_run_at_in_the_future_is_kept_in_scheduled_at(connection: Connection, producer: Connection) -> None:
+async def test_future_run_at_is_copied_to_scheduled_at(connection: Connection, producer: Connection) -> None:
     await insert(producer, run_at="2222-02-02 02:02:02+00")
     query = "SELECT run_at = scheduled_at, scheduled_at = '2222-02-02 02:02:02+00', status FROM outbox.job"
     assert await rows(connection, query) == [(True, True, "pending")]
 
 
-async def test_a_malformed_traceparent_is_accepted(producer: Connection) -> None:
+async def test_malformed_traceparent_is_accepted(producer: Connection) -> None:
     await insert(producer, traceparent="nonsense", tracestate="=")
 
 
@@ -159,12 +161,12 @@ async def test_values_at_their_limits_are_accepted(producer: Connection, columns
 
 
 async def test_input_constraints_do_not_apply_to_claimed_jobs(connection: Connection) -> None:
-    # A job stays deliverable even if a later version's constraint would refuse it.
+    # A claimed job must stay deliverable even if a later release adds a constraint that would reject it.
     await insert(connection, status="running", claims=1, locked_by="x", locked_until="2222-02-02", topic="not a topic")
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
 
 
-async def test_a_refused_row_fails_its_transaction(producer: Connection) -> None:
+async def test_invalid_job_rolls_back_the_whole_transaction(producer: Connection) -> None:
     async def two_rows() -> None:
         async with producer.transaction():
             await insert(producer)
@@ -175,7 +177,7 @@ async def test_a_refused_row_fails_its_transaction(producer: Connection) -> None
     assert await rows(producer, "SELECT id FROM outbox.job") == []
 
 
-async def test_the_rules_hold_without_standard_conforming_strings(producer: Connection) -> None:
+async def test_validation_works_with_standard_conforming_strings_off(producer: Connection) -> None:
     if producer.info.server_version >= ONLY_STANDARD_STRINGS:
         pytest.skip("this PostgreSQL has only standard strings")
     await producer.execute("SET standard_conforming_strings = off")
@@ -193,7 +195,7 @@ async def test_the_rules_hold_without_standard_conforming_strings(producer: Conn
         ({"entity_key": ""}, "docs/produce/README.md"),
     ],
 )
-async def test_a_refusal_has_a_hint(producer: Connection, columns: dict[str, str], hint: str) -> None:
+async def test_validation_error_includes_a_hint(producer: Connection, columns: dict[str, str], hint: str) -> None:
     with pytest.raises(errors.CheckViolation) as refused:
         await insert(producer, **columns)
     assert hint in (refused.value.diag.message_hint or "")

@@ -1,4 +1,4 @@
-"""Generated INSERTs have the same outcome on the released schema 32 and on the newest one."""
+"""Randomly generated INSERTs have the same outcome on the released schema 32 and on the latest schema."""
 
 import random
 from collections import Counter
@@ -25,7 +25,8 @@ from tests.integration.schema.invalid_rows import INVALID_ROWS
 
 _DRAW = random.Random(34)
 CASES = [generate(_DRAW) for _ in range(300)]
-# Chance seldom draws these: each rule broken alone, and together with those that rank next; and conflicts.
+# Add cases that random generation rarely produces: each constraint violated alone and together with the constraints
+# that are checked next, and id conflicts.
 CASES += [Case([row]) for row in rule_violations()]
 CASES += [Case([{"topic": "order.paid", "payload": "{}", "entity_key": "x" * 513}])]
 _TWICE = [{"id": 1000, "topic": "order.paid", "payload": "{}"}] * 2
@@ -33,25 +34,28 @@ CASES += [Case(_TWICE, role=OWNER, ending=ending, idle="1") for ending in ("", "
 RESERVED = ("23514", "job_topic_does_not_begin_with_relay", None)
 
 
-def has_a_freed_topic(case):
-    """Since migration 33, only the topics of events are reserved and kept from `*`, not all that begin with relay."""
+def has_unreserved_relay_topic(case):
+    """Whether a topic starts with `relay.` but is not an event topic. Schema 32 rejects these, and 33 accepts them."""
     topics = [row["topic"] or "" for row in case.rows]
     return any(topic.startswith("relay.") and not is_event_topic(topic) for topic in topics)
 
 
-def names_a_column_of_the_relay(case):
-    """Since migration 35, a producer may name such a column, and a trigger refuses all values but the default."""
+def producer_lists_internal_column(case):
+    """Whether a producer lists an internal column, which schema 35 and later allow if the value is the default."""
     return case.role == PRODUCER and bool(RELAY_COLUMNS.keys() & case.rows[0].keys())
 
 
-def changed_on_purpose(case):
-    """Migration 34 adds only what becomes of a failed routing later. Migrations 36 to 39 do not touch the INSERT."""
-    return has_a_freed_topic(case) or names_a_column_of_the_relay(case)
+def changed_intentionally(case):
+    """Whether migration 33 or 35 changed the outcome of this case.
+
+    Migration 34 only changes how a failed routing is handled later, and migrations 36 to 39 do not affect INSERT.
+    """
+    return has_unreserved_relay_topic(case) or producer_lists_internal_column(case)
 
 
 @pytest.fixture(scope="module")
 async def schemas(postgres, template):
-    """A connection for each schema. The cases that changed on purpose are compared with schema 39."""
+    """Connections to schemas 32, 39 and the latest. Schema 39 is the baseline for intentionally changed cases."""
     dsns = {32: postgres.create_database("same_32")}
     await migrate(dsns[32], load_migrations()[:32])
     dsns[39] = postgres.create_database("same_39", template="same_32")
@@ -67,22 +71,22 @@ async def schemas(postgres, template):
 
 @pytest.fixture(scope="module")
 def expected(schemas):
-    return [run(schemas[39 if changed_on_purpose(case) else 32], case) for case in CASES]
+    return [run(schemas[39 if changed_intentionally(case) else 32], case) for case in CASES]
 
 
-def test_every_case_has_the_same_outcome(schemas, expected):
+def test_every_generated_insert_has_the_same_outcome_on_the_old_and_latest_schema(schemas, expected):
     for case, outcome in zip(CASES, expected, strict=True):
         assert run(schemas["newest"], case) == outcome, f"{case!r:.2000}"
 
 
-def test_the_cases_reach_every_rule_and_every_way_to_be_accepted(expected):
+def test_generated_inserts_cover_every_constraint_and_every_success_path(expected):
     errors = {outcome.error for outcome in expected if outcome.error}
-    # The earlier schemas have no tenants.
+    # Schemas 32 and 39 have no tenant column, so they cannot report its constraint.
     assert {name for _, name, _ in errors} >= {*INVALID_ROWS, RESERVED[1]} - {"job_tenant_is_1_to_255_bytes"}
     assert {state for state, _, _ in errors} >= {"23502", "23505", "23514", "42501"}
     seen = Counter()
     for case, outcome in zip(CASES, expected, strict=True):
-        seen["changed on purpose"] += changed_on_purpose(case)
+        seen["changed on purpose"] += changed_intentionally(case)
         if not outcome.error:
             seen[case.form] += 1
             seen["copies"] += len(outcome.stored) > len(case.rows)
@@ -103,9 +107,9 @@ def test_the_cases_reach_every_rule_and_every_way_to_be_accepted(expected):
     ],
     ids=["a freed topic", "DEFAULT in a column of the relay"],
 )
-def test_what_changed_on_purpose_was_refused_and_is_accepted(schemas, row, error):
+def test_intentionally_changed_inserts_fail_on_schema_32_and_succeed_on_the_latest(schemas, row, error):
     case = Case([row])
-    assert changed_on_purpose(case)
+    assert changed_intentionally(case)
     assert run(schemas[32], case).error == error
     assert run(schemas["newest"], case).count == 1
 
@@ -123,7 +127,7 @@ def test_what_changed_on_purpose_was_refused_and_is_accepted(schemas, row, error
         ("route", "OR NEW.priority <> 1", ""),
     ],
 )
-def test_a_planted_fault_is_found(schemas, expected, function, right, wrong):
+def test_generated_inserts_detect_mutations_of_the_routing_functions(schemas, expected, function, right, wrong):
     newest = schemas["newest"]
     [(definition,)] = newest.execute("SELECT pg_get_functiondef(%s::regproc)", [f"outbox.{function}"])
     assert definition.count(right) == 1
@@ -134,7 +138,7 @@ def test_a_planted_fault_is_found(schemas, expected, function, right, wrong):
         newest.execute(definition.encode())
 
 
-async def test_the_migration_stops_if_producers_may_not_call_set_config(schemas):
+async def test_migrate_fails_if_producers_cannot_execute_set_config(schemas):
     dsn = schemas[39].info.dsn
     schemas[39].execute("REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC")
     try:

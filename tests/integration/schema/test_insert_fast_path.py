@@ -1,4 +1,4 @@
-"""The trigger's one test for a usual row accepts nothing that its full checks would refuse or change."""
+"""The insert trigger's fast path for typical rows accepts no row that the full validation would reject or modify."""
 
 import re
 
@@ -12,7 +12,7 @@ USUAL = {"topic": "order.paid", "payload": "{}"}
 TEXTS = {"topic": 255, "idempotency_key": 255, "destination": 63, "entity_key": 512, "tenant": 255}
 CHARACTERS = [*map(chr, range(1, 128)), "é", "\N{KELVIN SIGN}"]
 
-# Each row differs from a usual one in one thing.
+# Each change makes a typical row unusual in one way.
 CHANGES = [{name: value} for name, values in RELAY_COLUMNS.items() for value in values]
 CHANGES += [{name: None} for name in (*TEXTS, "payload", "priority", "run_at")]
 CHANGES += [{name: "a" * length} for name, most in TEXTS.items() for length in (0, most, most + 1)]
@@ -21,7 +21,7 @@ CHANGES += [rows[0] for rows in INVALID_ROWS.values()]
 CASES = [Case([USUAL | change]) for change in CHANGES]
 CASES += [Case([USUAL], settings=("SET LOCAL outbox.traceparent = '00-c-d-01'",))]
 
-# Returns the texts that are accepted in a column.
+# Creates a function that tries each string in the given column and returns the strings that were accepted.
 ACCEPTED = b"""
 CREATE FUNCTION pg_temp.accepted(name text, texts text[]) RETURNS SETOF text LANGUAGE plpgsql AS $$
 DECLARE
@@ -44,7 +44,7 @@ END $$
 
 @pytest.fixture(scope="module")
 def schemas(postgres, template):
-    """Connections to the schema as it is, and to one whose trigger checks every row in full."""
+    """Connections to the unmodified schema and to a copy whose insert trigger has the fast path disabled."""
     dsns = [postgres.create_database(name, template=template) for name in ("usual_short", "usual_full")]
     with psycopg.connect(dsns[0], autocommit=True) as short, psycopg.connect(dsns[1], autocommit=True) as full:
         [(definition,)] = full.execute("SELECT pg_get_functiondef('outbox.route'::regproc)")
@@ -57,14 +57,14 @@ def schemas(postgres, template):
         yield short, full
 
 
-def test_a_row_with_one_unusual_value_has_the_same_outcome(schemas):
+def test_fast_path_and_full_validation_agree_on_rows_with_one_unusual_value(schemas):
     short, full = schemas
     for case in CASES:
         assert run(short, case) == run(full, case), f"{case!r:.500}"
 
 
 @pytest.mark.parametrize("column", ["topic", "idempotency_key", "destination"])
-def test_the_same_characters_are_accepted_in_each_place(schemas, column):
+def test_fast_path_and_full_validation_accept_the_same_characters_in_each_position(schemas, column):
     texts = [form.format(each) for form in ("{}a", "a{}a", "a{}") for each in CHARACTERS]
     short, full = (each.execute("SELECT pg_temp.accepted(%s, %s)", [column, texts]).fetchall() for each in schemas)
     assert short == full

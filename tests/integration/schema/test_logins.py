@@ -1,4 +1,4 @@
-"""`relay migrate` by other logins than the owner, and beside a user's own grants and objects."""
+"""`relay migrate` run by a login other than the schema owner, or in a schema with user-defined grants and objects."""
 
 import re
 from collections.abc import AsyncIterator, Iterator
@@ -63,8 +63,8 @@ def as_user(dsn: str, user: str) -> str:
     return make_conninfo(dsn, user=user)
 
 
-async def migrate_as_released(dsn: str, user: str) -> None:
-    """Leaves the new objects to `user`, as `relay migrate` did up to schema 51."""
+async def migrate_like_old_release(dsn: str, user: str) -> None:
+    """Upgrades so that `user` owns the new objects, as `relay migrate` does in releases up to schema 51."""
     async with connected(as_user(dsn, user)) as connection:
         await connection.execute(re.sub(r".*set_config\('role'.*", "", build_script(EARLIER)).encode())
         await connection.execute("SELECT outbox.prepare_capture()")
@@ -72,7 +72,9 @@ async def migrate_as_released(dsn: str, user: str) -> None:
 
 @pytest.mark.parametrize("user", ["logins_member", SUPERUSER])
 @pytest.mark.parametrize("tool", ["command", "script"])
-async def test_new_objects_get_the_owner_of_the_schema_and_its_default_privileges(dsn, admin, user, tool) -> None:
+async def test_new_objects_belong_to_the_schema_owner_and_get_the_owners_default_privileges(
+    dsn, admin, user, tool
+) -> None:
     defaults = "ALTER DEFAULT PRIVILEGES FOR ROLE {} GRANT SELECT ON TABLES TO {};"
     await admin.execute(defaults.format(user, "logins_other") + defaults.format("logins_owner", "logins_viewer"))
     if tool == "command":
@@ -88,7 +90,7 @@ async def test_new_objects_get_the_owner_of_the_schema_and_its_default_privilege
 
 
 @pytest.mark.parametrize("tool", ["command", "script"])
-async def test_a_login_creates_the_roles_that_the_owner_may_not(elsewhere, tool) -> None:
+async def test_migrating_login_creates_the_roles_if_the_schema_owner_lacks_createrole(elsewhere, tool) -> None:
     dsn = elsewhere.create_database("app")
     async with connected(dsn) as admin:
         await admin.execute("CREATE ROLE owner; CREATE SCHEMA outbox AUTHORIZATION owner")
@@ -97,7 +99,7 @@ async def test_a_login_creates_the_roles_that_the_owner_may_not(elsewhere, tool)
         assert await value(admin, "SELECT has_table_privilege('outbox_relay', 'outbox.job', 'UPDATE')")
 
 
-async def test_the_owner_of_the_tables_keeps_them_in_a_schema_of_somebody_else(dsn, admin) -> None:
+async def test_migrate_keeps_the_table_owner_when_another_role_owns_the_schema(dsn, admin) -> None:
     await admin.execute("ALTER SCHEMA outbox OWNER TO postgres; GRANT ALL ON SCHEMA outbox TO logins_owner")
     await migrate(dsn)
     tables = "SELECT DISTINCT tableowner::text FROM pg_tables WHERE schemaname = 'outbox'"
@@ -105,8 +107,8 @@ async def test_the_owner_of_the_tables_keeps_them_in_a_schema_of_somebody_else(d
 
 
 @pytest.mark.parametrize("user", ["logins_member", SUPERUSER])
-async def test_objects_of_an_earlier_run_are_reported_and_repaired(dsn, admin, user) -> None:
-    await migrate_as_released(dsn, user)
+async def test_objects_with_the_wrong_owner_are_reported_by_check_and_fixed_by_migrate(dsn, admin, user) -> None:
+    await migrate_like_old_release(dsn, user)
     with pytest.raises(errors.InsufficientPrivilege, match="mutex"):
         await admin.execute(ADD_ENDPOINT)
     assert "a role other than the outbox owner owns" in relay(dsn, "check").stdout
@@ -117,7 +119,7 @@ async def test_objects_of_an_earlier_run_are_reported_and_repaired(dsn, admin, u
 
 
 @pytest.mark.parametrize("user", ["logins_member", SUPERUSER])
-async def test_an_installation_that_another_login_made_in_the_owners_schema_is_upgraded(dsn, admin, user) -> None:
+async def test_migrate_transfers_objects_installed_by_another_login_to_the_schema_owner(dsn, admin, user) -> None:
     await admin.execute("DROP SCHEMA outbox CASCADE")
     await migrate(as_user(dsn, user), load_migrations()[:EARLIER])
     await admin.execute("ALTER SCHEMA outbox OWNER TO logins_owner")
@@ -126,8 +128,8 @@ async def test_an_installation_that_another_login_made_in_the_owners_schema_is_u
     await admin.execute(ADD_ENDPOINT)
 
 
-async def test_a_login_that_may_not_repair_them_prints_the_statements(dsn, admin) -> None:
-    await migrate_as_released(dsn, "postgres")
+async def test_migrate_prints_the_statements_to_fix_ownership_if_it_lacks_the_privilege(dsn, admin) -> None:
+    await migrate_like_old_release(dsn, "postgres")
     refused = relay(as_user(dsn, "logins_owner"), "migrate")
     assert refused.returncode == 3
     await admin.execute(refused.stderr.partition("ask a superuser to run: ")[2].encode())
@@ -136,7 +138,7 @@ async def test_a_login_that_may_not_repair_them_prints_the_statements(dsn, admin
 
 
 @pytest.mark.parametrize("user", ["logins_owner", SUPERUSER])
-async def test_a_users_objects_keep_their_owner_and_their_grants(dsn, admin, user) -> None:
+async def test_migrate_keeps_the_owner_and_grants_of_user_objects_in_the_outbox_schemas(dsn, admin, user) -> None:
     await admin.execute("""
         GRANT USAGE, CREATE ON SCHEMA outbox TO logins_other; CREATE SCHEMA outbox_capture AUTHORIZATION logins_other;
         SET LOCAL ROLE logins_other;
@@ -155,7 +157,7 @@ async def test_a_users_objects_keep_their_owner_and_their_grants(dsn, admin, use
     )
 
 
-async def test_a_login_with_grants_of_its_own_is_told_the_role_before_and_after(dsn, admin) -> None:
+async def test_migrate_status_and_check_suggest_a_role_for_logins_with_direct_table_grants(dsn, admin) -> None:
     await admin.execute("""
         GRANT USAGE ON SCHEMA outbox TO "logins direct", logins_viewer;
         GRANT ALL ON ALL TABLES IN SCHEMA outbox TO "logins direct", logins_app;
@@ -177,7 +179,7 @@ async def test_a_login_with_grants_of_its_own_is_told_the_role_before_and_after(
 
 
 @pytest.mark.parametrize("login", ["logins\n\\ \u200b", "user"])
-async def test_the_printed_grant_works_for_any_name(dsn, admin, login) -> None:
+async def test_suggested_grant_is_valid_sql_for_unusual_login_names(dsn, admin, login) -> None:
     await admin.execute(f'CREATE ROLE "{login}" LOGIN; GRANT SELECT ON outbox.job TO "{login}"'.encode())
     try:
         printed = relay(as_user(dsn, "logins_owner"), "migrate").stdout
@@ -191,20 +193,20 @@ async def test_the_printed_grant_works_for_any_name(dsn, admin, login) -> None:
 
 
 @pytest.mark.usefixtures("_earlier")
-def test_a_login_without_any_grant_is_told_the_statement(copy) -> None:
+def test_status_suggests_a_grant_to_a_login_without_privileges(copy) -> None:
     refused = relay(as_user(copy, "logins_other"), "status").stderr
     assert refused.startswith("relay: the database denied access: permission denied for schema outbox; per-table")
     assert 'GRANT outbox_relay TO "logins_other",' in refused
 
 
-async def test_a_users_table_is_not_taken_for_the_mark_of_one_login(dsn, admin) -> None:
+async def test_user_table_named_one_login_is_not_mistaken_for_the_single_login_marker(dsn, admin) -> None:
     await admin.execute("CREATE TABLE outbox.one_login (id int)")
     await admin.execute(relay(dsn, "migrate").stderr.partition(" run ")[2].partition(";")[0].encode())
     await migrate(dsn)
     assert await value(admin, "SELECT has_table_privilege('outbox_relay', 'outbox.visit', 'SELECT')")
 
 
-async def test_every_collision_is_named_before_the_first_change_with_its_remedy(dsn, admin) -> None:
+async def test_migrate_reports_all_name_collisions_and_their_fixes_before_changing_anything(dsn, admin) -> None:
     await admin.execute("""
         CREATE TABLE outbox.snapshot (id int PRIMARY KEY); INSERT INTO outbox.snapshot VALUES (7);
         CREATE TABLE outbox.own_snapshot ();
@@ -224,7 +226,7 @@ async def test_every_collision_is_named_before_the_first_change_with_its_remedy(
     assert await value(admin, "SELECT id FROM outbox.own1_snapshot") == 7
 
 
-async def test_a_collision_stops_a_first_installation_too(new_database) -> None:
+async def test_name_collision_also_stops_a_first_installation(new_database) -> None:
     async with connected(new_database) as admin:
         await admin.execute("CREATE SCHEMA outbox; CREATE TABLE outbox.topic ()")
         with pytest.raises(SchemaError, match=r"ALTER TABLE outbox\.topic RENAME TO own_topic;$"):
@@ -232,7 +234,7 @@ async def test_a_collision_stops_a_first_installation_too(new_database) -> None:
         assert await value(admin, "SELECT to_regclass('outbox.migration')") is None
 
 
-async def test_the_relays_own_objects_collide_at_no_version(new_database) -> None:
+async def test_relay_objects_are_not_reported_as_name_collisions_at_any_schema_version(new_database) -> None:
     async with connected(new_database) as admin:
         await admin.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE + b"SET search_path = pg_catalog")
         for version, migration in enumerate(load_migrations()):

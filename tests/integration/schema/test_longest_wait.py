@@ -1,4 +1,4 @@
-"""outbox.longest_wait_s() tells an autoscaler whether more replicas would help."""
+"""`outbox.longest_wait_s()` is an autoscaling metric: the longest wait that more replicas could shorten."""
 
 from typing import Any
 
@@ -17,18 +17,18 @@ VALUES (%s, '1', now(), now() - %s * interval '1 s', '{shop,mail}', %s)
 
 @pytest.fixture
 async def replica(connection: Connection, _beats: None) -> None:
-    """A replica that sends to `shop` and `mail`."""
+    """Registers a relay process that delivers to the destinations `shop` and `mail`."""
     await connection.execute(REPLICA, ("one", 0, Jsonb({"mail": {"error": {"detail": "503"}}})))
 
 
 async def due(connection: Connection, destination: str, seconds: float, **columns: Any) -> None:
-    """Inserts a job that has been due for some seconds."""
+    """Inserts a job that became due `seconds` ago, or that is due in the future if `seconds` is negative."""
     job = await insert(connection, destination=destination, **columns)
     await connection.execute("UPDATE outbox.job SET run_at = now() - %s * interval '1 s' WHERE id = %s", (seconds, job))
 
 
 @pytest.mark.usefixtures("replica")
-async def test_the_job_that_has_been_due_longest_counts(connection: Connection, viewer: Connection) -> None:
+async def test_longest_wait_is_the_wait_of_the_oldest_due_job(connection: Connection, viewer: Connection) -> None:
     assert await value(connection, WAIT) == 0
     await due(connection, "shop", -60)
     assert await value(connection, WAIT) == 0
@@ -53,7 +53,7 @@ async def test_the_job_that_has_been_due_longest_counts(connection: Connection, 
     ids=["paused", "not served", "no replica", "circuit open", "limited"],
 )
 @pytest.mark.usefixtures("replica")
-async def test_jobs_that_more_replicas_cannot_deliver_do_not_count(connection: Connection, why: str) -> None:
+async def test_longest_wait_ignores_jobs_that_more_replicas_could_not_deliver(connection: Connection, why: str) -> None:
     await due(connection, "shop", 10)
     assert await value(connection, WAIT) >= 10
     await connection.execute(why.encode())

@@ -29,7 +29,7 @@ async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: st
         assert await rows(connection, "SELECT name FROM outbox.migration ORDER BY version") == [(n,) for n in NAMES]
 
 
-async def test_a_cancelled_run_closes_its_connection(new_database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_canceled_migrate_closes_its_connection(new_database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(SQL, "migrate_settings", b"SELECT pg_sleep(60), %(lock_timeout)s::text")
     async with connected(new_database) as connection:
 
@@ -39,7 +39,7 @@ async def test_a_cancelled_run_closes_its_connection(new_database: str, monkeypa
 
         migrating = asyncio.create_task(migrate(new_database))
         await eventually(sleeps)
-        # isinstance() would ask lazy objects of other tests for their class.
+        # Use type(), because isinstance() would read `__class__` and so evaluate lazy objects left by other tests.
         opened = [each for each in gc.get_objects() if type(each) is Connection and not each.closed]
         opened = [each for each in opened if each.info.dbname == connection.info.dbname]
         migrating.cancel()
@@ -47,10 +47,10 @@ async def test_a_cancelled_run_closes_its_connection(new_database: str, monkeypa
     assert [each.closed for each in opened] == [True]
 
 
-async def test_a_run_cancelled_right_after_its_login_closes_too(
+async def test_migrate_canceled_immediately_after_login_closes_its_connection(
     new_database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """On a busy event loop, psycopg yields even in calls that send nothing."""
+    """On a busy event loop, psycopg yields even in calls that do no I/O, so cancellation can happen there."""
     opened: list[Connection] = []
 
     async def cancelled(connection: Connection, _value: object) -> None:
@@ -63,18 +63,20 @@ async def test_a_run_cancelled_right_after_its_login_closes_too(
     assert [each.closed for each in opened] == [True]
 
 
-async def test_a_second_run_has_nothing_to_do(copy: str) -> None:
+async def test_second_migrate_applies_nothing(copy: str) -> None:
     assert await migrate(copy) == []
 
 
-async def test_stepwise_migrations_give_the_schema_of_a_new_install(new_database: str, copy: str) -> None:
+async def test_applying_migrations_one_at_a_time_builds_the_same_schema_as_a_fresh_install(
+    new_database: str, copy: str
+) -> None:
     for version in range(1, len(NAMES) + 1):
         assert await migrate(new_database, load_migrations()[:version]) == [NAMES[version - 1]]
     async with connected(new_database) as stepwise, connected(copy) as fresh:
         assert await catalog(stepwise) == await catalog(fresh)
 
 
-async def test_the_owner_of_a_database_can_migrate_it(new_database: str, copy: str) -> None:
+async def test_database_owner_can_migrate_without_being_a_superuser(new_database: str, copy: str) -> None:
     name = new_database.rpartition("/")[2]
     async with connected(new_database) as connection:
         await connection.execute(f"CREATE ROLE own_{name} LOGIN".encode())
@@ -84,7 +86,7 @@ async def test_the_owner_of_a_database_can_migrate_it(new_database: str, copy: s
         assert (await catalog(owned))["constraint"] == (await catalog(fresh))["constraint"]
 
 
-async def test_settings_of_the_role_do_not_affect_a_migration(new_database: str) -> None:
+async def test_database_default_settings_do_not_affect_migrations(new_database: str) -> None:
     name = new_database.rpartition("/")[2]
     async with connected(new_database) as connection:
         for setting in (
@@ -98,7 +100,9 @@ async def test_settings_of_the_role_do_not_affect_a_migration(new_database: str)
     assert await migrate(new_database, wanted) == [migration.name for migration in wanted]
 
 
-async def test_the_idle_session_with_the_migration_lock_is_kept(new_database: str) -> None:
+async def test_idle_in_transaction_timeout_does_not_end_the_session_holding_the_migration_lock(
+    new_database: str,
+) -> None:
     name = new_database.rpartition("/")[2]
     async with connected(new_database) as connection:
         await connection.execute(f"ALTER DATABASE {name} SET idle_in_transaction_session_timeout = '50ms'".encode())
@@ -106,7 +110,9 @@ async def test_the_idle_session_with_the_migration_lock_is_kept(new_database: st
     assert await migrate(new_database, wanted) == [migration.name for migration in wanted]
 
 
-async def test_an_index_is_built_concurrently_while_others_wait(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_create_index_concurrently_succeeds_while_other_migrate_runs_wait(
+    copy: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(relay.database.schema.apply, "_LOCK_TRIES", 1)
     wanted = append_migration(CONCURRENT, transactional=False)
     applied = await asyncio.gather(*(migrate(copy, wanted) for _ in range(5)))
@@ -116,7 +122,9 @@ async def test_an_index_is_built_concurrently_while_others_wait(copy: str, monke
         assert await value(connection, query) is True
 
 
-async def test_a_half_built_index_is_built_again(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_index_build_blocked_by_an_old_snapshot_ends_with_a_valid_index(
+    copy: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(relay.database.schema.migrate, "LOCK_TIMEOUT_S", 0.2)
     invalid = "SELECT count(*) = 1 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid"
     invalid += " WHERE c.relname = 'job_topic' AND NOT i.indisvalid"
@@ -133,7 +141,9 @@ async def test_a_half_built_index_is_built_again(copy: str, monkeypatch: pytest.
 ALTER = "CREATE TABLE outbox.extra (); ALTER TABLE outbox.job ADD COLUMN note text;"
 
 
-async def test_a_migration_without_its_lock_lets_producers_through(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_migration_waiting_for_a_table_lock_times_out_so_producers_can_continue(
+    copy: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for module in (relay.database.schema.migrate, relay.database.schema.apply):
         monkeypatch.setattr(module, "LOCK_TIMEOUT_S", 0.5)
     monkeypatch.setattr(relay.database.schema.apply, "_LOCK_TRIES", 2)
@@ -142,7 +152,7 @@ async def test_a_migration_without_its_lock_lets_producers_through(copy: str, mo
         await report.execute("BEGIN; SELECT count(*) FROM outbox.job")
         applying = asyncio.create_task(migrate(copy, append_migration(ALTER)))
         await eventually(lambda: value(observer, waits))
-        # Queues behind the migration, which waits for the report's lock.
+        # This INSERT queues behind the migration, which is waiting for the lock that `report` holds.
         await insert(producer)
         with pytest.raises(SchemaError, match=r"next: a table stayed locked for 2 tries of 0\.5 s"):
             await applying
@@ -151,7 +161,9 @@ async def test_a_migration_without_its_lock_lets_producers_through(copy: str, mo
     assert len(await migrate(copy, append_migration(ALTER))) == 1
 
 
-async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_blocked_migration_continues_after_the_lock_is_released(
+    copy: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(relay.database.schema.migrate, "LOCK_TIMEOUT_S", 0.1)
     waits = "SELECT count(*) = 1 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
     async with connected(copy) as report, connected(copy) as observer:
@@ -162,7 +174,7 @@ async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatc
         assert len(await applying) == 1
 
 
-async def test_a_broken_migration_is_named_and_rolled_back(new_database: str) -> None:
+async def test_failing_migration_is_rolled_back_and_named_in_the_error(new_database: str) -> None:
     with pytest.raises(SchemaError, match=f"{len(NAMES) + 1:04}_broken: division by zero"):
         await migrate(new_database, append_migration("CREATE TABLE outbox.half (); SELECT 1 / 0;", name="broken"))
     async with connected(new_database) as connection:
@@ -171,14 +183,14 @@ async def test_a_broken_migration_is_named_and_rolled_back(new_database: str) ->
     assert (await compare_schema_version(new_database)).status == "same"
 
 
-async def test_a_lost_connection_is_not_reported_as_a_broken_migration(copy: str) -> None:
+async def test_lost_connection_is_reported_as_database_unavailable_not_as_a_schema_error(copy: str) -> None:
     lost = "CREATE TABLE outbox.half (); SELECT pg_terminate_backend(pg_backend_pid());"
     with pytest.raises(DatabaseUnavailableError, match="next"):
         await migrate(copy, append_migration(lost))
     assert len(await migrate(copy, append_migration("CREATE TABLE outbox.half ();"))) == 1
 
 
-async def test_the_error_of_an_unreachable_database_has_no_password(unused_port: int) -> None:
+async def test_unreachable_database_error_does_not_leak_the_password(unused_port: int) -> None:
     with pytest.raises(DatabaseUnavailableError) as refused:
         await migrate(f"postgresql://relay:hunter2@127.0.0.1:{unused_port}/app")
     assert f"port {unused_port}" in str(refused.value)
@@ -194,14 +206,14 @@ async def test_the_error_of_an_unreachable_database_has_no_password(unused_port:
         "hunter2",
     ],
 )
-async def test_the_error_of_a_malformed_dsn_does_not_quote_it(dsn: str) -> None:
+async def test_malformed_dsn_error_does_not_leak_the_password(dsn: str) -> None:
     for verb in (migrate, compare_schema_version):
         with pytest.raises(DatabaseUnavailableError) as refused:
             await verb(dsn)
         assert "ter2" not in str(refused.value)
 
 
-async def test_a_database_with_encoding_sql_ascii_is_refused(postgres: Postgres) -> None:
+async def test_database_with_sql_ascii_encoding_is_rejected(postgres: Postgres) -> None:
     with psycopg.connect(postgres.dsn(), autocommit=True) as connection:
         connection.execute("DROP DATABASE IF EXISTS ascii")
         connection.execute("CREATE DATABASE ascii TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'")

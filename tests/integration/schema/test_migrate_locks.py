@@ -1,4 +1,4 @@
-"""Migrations take their locks so that no producer fails, and they accept what earlier schemas have stored."""
+"""Migrations acquire their locks without failing any producer, and accept the data stored by earlier schemas."""
 
 import asyncio
 
@@ -15,34 +15,39 @@ from tests.support.schema.rows import connected, insert, subscribe
 from tests.support.waiting import eventually
 
 TABLES = "SELECT relname FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
-CLOSED_TO_WRITERS = """
+LOCKED_AGAINST_WRITES = """
 SELECT c.relname FROM pg_locks l JOIN pg_class c ON c.oid = l.relation
  WHERE l.pid = pg_backend_pid()
    AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
 """
-CLOSED_TO_ALL = f"{CLOSED_TO_WRITERS} AND l.mode = 'AccessExclusiveLock'"
+LOCKED_EXCLUSIVELY = f"{LOCKED_AGAINST_WRITES} AND l.mode = 'AccessExclusiveLock'"
 WAITS_FOR = "SELECT count(*) > 0 FROM pg_locks WHERE relation = %s::regclass AND NOT granted"
 
 
 LOCK_TIMEOUT = "SELECT set_config('lock_timeout', %s, false)"
-patient_and_timed = pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
+each_lock_timeout = pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
 
 
-async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advance(new_database):
+async def test_tables_to_lock_matches_the_tables_that_each_migration_locks(new_database):
     await migrate(new_database, load_migrations()[:1])
     async with connected(new_database) as connection:
         for migration in load_migrations()[1:]:
             existing = set(await column(connection, TABLES))
             async with connection.transaction():
                 await connection.execute(migration.sql)
-                locked = [set(await column(connection, each)) & existing for each in (CLOSED_TO_WRITERS, CLOSED_TO_ALL)]
+                locked = [
+                    set(await column(connection, each)) & existing
+                    for each in (LOCKED_AGAINST_WRITES, LOCKED_EXCLUSIVELY)
+                ]
             assert [each & existing for each in tables_to_lock([migration])] == locked, migration.name
 
 
 @each_migration_method
-@patient_and_timed
-async def test_an_open_producer_inserts_again_while_the_migration_waits(new_database, upgrade, lock_timeout):
-    # The next migration alters the sequence that every INSERT reads, and then the table.
+@each_lock_timeout
+async def test_producers_can_insert_while_a_migration_waits_for_an_open_transaction(
+    new_database, upgrade, lock_timeout
+):
+    # Migration 0012 alters a sequence that every INSERT reads, and then alters the job table.
     await migrate(new_database, load_migrations()[: NAMES.index("0012_idle")])
     async with connected(new_database) as producer, connected(new_database) as other:
         await subscribe(other, "shop", "*")
@@ -57,8 +62,8 @@ async def test_an_open_producer_inserts_again_while_the_migration_waits(new_data
         assert await column(other, "SELECT status FROM outbox.job") == ["pending"] * 3
 
 
-@patient_and_timed
-async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unrouted(copy, lock_timeout):
+@each_lock_timeout
+async def test_migration_waiting_to_lock_the_destination_table_leaves_no_job_unrouted(copy, lock_timeout):
     async with connected(copy) as report, connected(copy) as producer:
         await subscribe(producer, "shop", "*")
         await producer.execute(LOCK_TIMEOUT, [lock_timeout])
@@ -73,7 +78,7 @@ async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unroute
         assert await column(producer, "SELECT status FROM outbox.job") == ["pending"] * 3
 
 
-async def test_the_script_gives_up_after_the_lock_timeout_of_its_session(new_database):
+async def test_migration_script_fails_after_the_sessions_lock_timeout(new_database):
     await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as report, connected(new_database) as tool, report.transaction():
         await report.execute("TABLE outbox.job")
@@ -83,7 +88,7 @@ async def test_the_script_gives_up_after_the_lock_timeout_of_its_session(new_dat
 
 
 @each_migration_method
-async def test_a_job_that_was_parked_for_ever_stays_parked(new_database, upgrade):
+async def test_upgrade_replaces_infinite_job_timestamps_with_finite_dates(new_database, upgrade):
     await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         parked, odd, plain = [await insert(connection) for _ in range(3)]
@@ -101,21 +106,21 @@ async def test_a_job_that_was_parked_for_ever_stays_parked(new_database, upgrade
     assert (await compare_schema_version(new_database)).status == "same"
 
 
-async def test_the_command_names_the_jobs_whose_times_it_replaces(new_database):
+async def test_migrate_lists_the_jobs_whose_infinite_timestamps_it_replaces(new_database):
     await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         await insert(connection)
         await connection.execute("UPDATE outbox.job SET claims = 1, run_at = 'infinity'")
-    told = []
-    await migrate(new_database, report=told.append)
-    assert told[0] == "replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in 1 job: 1"
+    messages = []
+    await migrate(new_database, report=messages.append)
+    assert messages[0] == "replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in 1 job: 1"
 
 
-async def test_a_topic_of_schema_9_is_accepted_between_any_two_migrations(new_database):
+async def test_relay_prefixed_topic_from_schema_9_is_still_accepted_after_an_interrupted_upgrade(new_database):
     await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         await subscribe(connection, "shop", "*")
-        # The run ends at the migration after the one that reserved all of `relay.`.
+        # Make migration 22 fail, so that the upgrade stops just after the migration that reserves all `relay.*` topics.
         await connection.execute("ALTER TABLE outbox.migration ADD CHECK (version < 22)")
         with pytest.raises(Exception, match="0022_failing"):
             await migrate(new_database)

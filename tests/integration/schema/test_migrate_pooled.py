@@ -1,4 +1,4 @@
-"""`relay migrate` works through a pooler, and refuses beforehand what would need a session of its own."""
+"""`relay migrate` works through a connection pooler, and fails before any change if it needs a dedicated session."""
 
 import asyncio
 
@@ -26,7 +26,9 @@ async def set_default(dsn: str, setting: str) -> None:
         await connection.execute(f"ALTER DATABASE {connection.info.dbname} SET {setting}")
 
 
-async def test_processes_that_start_together_install_once(sandbox: Sandbox, new_database: str, copy: str) -> None:
+async def test_concurrent_migrate_runs_through_a_pooler_install_the_schema_once(
+    sandbox: Sandbox, new_database: str, copy: str
+) -> None:
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         applied = await asyncio.gather(*(migrate(pooled) for _ in range(5)))
         assert await leaked_session_state(pooled) == [[], []]
@@ -35,17 +37,15 @@ async def test_processes_that_start_together_install_once(sandbox: Sandbox, new_
         assert await catalog(installed) == await catalog(direct)
 
 
-async def test_one_session_is_enough_if_there_is_nothing_to_do(sandbox: Sandbox, copy: str) -> None:
+async def test_pool_of_one_session_is_enough_when_there_is_nothing_to_migrate(sandbox: Sandbox, copy: str) -> None:
     await migrate(copy, endpoints=True)
-    said: list[str] = []
+    messages: list[str] = []
     with pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled:
-        await asyncio.gather(*(migrate(pooled, endpoints=True, report=said.append) for _ in range(3)))
-    assert said.count("nothing to do") == 3
+        await asyncio.gather(*(migrate(pooled, endpoints=True, report=messages.append) for _ in range(3)))
+    assert messages.count("nothing to do") == 3
 
 
-async def test_a_migration_that_gets_no_second_session_is_refused_before_any_change(
-    sandbox: Sandbox, copy: str
-) -> None:
+async def test_migrate_fails_before_any_change_if_the_pool_has_only_one_session(sandbox: Sandbox, copy: str) -> None:
     with (
         pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled,
         pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*two sessions.*direct address"),
@@ -54,7 +54,9 @@ async def test_a_migration_that_gets_no_second_session_is_refused_before_any_cha
     assert (await compare_schema_version(copy)).status == "same"
 
 
-async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: Sandbox, new_database: str) -> None:
+async def test_pooled_migration_runs_as_the_schema_owner_and_overrides_database_defaults(
+    sandbox: Sandbox, new_database: str
+) -> None:
     async with connected(new_database) as admin:
         owner = f"own_{admin.info.dbname}"
         await admin.execute(f"CREATE ROLE {owner}; CREATE SCHEMA outbox AUTHORIZATION {owner}")
@@ -70,24 +72,28 @@ async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: S
         assert await column(admin, owners) == [owner]
 
 
-async def test_the_indexes_for_endpoints_are_built_where_no_timeout_is_set(sandbox: Sandbox, copy: str) -> None:
+async def test_endpoint_indexes_are_built_through_a_pooler_if_no_timeout_is_set(sandbox: Sandbox, copy: str) -> None:
     with pgbouncer(sandbox, copy, further=TWO_SESSIONS) as pooled:
         await migrate(pooled, endpoints=True)
         assert await leaked_session_state(pooled) == [[], []]
     assert (await compare_schema_version(copy, endpoints=True)).status == "same"
 
 
-async def test_a_first_installation_builds_them_despite_a_timeout(sandbox: Sandbox, new_database: str) -> None:
+async def test_first_installation_builds_endpoint_indexes_despite_a_statement_timeout(
+    sandbox: Sandbox, new_database: str
+) -> None:
     await set_default(new_database, "statement_timeout = '1h'")
-    said: list[str] = []
+    messages: list[str] = []
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         assert await migrate(pooled, endpoints=True) == NAMES
-        await migrate(pooled, endpoints=True, report=said.append)
-    assert said == ["nothing to do"]
+        await migrate(pooled, endpoints=True, report=messages.append)
+    assert messages == ["nothing to do"]
 
 
 @pytest.mark.long
-async def test_a_build_that_a_timeout_ends_asks_for_the_direct_address(sandbox: Sandbox, new_database: str) -> None:
+async def test_index_build_that_times_out_through_a_pooler_suggests_a_direct_connection(
+    sandbox: Sandbox, new_database: str
+) -> None:
     await set_default(new_database, "lock_timeout = '50ms'")
     async with connected(new_database) as report:
         await report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
@@ -98,7 +104,9 @@ async def test_a_build_that_a_timeout_ends_asks_for_the_direct_address(sandbox: 
             await migrate(pooled, endpoints=True)
 
 
-async def test_a_build_under_a_timeout_is_refused_before_any_change(sandbox: Sandbox, new_database: str) -> None:
+async def test_pooled_upgrade_with_an_index_build_fails_early_if_statement_timeout_is_set(
+    sandbox: Sandbox, new_database: str
+) -> None:
     await migrate(new_database, load_migrations()[:9])
     await set_default(new_database, "statement_timeout = '1h'")
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
@@ -109,7 +117,7 @@ async def test_a_build_under_a_timeout_is_refused_before_any_change(sandbox: San
         assert await value(connection, VERSION) == 9
 
 
-async def test_a_migration_without_a_transaction_is_refused_before_any_change(
+async def test_non_transactional_migration_through_a_pooler_fails_before_any_change(
     sandbox: Sandbox, new_database: str
 ) -> None:
     with (
@@ -121,8 +129,10 @@ async def test_a_migration_without_a_transaction_is_refused_before_any_change(
         assert await value(connection, "SELECT to_regnamespace('outbox')") is None
 
 
-async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, copy: str) -> None:
-    """It makes up process ids, as the proxies in front of some hosts' direct addresses do."""
+async def test_session_mode_pooler_supports_index_builds_and_non_transactional_migrations(
+    sandbox: Sandbox, copy: str
+) -> None:
+    """PgBouncer reports fake backend PIDs, as do the proxies behind some hosting providers' direct addresses."""
     await set_default(copy, "default_transaction_read_only = on")
     wanted = append_migration(CONCURRENT, transactional=False)
     with pgbouncer(sandbox, copy, mode="session") as proxied:
@@ -131,7 +141,9 @@ async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, cop
     assert (await compare_schema_version(copy, endpoints=True)).status == "ahead"
 
 
-async def test_a_long_migration_succeeds_without_a_connection_to_name_blockers(sandbox: Sandbox, copy: str) -> None:
+async def test_long_migration_succeeds_without_a_spare_connection_for_reporting_blockers(
+    sandbox: Sandbox, copy: str
+) -> None:
     wanted = append_migration("SELECT pg_sleep(1.5);")
     with pgbouncer(sandbox, copy, further="max_client_conn = 2\n") as pooled:
         assert await migrate(pooled, wanted) == [wanted[-1].name]

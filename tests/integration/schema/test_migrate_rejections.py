@@ -1,4 +1,4 @@
-"""What `relay migrate` refuses. Each refusal says what to do, following it helps, and nothing was changed."""
+"""When `relay migrate` cannot proceed, it changes nothing and reports the cause and a working fix."""
 
 import asyncio
 from pathlib import Path
@@ -24,14 +24,14 @@ NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
 
 
 async def user(connection: Connection, dsn: str, *grants: str) -> str:
-    """Creates a user of this database with these grants. Returns the user's DSN."""
+    """Creates a login, runs `grants` with `{user}` replaced by its name, and returns the login's DSN."""
     name = f"user_of_{dsn.rpartition('/')[2]}"
     for statement in (f"CREATE ROLE {name} LOGIN", *(grant.format(user=name) for grant in grants)):
         await connection.execute(statement.encode())
     return dsn.replace("postgres@", f"{name}@")
 
 
-async def test_a_user_who_may_not_create_the_schema_is_told_the_grant(new_database: str) -> None:
+async def test_migrate_suggests_the_grant_if_the_user_cannot_create_the_schema(new_database: str) -> None:
     async with connected(new_database) as connection:
         mine = await user(connection, new_database)
         refused = relay(mine, "migrate")
@@ -44,7 +44,7 @@ async def test_a_user_who_may_not_create_the_schema_is_told_the_grant(new_databa
 
 
 @pytest.mark.usefixtures("template")
-async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
+async def test_suggested_grant_quotes_the_database_and_user_names(postgres: Postgres) -> None:
     dsn = postgres.create_database("my-app")
     async with connected(dsn) as connection:
         await connection.execute('CREATE ROLE "relay@p.iam" LOGIN')
@@ -55,14 +55,14 @@ async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
     assert relay(mine, "migrate").returncode == 0
 
 
-async def test_the_owner_of_the_schema_needs_no_right_to_create_one(new_database: str) -> None:
+async def test_schema_owner_can_migrate_without_create_privilege_on_the_database(new_database: str) -> None:
     async with connected(new_database) as connection:
         mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
     await migrate(mine, load_migrations()[:-1])
     assert relay(mine, "migrate").stdout == f"applied {NAMES[-1]}\n"
 
 
-async def test_a_user_who_does_not_own_the_schema_is_told_who_does(copy: str) -> None:
+async def test_migrate_by_a_non_owner_fails_with_the_name_of_the_schema_owner(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("DELETE FROM outbox.migration WHERE name = %s", [NAMES[-1]])
         mine = await user(
@@ -73,13 +73,13 @@ async def test_a_user_who_does_not_own_the_schema_is_told_who_does(copy: str) ->
     assert "does not own the schema outbox: run `relay migrate` as postgres" in refused.stderr
 
 
-async def test_migrate_needs_no_privilege_if_there_is_nothing_to_do(copy: str) -> None:
+async def test_migrate_needs_no_owner_privileges_if_there_is_nothing_to_do(copy: str) -> None:
     async with connected(copy) as connection:
         mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
     assert relay(mine, "migrate").stdout == "nothing to do\n"
 
 
-async def test_a_refused_migrate_does_not_suggest_relay_check(copy: str) -> None:
+async def test_migrate_permission_error_does_not_suggest_relay_check(copy: str) -> None:
     async with connected(copy) as connection:
         mine = await user(connection, copy)
     refused = relay(mine, "migrate")
@@ -88,7 +88,7 @@ async def test_a_refused_migrate_does_not_suggest_relay_check(copy: str) -> None
     assert "relay check" not in refused.stderr
 
 
-async def test_hidden_migrations_do_not_count_as_missing(copy: str) -> None:
+async def test_migrations_hidden_by_row_level_security_are_not_treated_as_missing(copy: str) -> None:
     async with connected(copy) as connection:
         mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
         await connection.execute("ALTER TABLE outbox.migration ENABLE ROW LEVEL SECURITY")
@@ -117,7 +117,7 @@ FOREIGN = (
     ],
     ids=["foreign migration", "view migration", "foreign job", "another's job"],
 )
-async def test_a_schema_of_another_application_is_left_unchanged(new_database: str, made: str, said: str) -> None:
+async def test_outbox_schema_of_another_application_is_left_unchanged(new_database: str, made: str, said: str) -> None:
     everything = "SELECT relname, relkind::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace ORDER BY 1"
     async with connected(new_database) as connection:
         await connection.execute(made.encode())
@@ -131,8 +131,8 @@ async def test_a_schema_of_another_application_is_left_unchanged(new_database: s
         assert await rows(connection, everything) == before
 
 
-async def test_a_waiting_migration_reports_the_blocking_session(new_database: str, tmp_path: Path) -> None:
-    # The next one takes a lock on the table of jobs.
+async def test_waiting_migration_reports_the_blocking_session(new_database: str, tmp_path: Path) -> None:
+    # Stop before migration 0010, which locks outbox.job.
     before = NAMES.index("0010_new_rows")
     await migrate(new_database, load_migrations()[:before])
     waits = "SELECT count(*) > 0 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
@@ -141,7 +141,7 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
         await psycopg.AsyncConnection.connect(new_database, application_name="nightly report") as report,
     ):
         await report.execute("SELECT count(*) FROM outbox.job")
-        # psycopg can parse the transaction's start time only in ISO format.
+        # Use a non-ISO DateStyle, because psycopg can parse the blocking transaction's start time only in ISO format.
         dsn = make_conninfo(new_database, options="-c DateStyle=SQL,DMY")
         started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": dsn}, tmp_path)
         said = (await started.stdout.readline()).decode()
@@ -159,7 +159,7 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
 
 @pytest.mark.needs("pgbouncer")
 @pytest.mark.parametrize("mode", long_except(["session", "transaction"], "session"))
-async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_named(
+async def test_waiting_migration_reports_only_the_blocker_behind_a_proxy_with_fake_pids(
     copy: str, sandbox: Sandbox, mode: str
 ) -> None:
     said: asyncio.Queue[str] = asyncio.Queue()
@@ -176,7 +176,7 @@ async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_name
 
 
 @pytest.mark.long
-async def test_a_waiting_migration_reports_a_prepared_transaction(copy: str) -> None:
+async def test_waiting_migration_reports_a_blocking_prepared_transaction(copy: str) -> None:
     said: asyncio.Queue[str] = asyncio.Queue()
     alter = append_migration("ALTER TABLE outbox.job ADD COLUMN note text;")
     async with await psycopg.AsyncConnection.connect(copy, autocommit=True) as other:
@@ -188,7 +188,7 @@ async def test_a_waiting_migration_reports_a_prepared_transaction(copy: str) -> 
     assert first == "waiting for a prepared transaction (pg_prepared_xacts)"
 
 
-async def test_a_waiting_migration_reports_another_migration(copy: str, tmp_path: Path) -> None:
+async def test_waiting_migration_reports_a_concurrent_migrate_run(copy: str, tmp_path: Path) -> None:
     async with await psycopg.AsyncConnection.connect(copy, application_name="relay migrate") as other:
         await other.execute("SELECT pg_advisory_xact_lock(122550254464888)")
         started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": copy}, tmp_path)
@@ -198,7 +198,7 @@ async def test_a_waiting_migration_reports_another_migration(copy: str, tmp_path
         assert (await started.ended())[1] == "nothing to do\n"
 
 
-async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:
+async def test_compare_schema_version_waits_at_most_3_seconds_for_a_lock(copy: str) -> None:
     async with await psycopg.AsyncConnection.connect(copy) as other:
         await other.execute("LOCK TABLE outbox.migration")
         async with asyncio.timeout(20):
@@ -206,7 +206,7 @@ async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:
                 await compare_schema_version(copy)
 
 
-async def test_a_comparison_has_a_timeout_for_the_reply(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_compare_schema_version_times_out_if_the_server_does_not_respond(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("relay.database.schema.migrate._COMPARE_TIMEOUT_S", 0.5)
     async with await asyncio.start_server(_silent, "127.0.0.1") as server:
         port = server.sockets[0].getsockname()[1]
@@ -227,7 +227,7 @@ async def _silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
 
 
 @pytest.mark.parametrize("tag", ["CREATE SCHEMA", "CREATE INDEX"], ids=["before the migrations", "in a migration"])
-async def test_a_failing_event_trigger_is_named_as_the_cause(new_database: str, tag: str) -> None:
+async def test_migrate_error_identifies_a_failing_event_trigger(new_database: str, tag: str) -> None:
     async with connected(new_database) as connection:
         await connection.execute(
             "CREATE FUNCTION log_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN DELETE FROM ddl_log; END'"
@@ -241,7 +241,7 @@ async def test_a_failing_event_trigger_is_named_as_the_cause(new_database: str, 
     assert "version" not in failed.stderr
 
 
-async def test_an_event_trigger_that_forbids_ddl_causes_no_traceback(new_database: str) -> None:
+async def test_event_trigger_that_forbids_ddl_is_reported_as_a_schema_error(new_database: str) -> None:
     async with connected(new_database) as connection:
         await connection.execute("""
             CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'DDL is frozen'; END $$;

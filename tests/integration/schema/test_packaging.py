@@ -1,4 +1,4 @@
-"""The package contains the schema, and the command line applies it."""
+"""The source checkout and the wheel both contain the migrations, and `relay migrate` applies them."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ from tests.integration.schema.migrating import relay
 from tests.support.repository import ROOT
 from tools.generators.catalog import CATALOG
 
-LOOK = """
+INSPECT_PACKAGE = """
 import json, relay
 from relay.database.schema.diff import diff_catalog
 from relay.database.schema.migration import load_migrations
@@ -19,11 +19,11 @@ print(json.dumps([relay.__file__, [each.checksum for each in load_migrations()],
 """
 
 
-def test_a_checkout_finds_the_files_beside_the_package() -> None:
+def test_source_checkout_loads_migrations_from_the_schema_directory() -> None:
     assert len(load_migrations()) == len(list((ROOT / "schema/migrations").glob("*.sql")))
 
 
-def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
+def test_wheel_includes_the_migrations_and_the_schema_catalog(tmp_path: Path) -> None:
     build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(tmp_path)]
     subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
     [wheel] = tmp_path.glob("*.whl")
@@ -31,7 +31,7 @@ def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(installed)
     done = subprocess.run(
-        [sys.executable, "-c", LOOK],
+        [sys.executable, "-c", INSPECT_PACKAGE],
         cwd=tmp_path, env={"PYTHONPATH": str(installed)}, capture_output=True, text=True, check=True,
     )  # fmt: skip
     package, checksums, objects = json.loads(done.stdout)
@@ -40,7 +40,7 @@ def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
     assert objects == sum("outbox_capture" not in line for line in CATALOG.read_text().splitlines())
 
 
-def test_the_command_migrates_and_checks(new_database: str) -> None:
+def test_migrate_check_fails_before_migrate_and_succeeds_afterward(new_database: str) -> None:
     before, applied, after = (relay(new_database, "migrate", *o) for o in (["--check"], [], ["--check"]))
     assert (before.returncode, applied.returncode, after.returncode) == (1, 0, 0)
     assert "run `relay migrate`" in before.stdout
@@ -48,7 +48,7 @@ def test_the_command_migrates_and_checks(new_database: str) -> None:
     assert load_migrations()[-1].name in after.stdout
 
 
-def test_an_unreachable_database_is_reported_in_one_sentence(unused_port: int) -> None:
+def test_unreachable_database_exits_3_without_a_traceback_or_password(unused_port: int) -> None:
     done = relay(f"postgresql://relay:hunter2@127.0.0.1:{unused_port}/app", "migrate")
     assert done.returncode == 3
     assert "hunter2" not in done.stdout + done.stderr

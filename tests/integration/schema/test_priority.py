@@ -1,4 +1,4 @@
-"""The setting outbox.priority applies to each job of a transaction that names no priority."""
+"""The `outbox.priority` setting is the default priority of jobs that are inserted without an explicit priority."""
 
 import pytest
 from psycopg import errors
@@ -24,13 +24,13 @@ async def write(producer: Connection, setting: str, statement: str) -> None:
 
 
 @pytest.mark.parametrize("statement", UNNAMED.values(), ids=UNNAMED)
-async def test_a_job_without_a_priority_gets_that_of_the_setting(connection, producer, statement):
+async def test_job_without_a_priority_uses_the_outbox_priority_setting(connection, producer, statement):
     for setting in ("0", "1", "2", "3", ""):
         await write(producer, setting, statement)
     assert await column(connection, PRIORITIES) == [0, 1, 2, 3, 1]
 
 
-async def test_copy_takes_the_setting_and_the_next_transaction_does_not(connection, producer):
+async def test_set_local_priority_applies_to_copy_but_not_to_the_next_transaction(connection, producer):
     async with producer.transaction():
         await producer.execute("SET LOCAL outbox.priority = 3")
         async with producer.cursor().copy("COPY outbox.job (topic, payload) FROM STDIN") as copy:
@@ -39,14 +39,14 @@ async def test_copy_takes_the_setting_and_the_next_transaction_does_not(connecti
     assert await column(connection, PRIORITIES) == [3, 3, 1]
 
 
-async def test_the_setting_applies_while_triggers_are_disabled(connection):
+async def test_priority_setting_applies_while_triggers_are_disabled(connection):
     async with connection.transaction(force_rollback=True):
         await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER USER")
         await write(connection, "3", UNNAMED["left out"])
         assert await column(connection, PRIORITIES) == [3]
 
 
-async def test_an_explicit_priority_wins_for_each_subscriber(connection, producer):
+async def test_explicit_priority_overrides_the_setting_in_every_fan_out_copy(connection, producer):
     await subscribe(connection, "billing", "order.*")
     await subscribe(connection, "crm", "order.*")
     for setting, priority in (("3", "1"), ("3", "NULL"), ("wrong", "2")):
@@ -55,21 +55,21 @@ async def test_an_explicit_priority_wins_for_each_subscriber(connection, produce
 
 
 @pytest.mark.parametrize("statement", UNNAMED.values(), ids=UNNAMED)
-async def test_a_wrong_setting_is_named_in_the_error(producer, statement):
+async def test_invalid_priority_setting_fails_the_insert_with_the_value_and_a_hint(producer, statement):
     for setting in ("4", "-1", "low", "1.5", " ", "99999999999"):
         with pytest.raises(errors.InvalidParameterValue, match=f'"outbox.priority": "{setting}"\nHINT: .*0, 1, 2 or 3'):
             await write(producer, setting, statement)
 
 
 @pytest.mark.parametrize("setting", ["3", "wrong"])
-async def test_an_event_of_the_relay_ignores_the_setting(connection, setting):
+async def test_relay_events_ignore_the_priority_setting(connection, setting):
     await subscribe(connection, "shop")
     await subscribe(connection, "pager", "relay.destination.*")
     await write(connection, setting, "SELECT outbox.write_event('destination.paused', 'shop', '{}')")
     assert await column(connection, PRIORITIES) == [1]
 
 
-async def test_a_job_that_is_routed_later_keeps_its_priority(connection, producer):
+async def test_route_unrouted_keeps_the_jobs_original_priority(connection, producer):
     await write(producer, "2", UNNAMED["left out"])
     await subscribe(connection, "billing", "order.*")
     await subscribe(connection, "crm", "order.*")
@@ -77,7 +77,7 @@ async def test_a_job_that_is_routed_later_keeps_its_priority(connection, produce
     assert await column(connection, PRIORITIES) == [2, 2]
 
 
-def test_a_capture_takes_the_setting_of_the_writer(shop: Shop):
+def test_capture_jobs_use_the_writers_priority_setting(shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders')")
     with shop.writer.transaction():
         shop.writer.execute("SET LOCAL outbox.priority = 3")
@@ -86,7 +86,7 @@ def test_a_capture_takes_the_setting_of_the_writer(shop: Shop):
     assert shop.admin.execute(PRIORITIES).fetchall() == [(3,), (3,), (1,)]
 
 
-def test_a_wrong_setting_fails_the_change_of_a_captured_table(shop: Shop):
+def test_invalid_priority_setting_fails_a_write_to_a_captured_table(shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders')")
     shop.writer.execute("SET outbox.priority = low")
     with pytest.raises(errors.InvalidParameterValue, match=r"outbox\.priority"):
@@ -94,7 +94,7 @@ def test_a_wrong_setting_fails_the_change_of_a_captured_table(shop: Shop):
 
 
 @pytest.mark.parametrize("priority", [0, 1, 3])
-def test_the_throttle_of_a_snapshot_counts_its_own_jobs_and_no_other_priority(shop: Shop, priority):
+def test_snapshot_backlog_counts_only_jobs_with_the_snapshots_priority(shop: Shop, priority):
     shop.owner.execute("INSERT INTO orders (status) SELECT 'old' FROM generate_series(1, 3)")
     shop.owner.execute("SELECT outbox.capture('orders')")
     shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{*}') ON CONFLICT DO NOTHING")

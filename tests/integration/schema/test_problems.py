@@ -1,4 +1,4 @@
-"""Problems that keep a replica from working although the schema and the privileges are right."""
+"""Detection of database problems that affect delivery although the schema version and privileges are correct."""
 
 from collections.abc import AsyncIterator
 
@@ -30,7 +30,7 @@ EACH = "; ".join(
     for command in ("SELECT", "UPDATE", "DELETE")
 )
 
-STOPS = [
+FATAL = [
     (RLS, "row-level security hides rows of outbox.job from this user"),
     (f"{RLS}; CREATE POLICY few ON outbox.job TO outbox_relay USING (priority > 0)", "hides rows of outbox.job"),
     (f"{RLS}; CREATE POLICY look ON outbox.job FOR SELECT TO outbox_relay USING (true)", "hides rows of outbox.job"),
@@ -43,7 +43,7 @@ STOPS = [
     ("DROP TABLE outbox.sample; CREATE VIEW outbox.sample AS SELECT 1", "outbox.sample is a view, not a table"),
     (f"DROP TABLE outbox.sample; {FOREIGN.format('sample')}", "outbox.sample is a foreign table, not a table"),
 ]
-HINDERS = [
+NON_FATAL = [
     (f"{RLS}; {ALL}", "producers can insert only rows that a policy allows"),
     (f"{RLS}; {EACH}", "producers can insert only rows that a policy allows"),
     ("ALTER TABLE outbox.job DISABLE TRIGGER job_is_valid", "ALTER TABLE outbox.job ENABLE TRIGGER job_is_valid"),
@@ -91,7 +91,7 @@ HARMLESS = [
     "CREATE TABLE public.other (LIKE outbox.job)",
     "ALTER ROLE schema_relay SET default_transaction_read_only = on",
 ]
-AHEAD = SchemaComparison("same", "the schema is right", usable=True)
+UP_TO_DATE = SchemaComparison("same", "the schema is right", usable=True)
 
 
 @pytest.fixture(scope="module")
@@ -103,55 +103,55 @@ async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
 
 
 async def found(connection: Connection, change: str) -> list[Problem]:
-    """Returns the problems that a replica's user finds after a change. The change is rolled back."""
+    """Applies `change`, returns the problems detected with the relay's role, and rolls back."""
     await connection.execute(change.encode())
     await connection.execute(SQL["catalog_settings"])
     await connection.execute("SET LOCAL ROLE schema_relay")
-    obstacles = await catalog_problems(Transaction(PipelineExecutor(connection)))
+    problems = await catalog_problems(Transaction(PipelineExecutor(connection)))
     await connection.rollback()
-    return obstacles
+    return problems
 
 
-@pytest.mark.parametrize(("change", "expected"), STOPS, ids=[change[:60] for change, _ in STOPS])
-async def test_a_problem_that_stops_a_replica_comes_first(one: Connection, change: str, expected: str) -> None:
+@pytest.mark.parametrize(("change", "expected"), FATAL, ids=[change[:60] for change, _ in FATAL])
+async def test_fatal_problem_is_listed_first(one: Connection, change: str, expected: str) -> None:
     first, *_ = await found(one, change)
     assert expected in first.message
     assert first.is_fatal
 
 
-@pytest.mark.parametrize(("change", "expected"), HINDERS, ids=[change[:60] for change, _ in HINDERS])
-async def test_a_problem_of_producers_does_not_stop_a_replica(one: Connection, change: str, expected: str) -> None:
-    obstacles = await found(one, change)
-    assert any(expected in each.message for each in obstacles)
-    assert not any(each.is_fatal for each in obstacles)
+@pytest.mark.parametrize(("change", "expected"), NON_FATAL, ids=[change[:60] for change, _ in NON_FATAL])
+async def test_problem_that_affects_only_producers_is_not_fatal(one: Connection, change: str, expected: str) -> None:
+    problems = await found(one, change)
+    assert any(expected in each.message for each in problems)
+    assert not any(each.is_fatal for each in problems)
 
 
 @pytest.mark.parametrize("change", DROPS_JOBS)
-async def test_what_can_drop_a_job_is_a_fault_that_the_suggested_statement_removes(
+async def test_change_that_can_lose_jobs_is_an_error_that_the_suggested_statement_fixes(
     one: Connection, change: str
 ) -> None:
     [problem] = await found(one, change)
     assert (problem.is_error, problem.is_fatal) == (True, False)
     remedy = problem.message.partition(": ")[2].partition(";")[0]
     assert "DROP INDEX outbox" not in remedy, "it would lock out the producers"
-    # The test runs in a transaction, in which nothing can be dropped concurrently.
+    # Remove CONCURRENTLY, because DROP INDEX CONCURRENTLY cannot run inside the test's transaction.
     assert await found(one, f"{change}; {remedy.replace(' CONCURRENTLY', '')}") == []
 
 
 @pytest.mark.parametrize("change", HARMLESS)
-async def test_a_harmless_change_is_no_problem(one: Connection, change: str) -> None:
+async def test_harmless_schema_change_is_not_reported(one: Connection, change: str) -> None:
     assert await found(one, change) == []
 
 
-async def test_row_level_security_does_not_apply_to_the_owner(one: Connection) -> None:
+async def test_row_level_security_is_only_a_warning_for_the_table_owner(one: Connection) -> None:
     await one.execute(RLS.encode())
     policies, timers = await catalog_problems(Transaction(PipelineExecutor(one)))
     await one.rollback()
     assert {(each.is_fatal, each.is_error) for each in (policies, timers)} == {(False, False)}
 
 
-async def behind(dsn: str) -> list[str]:
-    """Returns what a replica's user finds wrong with the sequences."""
+async def sequence_messages(dsn: str) -> list[str]:
+    """Returns the messages of the sequence problems that are detected with the relay's role."""
     async with (
         Database(dsn.replace("postgres@", "schema_relay@"), name="obstacles") as connections,
         connections.transaction() as transaction,
@@ -159,51 +159,51 @@ async def behind(dsn: str) -> list[str]:
         return [each.message for each in await sequence_problems(transaction)]
 
 
-async def test_the_suggested_command_repairs_a_reset_sequence(copy: str) -> None:
+async def test_advance_ids_repairs_a_reset_job_id_sequence(copy: str) -> None:
     async with connected(copy) as connection:
         for _ in range(3):
             await insert(connection)
-        assert await behind(copy) == []
+        assert await sequence_messages(copy) == []
         await connection.execute("SELECT setval('outbox.job_id_seq', 3, false)")
-        [sentence] = await behind(copy)
+        [sentence] = await sequence_messages(copy)
         assert "outbox.job would reuse id 3, though ids up to 3 were used" in sentence
         assert sentence.endswith("run `relay advance-ids`")
         async with Database(copy.replace("postgres@", "schema_relay@"), name="operator") as connections:
             advanced = await advance_ids(connections, past=None, actor="me", why=None)
-        assert await behind(copy) == []
+        assert await sequence_messages(copy) == []
         assert await insert(connection) == advanced.to_id + 1
 
 
-async def test_ids_that_a_running_backfill_has_reserved_count(copy: str) -> None:
+async def test_sequence_check_counts_ids_reserved_by_a_running_backfill_as_used(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute(
             "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('new', 'old', 5, 9)"
         )
-        [sentence] = await behind(copy)
+        [sentence] = await sequence_messages(copy)
         assert "ids up to 9 were used" in sentence
         await connection.execute("UPDATE outbox.backfill SET ended_at = now()")
-        assert await behind(copy) == []
+        assert await sequence_messages(copy) == []
 
 
-async def test_ids_of_deleted_jobs_count_if_an_operation_names_them(copy: str) -> None:
+async def test_sequence_check_counts_job_ids_in_the_audit_log_as_used(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('me', 'cancel', 7)")
-    [sentence] = await behind(copy)
+    [sentence] = await sequence_messages(copy)
     assert "outbox.job would reuse id 1, though ids up to 7 were used" in sentence
 
 
-async def test_the_sequence_of_operations_is_checked_too(copy: str) -> None:
+async def test_sequence_check_covers_the_operation_id_sequence(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
         await connection.execute("ALTER TABLE outbox.operation ALTER id RESTART")
-    [sentence] = await behind(copy)
+    [sentence] = await sequence_messages(copy)
     assert "outbox.operation would reuse id 1," in sentence
 
 
 @pytest.mark.parametrize(
     "change", [RLS, "ALTER TABLE outbox.job ALTER id RESTART"], ids=["hidden rows", "ids given again"]
 )
-async def test_a_schema_with_a_problem_is_not_usable(copy: str, change: str) -> None:
+async def test_fatal_problem_makes_the_schema_unusable(copy: str, change: str) -> None:
     async with connected(copy) as connection:
         await insert(connection)
         await connection.execute(change.encode())
@@ -211,13 +211,13 @@ async def test_a_schema_with_a_problem_is_not_usable(copy: str, change: str) -> 
         Database(copy.replace("postgres@", "schema_relay@"), name="obstacles") as connections,
         connections.transaction() as transaction,
     ):
-        found = await add_problems(AHEAD, transaction)
+        found = await add_problems(UP_TO_DATE, transaction)
     assert not found.usable
     assert "outbox.job" in found.message
 
 
 @pytest.mark.parametrize("change", [RLS, "ALTER TABLE outbox.job ALTER id RESTART"])
-async def test_a_replica_does_not_start_with_such_a_problem(copy: str, change: str) -> None:
+async def test_relay_run_exits_4_on_a_fatal_schema_problem(copy: str, change: str) -> None:
     async with connected(copy) as connection:
         await insert(connection)
         await connection.execute(change.encode())
@@ -226,7 +226,7 @@ async def test_a_replica_does_not_start_with_such_a_problem(copy: str, change: s
     assert "outbox.job" in done.stderr.splitlines()[-1]
 
 
-async def test_check_names_a_missing_table_and_the_next_step(copy: str) -> None:
+async def test_check_reports_a_missing_table_and_suggests_check_schema(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("DROP TABLE outbox.sample")
     plain, schema = relay(copy, "check"), relay(copy, "check", "--schema")
@@ -236,7 +236,7 @@ async def test_check_names_a_missing_table_and_the_next_step(copy: str) -> None:
     assert "table sample is missing" in schema.stdout
 
 
-async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Connection) -> None:
+async def test_suggested_drop_rule_statement_quotes_the_rule_name(one: Connection) -> None:
     name = sql.Identifier("x; DROP TABLE outbox.job")
     await one.execute(sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name))
     [rule, *_] = await catalog_problems(Transaction(PipelineExecutor(one)))
@@ -244,7 +244,7 @@ async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Conn
     assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.message
 
 
-async def test_a_visit_notices_that_policies_hide_every_job(copy: str) -> None:
+async def test_precheck_detects_row_level_security_that_hides_all_jobs(copy: str) -> None:
     async with connected(copy) as owner, Database(make_conninfo(copy, user="schema_relay"), name="visit") as visitor:
         assert await visitor.fetch(*precheck_statement(ExpectedConfig({}, 0))) == [(False,)]
         await owner.execute("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY")

@@ -24,7 +24,9 @@ COUNT = "SELECT count_jobs(now() - interval '1 hour')"
     ("example", "renamed", "loops"),
     [("statement", False, True), ("write-back", False, False), ("write-back", True, True)],
 )
-def test_changed_prevents_a_write_back_loop(shop: Shop, example: str, *, renamed: bool, loops: bool) -> None:
+def test_changed_option_prevents_a_write_back_loop_unless_a_listed_column_is_renamed(
+    shop: Shop, example: str, *, renamed: bool, loops: bool
+) -> None:
     shop.owner.execute("ALTER TABLE orders ADD synced_at timestamptz")
     shop.owner.execute(snippet(TRIGGERS, example).encode())
     if renamed:
@@ -63,7 +65,7 @@ async def test_sorting_entity_keys_prevents_a_deadlock(
 
 
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
-async def test_timer_conflicts_fail_above_read_committed(
+async def test_concurrent_timer_changes_cause_serialization_failures_above_read_committed(
     connection: Connection, producer: Connection, level: str
 ) -> None:
     failed = set()
@@ -83,7 +85,7 @@ async def test_timer_conflicts_fail_above_read_committed(
 
 
 @pytest.mark.parametrize(("parameter", "count"), [("count_jobs.not_before", 1), ("not_before", 0)])
-async def test_a_new_column_shadows_only_an_unqualified_parameter(
+async def test_new_job_column_shadows_a_function_parameter_only_if_it_is_unqualified(
     connection: Connection, parameter: str, count: int
 ) -> None:
     async with connection.transaction(force_rollback=True):

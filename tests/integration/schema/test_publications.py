@@ -1,4 +1,4 @@
-"""A publication FOR ALL TABLES takes in the relay's tables. The commands warn of it, and the page's remedies work."""
+"""The commands warn if a publication includes the relay's tables, and the documented fixes for that work."""
 
 import subprocess
 
@@ -26,7 +26,9 @@ INSERT INTO orders VALUES ({})
 
 
 @pytest.mark.parametrize(("tables", "warnings"), [("ALL TABLES", 1), ("TABLE orders", 0)])
-async def test_migrate_and_check_warn_and_succeed(installation, new_database, receiver, tables, warnings):
+async def test_migrate_and_check_warn_about_a_for_all_tables_publication_but_succeed(
+    installation, new_database, receiver, tables, warnings
+):
     with psycopg.connect(new_database) as connection:
         connection.execute(f"{ORDERS}; CREATE PUBLICATION reports FOR {tables}")
     installation.dsn = new_database
@@ -58,7 +60,7 @@ async def test_migrate_warns_before_it_changes_a_published_table(new_database):
 
 
 @pytest.mark.parametrize("version", [0, 3])
-async def test_migrate_check_shows_the_warning_in_advance(new_database, version):
+async def test_migrate_check_warns_that_pending_migrations_affect_a_publication(new_database, version):
     if version:
         await migrate(new_database, load_migrations()[:version])
     with psycopg.connect(new_database) as connection:
@@ -69,7 +71,7 @@ async def test_migrate_check_shows_the_warning_in_advance(new_database, version)
 
 
 @pytest.mark.slow
-def test_the_changed_tables_of_every_migration_are_known(new_database):
+def test_changed_tables_matches_the_tables_that_each_migration_creates_or_extends(new_database):
     columns = """
         SELECT relname, attname, atttypid FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
          WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r' AND NOT attisdropped"""
@@ -83,7 +85,7 @@ def test_the_changed_tables_of_every_migration_are_known(new_database):
 
 
 @pytest.mark.parametrize("options", ["publish = 'insert, update'", "publish_via_partition_root = true"])
-def test_the_replacement_keeps_the_options_and_all_other_tables(copy, options):
+def test_documented_publication_fix_keeps_the_options_and_all_non_outbox_tables(copy, options):
     settings = "SELECT to_jsonb(p) - 'oid' - 'puballtables' FROM pg_publication p"
     with psycopg.connect(copy) as connection:
         if connection.info.server_version >= 180000:
@@ -96,7 +98,7 @@ def test_the_replacement_keeps_the_options_and_all_other_tables(copy, options):
         assert set(connection.execute("SELECT tablename FROM pg_publication_tables")) == {("orders",), ("invoice",)}
 
 
-def test_the_replacement_does_not_widen_a_publication_of_selected_tables(new_database):
+def test_documented_publication_fix_rejects_a_publication_of_selected_tables(new_database):
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute(f"{ORDERS}; CREATE PUBLICATION reports FOR TABLE orders")
         with pytest.raises(psycopg.errors.RaiseException, match="change it manually"):
@@ -105,7 +107,7 @@ def test_the_replacement_does_not_widen_a_publication_of_selected_tables(new_dat
 
 @pytest.mark.long
 @pytest.mark.parametrize("version", [0, 50, 62])
-async def test_the_remedies_restart_a_subscriber_and_keep_new_tables_from_it(version):
+async def test_documented_fixes_resume_a_stalled_subscriber_and_stop_replicating_the_outbox(version):
     with Sandbox() as sandbox:
         options = {**OPTIONS, "wal_level": "logical", "wal_retrieve_retry_interval": "100ms"}
         with Postgres(sandbox, options=options, tcp=True) as server:
@@ -121,7 +123,7 @@ async def test_the_remedies_restart_a_subscriber_and_keep_new_tables_from_it(ver
                     copy.execute("TRUNCATE outbox.migration")
                 source.execute(ORDERS)
                 source.execute("INSERT INTO orders VALUES (1); CREATE PUBLICATION reports FOR ALL TABLES")
-                # Within one server, CREATE SUBSCRIPTION would wait for itself to create the slot.
+                # Create the slot first, because CREATE SUBSCRIPTION would hang creating it on its own server.
                 source.execute("SELECT pg_create_logical_replication_slot('reports', 'pgoutput')")
                 copy.execute(ORDERS)
                 copy.execute(

@@ -1,4 +1,4 @@
-"""A login with the role outbox_relay can do all of a relay's work."""
+"""The `outbox_relay` role has every privilege that a relay process needs."""
 
 import re
 
@@ -23,7 +23,8 @@ from tests.support.queries import Connection
 from tests.support.retention import prune_dead
 from tests.support.schema.rows import insert
 
-# EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
+# Statements that the EXPLAIN test skips. EXPLAIN does not support LOCK, or the DO blocks and index builds that only the
+# schema owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
 UNEXPLAINED |= {
     "create_forwarder",
@@ -36,25 +37,27 @@ UNEXPLAINED |= {
 UNEXPLAINED |= {"script_check_version", "timer_grants", "revoke_timers", "erasure_trigger"}
 # LISTEN, UNLISTEN and COMMIT need no privilege.
 UNEXPLAINED |= {"listen_probe", "unlisten_probe", "commit_and_chain"}
-# Only `relay migrate` runs it, without parameters, and so it does not escape its percent signs.
+# Only `relay migrate` runs this statement. It takes no parameters, so its percent signs are not escaped.
 UNEXPLAINED.add("objects")
-# The role of replicas must not be able to run it.
+# The outbox_relay role must not be able to run this statement.
 UNEXPLAINED.add("copy_truncate")
-# The owner of a captured table runs these, with the role outbox_producer.
+# The owner of a captured table runs these statements, as a member of outbox_producer.
 UNEXPLAINED |= {"capture_add", "capture_remove", "capture_example", "capture_dismiss"}
 UNEXPLAINED |= {"snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
-# These name the catalog of Citus. In tests/system/citus, `relay check` runs them with the role of replicas.
+# These statements read Citus catalog tables. tests/system/citus runs them as outbox_relay through `relay check`.
 UNEXPLAINED |= {"citus_self", "citus_nodes", "citus_writers"}
 
 
 @pytest.mark.parametrize("name", sorted(SQL.keys() - UNEXPLAINED))
-async def test_a_relay_may_run_each_of_its_statements(replica: Connection, name: str) -> None:
+async def test_relay_role_has_the_privileges_for_each_sql_statement(replica: Connection, name: str) -> None:
     # EXPLAIN requires the same privileges as the statement.
     parameters = dict.fromkeys(re.findall(rb"%\((\w+)\)s", SQL[name]))
     await replica.execute(b"EXPLAIN " + SQL[name], {key.decode(): None for key in parameters})
 
 
-async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connection) -> None:
+async def test_relay_role_can_manage_destinations_send_heartbeats_and_process_jobs(
+    database: str, producer: Connection
+) -> None:
     async with Database(make_conninfo(database, user="schema_relay"), name="relay-test") as connections:
         assert await missing_privileges(connections) == []
         await operate(Destinations(connections))
@@ -67,7 +70,7 @@ async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connectio
 
 
 async def operate(registry: Destinations) -> None:
-    """Runs every operation of the registry."""
+    """Syncs, retires, pauses, resumes and lists destinations."""
     await registry.sync([Destination("shop", "", on_dead="skip")], generation=1, retire=[])
     await registry.sync([], generation=2, retire=["shop"])
     with pytest.raises(RelayError):
@@ -78,7 +81,7 @@ async def operate(registry: Destinations) -> None:
 
 
 async def work(store: Store, late: Store) -> None:
-    """Runs every statement of the pipeline, with one lease that expires at once."""
+    """Claims, reclaims, settles, repairs and prunes jobs. The leases taken by `late` expire immediately."""
     ranges = [ClaimRange("shop", 1, free=1, batch_size=10, retries=retries) for retries in (False, True)]
     [lapsing] = (await late.claim(ranges, payload_bytes=1_000)).jobs
     shop = [Destination("shop", "", retry=RetryPolicy(max_attempts=9))]

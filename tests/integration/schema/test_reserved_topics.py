@@ -1,4 +1,4 @@
-"""The topics of the relay's own events are reserved, and no other topic is."""
+"""Only the topics of the relay's own events are reserved. Producers may use every other topic."""
 
 import re
 
@@ -15,7 +15,7 @@ FREE = ["relay", "relay.x", "relay.ping", "relay.job", "relay.jobs.dead", "relay
 
 
 @pytest.mark.parametrize("destination", [None, "shop"])
-async def test_a_producer_may_not_insert_a_reserved_topic(producer: Connection, destination: str | None) -> None:
+async def test_producer_cannot_insert_a_reserved_topic(producer: Connection, destination: str | None) -> None:
     assert "relay.operation" in RESERVED
     for topic in RESERVED:
         with pytest.raises(errors.CheckViolation) as refused:
@@ -23,7 +23,7 @@ async def test_a_producer_may_not_insert_a_reserved_topic(producer: Connection, 
         assert refused.value.diag.constraint_name == "job_topic_does_not_begin_with_relay"
 
 
-async def test_every_other_topic_is_accepted_and_reaches_a_wildcard(
+async def test_unreserved_topics_are_accepted_and_match_the_wildcard_subscription(
     connection: Connection, producer: Connection
 ) -> None:
     await subscribe(connection, "everything", "*")
@@ -32,15 +32,15 @@ async def test_every_other_topic_is_accepted_and_reaches_a_wildcard(
     assert await column(connection, "SELECT destination FROM outbox.job") == ["everything"] * len(FREE)
 
 
-def test_the_configuration_has_the_same_rule() -> None:
+def test_is_event_topic_in_python_matches_the_topics_reserved_in_sql() -> None:
     assert [topic for topic in (*RESERVED, *FREE) if is_event_topic(topic)] == RESERVED
 
 
-async def test_the_owner_may(connection: Connection) -> None:
+async def test_table_owner_can_insert_a_reserved_topic(connection: Connection) -> None:
     assert await insert(connection, topic="relay.job.dead") == 1
 
 
-async def test_a_wildcard_does_not_include_reserved_topics(connection: Connection) -> None:
+async def test_wildcard_subscription_excludes_reserved_topics(connection: Connection) -> None:
     await subscribe(connection, "everything", "*")
     await subscribe(connection, "events", "relay.*")
     await subscribe(connection, "deaths", "relay.job.*", "*")
@@ -48,7 +48,9 @@ async def test_a_wildcard_does_not_include_reserved_topics(connection: Connectio
     assert await column(connection, "SELECT destination FROM outbox.job ORDER BY id") == ["deaths", "events"]
 
 
-async def test_a_look_up_tests_its_topic_once_however_many_destinations_exist(connection: Connection) -> None:
+async def test_subscriber_lookup_calls_is_event_topic_once_regardless_of_destination_count(
+    connection: Connection,
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, 100) n")
     async with connection.transaction():
         await connection.execute("SET LOCAL track_functions = 'pl'")

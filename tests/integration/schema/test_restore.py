@@ -1,4 +1,4 @@
-"""Restoring a dump in each usual way leaves every row unchanged and the schema complete."""
+"""Each common way to restore a dump preserves every row and the complete schema."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.support.queries import column, rows
 from tests.support.schema.dump_restore import dump, restore, run_pg_program
 from tests.support.schema.rows import connected, insert, subscribe
 
-# Rows in every state, by their idempotency key: the columns that differ from a new row.
+# Maps each job state to the SET clause that puts a new job in that state. The key is also the job's idempotency key.
 STATES = {
     "new": "",
     "woken": "run_at = created_at + interval '1 hour'",
@@ -36,7 +36,7 @@ DATA = ("--data-only", "--exclude-table=outbox.migration")
 
 @pytest.fixture
 async def source(copy: str) -> str:
-    """The DSN of a database with a job of each state, a scheduled one, a destination for all topics, and an attempt."""
+    """The DSN of a database with a job in each state, a scheduled job, several destinations, and a failed attempt."""
     async with connected(copy) as connection:
         for name, change in STATES.items():
             await insert(connection, idempotency_key=name, entity_key=name)
@@ -49,10 +49,10 @@ async def source(copy: str) -> str:
             "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)"
             " VALUES (3, 60, 1, 'r', 'status', '500', 1)"
         )
-        # Registered after the jobs. If a restore routed the jobs again, they would now find subscribers.
+        # Register subscribers after inserting the jobs, so that the test detects a restore that routes the jobs again.
         await subscribe(connection, "one", "*")
         await subscribe(connection, "two", "*")
-        # And if it reported these two again, the events would take the ids of jobs.
+        # If a restore emitted events for these two rows again, the events would take ids that belong to restored jobs.
         await connection.execute("""
             INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('paused', now(), 'a test');
             INSERT INTO outbox.operation (actor, verb, destination) VALUES ('Ada', 'pause', 'paused')""")
@@ -67,7 +67,7 @@ def target(postgres: Postgres, _numbers: Iterator[int]) -> str:
     return postgres.create_database(f"target_{next(_numbers)}")
 
 
-async def test_a_full_restore_gives_the_same_database(
+async def test_full_restore_preserves_the_jobs_and_the_schema(
     postgres: Postgres, source: str, target: str, tmp_path: Path
 ) -> None:
     dump(postgres, source, tmp_path / "dump")
@@ -80,7 +80,7 @@ async def test_a_full_restore_gives_the_same_database(
 
 @pytest.mark.parametrize("options", [(), ("--disable-triggers",)], ids=["with triggers", "triggers disabled"])
 @pytest.mark.parametrize("form", [(), ("--inserts",)], ids=["copy", "inserts"])
-async def test_a_data_only_restore_keeps_every_row_unchanged(
+async def test_data_only_restore_preserves_jobs_and_attempts(
     postgres: Postgres, source: str, target: str, tmp_path: Path, form: tuple[str, ...], options: tuple[str, ...]
 ) -> None:
     await migrate(target)
@@ -93,7 +93,7 @@ async def test_a_data_only_restore_keeps_every_row_unchanged(
         assert new > max(await column(before, "SELECT id FROM outbox.job"))
 
 
-async def test_a_trigger_gets_back_the_mode_that_a_restore_has_taken(
+async def test_migrate_restores_trigger_firing_modes_reset_by_pg_restore_disable_triggers(
     postgres: Postgres, source: str, target: str, tmp_path: Path
 ) -> None:
     await migrate(target)
@@ -108,7 +108,7 @@ async def test_a_trigger_gets_back_the_mode_that_a_restore_has_taken(
         assert await catalog(after) == await catalog(before)
 
 
-#: The options of pg_dump, and those of each pg_restore in turn.
+#: Maps each restore method to its pg_dump options and the options of each successive pg_restore run.
 USUAL = {
     "whole": ((), [()]),
     "in parallel": ((), [("--jobs=3",)]),
@@ -127,7 +127,7 @@ USUAL = {
         for name, options in USUAL.items()
     ],
 )
-async def test_the_usual_options_keep_captures_and_endpoints(
+async def test_common_restore_options_preserve_captures_and_endpoints(
     postgres: Postgres, source: str, target: str, tmp_path: Path, dumped: tuple, restored: list
 ) -> None:
     async with connected(source) as connection:
@@ -152,7 +152,7 @@ async def test_the_usual_options_keep_captures_and_endpoints(
         assert len(await rows(after, "SELECT FROM outbox.job WHERE entity_key = 'orders:2'")) == 3
 
 
-async def test_an_earlier_schema_is_upgraded_on_a_server_without_the_roles(
+async def test_earlier_schema_restored_to_a_server_without_the_roles_can_be_upgraded(
     postgres: Postgres, elsewhere: Postgres, target: str, tmp_path: Path
 ) -> None:
     await migrate(target, load_migrations()[:44])
@@ -163,7 +163,7 @@ async def test_an_earlier_schema_is_upgraded_on_a_server_without_the_roles(
     assert "none: schema outbox matches the migrations" in relay(moved, "check", "--schema").stdout
 
 
-async def test_a_schema_only_restore_is_recorded_as_migrated(
+async def test_migrate_records_the_migrations_after_a_schema_only_restore(
     postgres: Postgres, source: str, target: str, tmp_path: Path
 ) -> None:
     dump(postgres, source, tmp_path / "dump", "--schema-only")
@@ -175,7 +175,7 @@ async def test_a_schema_only_restore_is_recorded_as_migrated(
         assert await catalog(after) == await catalog(before)
 
 
-async def test_an_unrecorded_schema_that_differs_is_refused(
+async def test_migrate_rejects_a_schema_only_restore_that_differs_from_the_migrations(
     postgres: Postgres, source: str, target: str, tmp_path: Path
 ) -> None:
     async with connected(source) as connection:
@@ -201,7 +201,9 @@ async def without_roles(
     return target
 
 
-async def test_missing_roles_are_created_with_their_grants(source: str, without_roles: str) -> None:
+async def test_migrate_recreates_missing_roles_and_their_grants_after_a_restore(
+    source: str, without_roles: str
+) -> None:
     checked = relay(without_roles, "check", "--schema")
     done = relay(without_roles, "migrate")
     again = relay(without_roles, "migrate")
@@ -215,7 +217,9 @@ async def test_missing_roles_are_created_with_their_grants(source: str, without_
         assert await catalog(after) == await catalog(before)
 
 
-async def test_missing_grants_are_restored(postgres: Postgres, source: str, target: str, tmp_path: Path) -> None:
+async def test_migrate_restores_grants_after_a_restore_without_privileges(
+    postgres: Postgres, source: str, target: str, tmp_path: Path
+) -> None:
     dump(postgres, source, tmp_path / "dump", "--no-privileges")
     restore(postgres, tmp_path / "dump", target)
     assert relay(target, "migrate").stdout == "restored the grants of schema outbox\n"

@@ -1,4 +1,4 @@
-"""What each role may do. Everything else is refused."""
+"""The producer, relay and reader roles have only the privileges that they need."""
 
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
@@ -107,7 +107,7 @@ REPLICA_REFUSED = [
 
 
 async def allowed(owner: Connection, connection: Connection, statement: str) -> set[str]:
-    """Returns the columns of `outbox.job` for which a statement is not refused."""
+    """Runs `statement` once per column of `outbox.job`, and returns the columns for which it was permitted."""
     query = "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attnum > 0"
     return {
         name
@@ -116,31 +116,33 @@ async def allowed(owner: Connection, connection: Connection, statement: str) -> 
     }
 
 
-async def test_a_producer_may_do_nothing_else(producer: Connection) -> None:
+async def test_producer_role_is_denied_statements_other_than_enqueuing_jobs(producer: Connection) -> None:
     assert await allowed_statements(producer, [*EVERYBODY_REFUSED, *PRODUCER_REFUSED]) == []
 
 
-async def test_a_relay_can_neither_change_the_schema_nor_insert_jobs(replica: Connection) -> None:
+async def test_relay_role_cannot_change_the_schema_or_insert_jobs(replica: Connection) -> None:
     assert await allowed_statements(replica, [*EVERYBODY_REFUSED, *REPLICA_REFUSED]) == []
 
 
-async def test_a_reader_may_change_nothing(viewer: Connection) -> None:
+async def test_reader_role_cannot_modify_anything(viewer: Connection) -> None:
     assert await allowed_statements(viewer, [*EVERYBODY_REFUSED, *VIEWER_REFUSED]) == []
 
 
-async def test_a_producer_may_read_ids_only(connection: Connection, producer: Connection) -> None:
+async def test_producer_role_can_read_only_the_id_column_of_jobs(connection: Connection, producer: Connection) -> None:
     job = await insert(producer)
     assert await column(producer, "SELECT id FROM outbox.job") == [job]
     assert await allowed(connection, producer, "SELECT {} FROM outbox.job") == {"id"}
 
 
-async def test_a_reader_reads_every_table_whole_but_endpoints(connection: Connection, viewer: Connection) -> None:
+async def test_reader_role_can_read_all_columns_of_every_table_except_endpoint(
+    connection: Connection, viewer: Connection
+) -> None:
     query = "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
     tables = await column(connection, query)
     assert [table for table in tables if await is_denied(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
 
 
-async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
+async def test_reader_role_can_read_destination_and_replica_status(database: str) -> None:
     async with (
         Database(make_conninfo(database, user="schema_relay"), name="relay") as replica,
         Database(make_conninfo(database, user="schema_reader"), name="relay admin") as viewer,
@@ -151,13 +153,13 @@ async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]
 
 
-async def test_public_has_no_privileges(connection: Connection) -> None:
+async def test_public_has_no_privileges_except_execute_on_four_helper_functions(connection: Connection) -> None:
     query = (
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
-    # The first runs with its caller's privileges, in outbox.longest_wait_s. A default and the triggers of outbox.job
-    # call the others, which read nothing but their arguments and a setting.
+    # outbox.longest_wait_s calls after_endpoints, which runs with its caller's privileges. A column default and the
+    # triggers of outbox.job call the other functions, which read only their arguments and a setting.
     public = ["after_endpoints", "check_job", "default_priority", "is_event_topic"]
     assert sorted(await column(connection, query)) == public
     query = (
@@ -182,8 +184,10 @@ async def test_every_function_sets_its_search_path(connection: Connection) -> No
     assert await value(connection, without) == 0
 
 
-async def test_a_producer_cannot_lend_the_routing_its_own_objects(connection: Connection, producer: Connection) -> None:
-    # The routing runs with its owner's privileges, so it must not call anything that a producer can create.
+async def test_producer_cannot_hijack_routing_with_a_temporary_table(
+    connection: Connection, producer: Connection
+) -> None:
+    # The routing trigger runs with its owner's privileges, so it must not use any object that a producer can create.
     await producer.execute("CREATE TEMP TABLE destination (name text, topics text[], retired_at timestamptz)")
     await producer.execute("INSERT INTO pg_temp.destination VALUES ('forged', '{*}')")
     await producer.execute("SET search_path = pg_temp, outbox")

@@ -1,4 +1,4 @@
-"""`relay check --schema` names every changed object of schema outbox."""
+"""`relay check --schema` reports every object in the `outbox` schema that differs from the migrations."""
 
 from collections.abc import AsyncIterator
 
@@ -76,7 +76,7 @@ async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
         yield connection
 
 
-async def sentences(connection: Connection, change: str) -> list[str]:
+async def differences_after(connection: Connection, change: str) -> list[str]:
     """Returns the differences after a change. The change is rolled back."""
     await connection.execute(change.encode())
     await connection.execute(SQL["catalog_settings"])
@@ -86,24 +86,24 @@ async def sentences(connection: Connection, change: str) -> list[str]:
     return [each.message for each in found]
 
 
-async def test_the_catalog_file_is_what_the_migrations_build(copy: str) -> None:
+async def test_catalog_file_matches_the_schema_that_the_migrations_build(copy: str) -> None:
     assert await snapshot(copy) == CATALOG.read_text(), "the migrations changed: run `make generate`"
 
 
 @pytest.mark.parametrize(("change", "expected"), CHANGES, ids=[change[:50] for change, _ in CHANGES])
-async def test_a_changed_object_is_named(one: Connection, change: str, expected: str) -> None:
-    found = await sentences(one, change)
+async def test_schema_diff_reports_each_changed_object(one: Connection, change: str, expected: str) -> None:
+    found = await differences_after(one, change)
     assert any(expected in each for each in found), found
-    # A missing function also lacks its grant, and a missing key its index. Nothing else is reported.
+    # One change can cause two differences: a dropped function also loses its grant, and a dropped key its index.
     assert len(found) <= 2
 
 
 @pytest.mark.parametrize("change", HARMLESS)
-async def test_changes_that_operators_may_make_are_ignored(one: Connection, change: str) -> None:
-    assert await sentences(one, change) == []
+async def test_schema_diff_ignores_changes_that_operators_may_make(one: Connection, change: str) -> None:
+    assert await differences_after(one, change) == []
 
 
-async def test_a_relay_may_compare_the_schema(copy: str) -> None:
+async def test_relay_role_can_run_the_schema_diff(copy: str) -> None:
     async with Database(copy.replace("postgres@", "schema_relay@"), name="drift") as connections:
         assert await diff_schema(connections) == []
 
@@ -114,7 +114,7 @@ async def apply(dsn: str, change: str) -> None:
         await connection.execute(change.encode())
 
 
-async def test_missing_objects_are_faults_and_added_ones_warnings(copy: str) -> None:
+async def test_check_schema_fails_for_a_missing_index_and_only_warns_about_an_extra_index(copy: str) -> None:
     clean = relay(copy, "check", "--schema")
     assert "schema outbox matches the migrations" in clean.stdout
     await apply(copy, "CREATE INDEX mine ON outbox.job (topic)")

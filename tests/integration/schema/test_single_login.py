@@ -1,4 +1,4 @@
-"""The owner of a database who may not create roles can install, upgrade and use everything."""
+"""Single-login mode: a database owner who cannot create roles can install, upgrade and use every feature."""
 # ruff: noqa: S608
 
 import json
@@ -52,7 +52,7 @@ async def read(dsn: str, query: str) -> list:
         return await column(connection, query)
 
 
-async def test_captures_and_endpoints_deliver(mine, sandbox, tmp_path, receiver) -> None:
+async def test_captures_and_endpoints_deliver_in_single_login_mode(mine, sandbox, tmp_path, receiver) -> None:
     installation = Installation(sandbox, tmp_path, mine)
     topics = {f"orders.{each}": {} for each in ("created", "updated", "deleted")}
     await enable(installation, {"topics": topics}, {"search": {"url": receiver.url("/search"), "topics": ["*"]}})
@@ -72,14 +72,14 @@ async def test_captures_and_endpoints_deliver(mine, sandbox, tmp_path, receiver)
     assert "can also read, change and delete every job" in warning["sentence"]
 
 
-async def test_public_gets_no_more_than_with_roles(mine, copy) -> None:
+async def test_single_login_mode_grants_public_the_same_privileges_as_a_normal_install(mine, copy) -> None:
     assert "has one login and no roles" in relay(mine, "migrate").stdout
     for dsn in (mine, copy):
         await run(dsn, CAPTURE)
     assert await read(mine, TO_PUBLIC) == await read(copy, TO_PUBLIC)
 
 
-async def test_roles_that_a_stranger_creates_get_nothing(mine, elsewhere) -> None:
+async def test_outbox_roles_created_after_a_single_login_install_get_no_grants(mine, elsewhere) -> None:
     await migrate(mine, load_migrations()[:42])
     await run(elsewhere.dsn(), f"{ROLES}; CREATE ROLE outbox_endpoints")
     await migrate(mine, endpoints=True)
@@ -88,24 +88,24 @@ async def test_roles_that_a_stranger_creates_get_nothing(mine, elsewhere) -> Non
     assert await read(mine, GRANTEES) == []
 
 
-async def test_roles_that_exist_can_be_declined_at_the_start(mine, elsewhere) -> None:
+async def test_no_roles_flag_grants_nothing_even_if_the_roles_exist(mine, elsewhere) -> None:
     await run(elsewhere.dsn(), ROLES)
     assert relay(mine, "migrate", "--no-roles").returncode == 0
     assert await read(mine, GRANTEES) == []
 
 
-async def test_a_user_who_could_not_have_created_the_roles_is_told_that_they_are_used(mine, elsewhere) -> None:
+async def test_migrate_warns_a_user_without_createrole_that_it_uses_existing_roles(mine, elsewhere) -> None:
     await run(elsewhere.dsn(), ROLES)
     assert "if they belong to someone else" in relay(mine, "migrate").stdout
     assert relay(mine, "migrate").stdout == "nothing to do\n"
 
 
-def test_an_outbox_with_roles_keeps_them(copy) -> None:
+def test_no_roles_flag_is_rejected_for_an_outbox_that_already_uses_roles(copy) -> None:
     refused = relay(copy, "migrate", "--no-roles")
     assert (refused.returncode, "omit --no-roles" in refused.stderr) == (4, True)
 
 
-async def test_the_flag_makes_it_an_ordinary_installation(mine, elsewhere) -> None:
+async def test_roles_flag_converts_a_single_login_install_to_a_normal_install(mine, elsewhere) -> None:
     await migrate(mine)
     await run(mine, CAPTURE)
     refused = relay(mine, "migrate", "--roles")
@@ -122,19 +122,21 @@ async def test_the_flag_makes_it_an_ordinary_installation(mine, elsewhere) -> No
     assert "none: schema outbox matches the migrations" in relay(mine, "check", "--schema").stdout
 
 
-async def test_the_flag_creates_the_roles_for_a_user_who_may(mine, elsewhere) -> None:
+async def test_roles_flag_creates_the_roles_if_the_user_has_the_privilege(mine, elsewhere) -> None:
     await migrate(mine)
     await migrate(elsewhere.dsn("app"), roles=True, endpoints=True)
     assert await read(mine, GRANTEES) == ["outbox_endpoints", "outbox_producer", "outbox_reader", "outbox_relay"]
 
 
-async def test_the_script_has_a_flag_for_it(mine) -> None:
+async def test_migrate_sql_with_no_roles_generates_a_single_login_install_script(mine) -> None:
     assert psql(mine, relay("", "migrate", "--sql", "--no-roles").stdout).returncode == 0
     assert relay(mine, "migrate").stdout == "nothing to do\n"
     assert "none: schema outbox matches the migrations" in relay(mine, "check", "--schema").stdout
 
 
-async def test_a_script_for_the_other_kind_of_installation_is_refused(mine, elsewhere, new_database) -> None:
+async def test_upgrade_script_fails_if_its_no_roles_flag_does_not_match_the_install(
+    mine, elsewhere, new_database
+) -> None:
     for dsn in (mine, new_database):
         await migrate(dsn, load_migrations()[:47])
     await run(elsewhere.dsn(), ROLES)
@@ -144,7 +146,9 @@ async def test_a_script_for_the_other_kind_of_installation_is_refused(mine, else
     assert await read(mine, GRANTEES) == []
 
 
-async def test_the_dump_of_an_ordinary_installation_moves_there(mine, elsewhere, postgres, copy, tmp_path) -> None:
+async def test_dump_of_a_normal_install_can_be_restored_as_a_single_login_install(
+    mine, elsewhere, postgres, copy, tmp_path
+) -> None:
     await run(copy, f"{CAPTURE}; INSERT INTO orders VALUES (1)")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
     restore(elsewhere, tmp_path / "dump", mine, "--no-owner", "--no-privileges")
@@ -155,7 +159,7 @@ async def test_the_dump_of_an_ordinary_installation_moves_there(mine, elsewhere,
         assert await value(connection, "SELECT count(*) FROM outbox.job") == 2
 
 
-async def test_another_login_is_told_that_there_are_no_roles(mine, elsewhere) -> None:
+async def test_check_tells_another_login_to_connect_as_the_owner_in_single_login_mode(mine, elsewhere) -> None:
     await migrate(mine)
     await run(elsewhere.dsn(), "DROP ROLE IF EXISTS visitor; CREATE ROLE visitor LOGIN")
     assert (

@@ -1,4 +1,4 @@
-"""Other tools can apply the output of `relay migrate --sql`, and leave nothing to migrate."""
+"""Other tools can apply the script that `relay migrate --sql` prints, after which nothing is left to migrate."""
 
 import re
 import subprocess
@@ -26,36 +26,38 @@ from tests.support.schema.rows import connected
 
 
 def script(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """Runs the command without configuration and database."""
+    """Runs `relay migrate --sql` without a configuration file or a database."""
     return run_relay_sync(["migrate", "--sql", *arguments], {"PATH": ""})
 
 
 @pytest.fixture(scope="module")
 def everything() -> str:
-    """The complete script."""
+    """The script for a first installation, which contains all migrations."""
     return script().stdout
 
 
 async def assert_as_migrated(dsn: str, copy: str) -> None:
-    """Asserts that nothing is left to migrate, and that the schema equals a migrated one."""
+    """Asserts that `dsn` has no pending migrations and has the same schema as the migrated database `copy`."""
     assert (await compare_schema_version(dsn)).status == "same"
     assert await migrate(dsn) == []
     async with connected(dsn) as scripted, connected(copy) as fresh:
         assert await catalog(scripted) == await catalog(fresh)
 
 
-async def test_psql_applies_it(new_database: str, copy: str, everything: str) -> None:
+async def test_psql_can_apply_the_migration_script(new_database: str, copy: str, everything: str) -> None:
     done = psql(new_database, everything)
     assert (done.returncode, done.stderr) == (0, "")
     await assert_as_migrated(new_database, copy)
 
 
-async def test_a_first_installation_works_without_a_transaction(new_database: str, copy: str, everything: str) -> None:
+async def test_install_script_works_outside_a_transaction(new_database: str, copy: str, everything: str) -> None:
     assert psql(new_database, f"COMMIT;\n{everything}").returncode == 0
     await assert_as_migrated(new_database, copy)
 
 
-async def test_settings_of_the_role_do_not_affect_the_script(new_database: str, copy: str, everything: str) -> None:
+async def test_migration_script_works_with_standard_conforming_strings_off(
+    new_database: str, copy: str, everything: str
+) -> None:
     async with connected(new_database) as connection:
         if connection.info.server_version >= ONLY_STANDARD_STRINGS:
             pytest.skip("this PostgreSQL has only standard strings")
@@ -69,7 +71,7 @@ async def test_settings_of_the_role_do_not_affect_the_script(new_database: str, 
     await assert_as_migrated(new_database, copy)
 
 
-async def test_alembic_applies_it_and_leaves_it_alone(
+async def test_alembic_can_apply_the_script_and_autogenerate_ignores_the_outbox_schema(
     new_database: str, copy: str, everything: str, tmp_path: Path
 ) -> None:
     parts = conninfo_to_dict(new_database)
@@ -87,7 +89,9 @@ async def test_alembic_applies_it_and_leaves_it_alone(
     await assert_as_migrated(new_database, copy)
 
 
-async def test_a_second_run_is_refused_and_changes_nothing(new_database: str, copy: str, everything: str) -> None:
+async def test_applying_the_script_twice_fails_and_changes_nothing(
+    new_database: str, copy: str, everything: str
+) -> None:
     assert psql(new_database, everything).returncode == 0
     again = psql(new_database, everything)
     assert again.returncode != 0
@@ -96,34 +100,38 @@ async def test_a_second_run_is_refused_and_changes_nothing(new_database: str, co
 
 
 @pytest.mark.parametrize("after", ["0", "2", "4", str(len(NAMES) - 1)])
-async def test_a_script_for_another_schema_names_the_one_that_fits(new_database: str, after: str) -> None:
+async def test_script_for_the_wrong_schema_version_suggests_the_correct_after_value(
+    new_database: str, after: str
+) -> None:
     await migrate(new_database, load_migrations()[:3])
     assert "write the script with --after 3" in psql(new_database, script("--after", after).stdout).stderr
 
 
-async def test_it_continues_a_restored_schema_that_has_no_rows(new_database: str) -> None:
+async def test_upgrade_script_works_when_the_migration_table_is_empty(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, "TRUNCATE outbox.migration").returncode == 0
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
 
 
-def test_all_migrations_come_after_a_negative_number(everything: str) -> None:
+def test_negative_after_value_generates_all_migrations(everything: str) -> None:
     assert script("--after", "-1").stdout == everything
 
 
-async def test_it_continues_after_the_migrations_of_a_database(new_database: str, copy: str) -> None:
+async def test_after_option_generates_a_script_that_completes_a_partial_install(new_database: str, copy: str) -> None:
     await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
     await assert_as_migrated(new_database, copy)
 
 
-async def test_a_script_that_fails_leaves_nothing_behind(new_database: str, everything: str) -> None:
+async def test_failed_script_is_rolled_back_completely(new_database: str, everything: str) -> None:
     assert psql(new_database, everything + "SELECT 1 / 0;").returncode != 0
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
 
 
-async def test_the_owner_of_a_database_may_run_it(new_database: str, everything: str) -> None:
+async def test_database_owner_can_apply_the_script_without_being_a_superuser(
+    new_database: str, everything: str
+) -> None:
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute("CREATE ROLE scripted LOGIN")
         connection.execute(f"ALTER DATABASE {conninfo_to_dict(new_database)['dbname']} OWNER TO scripted".encode())
@@ -132,25 +140,25 @@ async def test_the_owner_of_a_database_may_run_it(new_database: str, everything:
 
 
 @pytest.mark.parametrize("after", ["0", "3"])
-def test_its_header_names_the_further_step_for_endpoints(after: str) -> None:
+def test_script_header_says_that_endpoints_also_require_relay_migrate(after: str) -> None:
     header, _, _ = script("--after", after).stdout.partition("\n\n")
     assert all(line.startswith("--") for line in header.splitlines())
     assert "section endpoints, also run `relay migrate`" in header
 
 
-def test_a_script_without_migrations_is_refused() -> None:
+def test_after_the_latest_migration_exits_4_without_printing_a_script() -> None:
     done = script("--after", str(len(NAMES)))
     assert (done.returncode, done.stdout) == (4, "")
     assert done.stderr == f"relay: no migration after {len(NAMES)}: the latest in this version is {NAMES[-1]}\n"
 
 
-def test_it_contains_no_placeholders_of_migration_tools(everything: str) -> None:
+def test_script_contains_no_flyway_or_sqlalchemy_placeholders(everything: str) -> None:
     assert "${" not in everything
     assert not text(everything).compile().params
 
 
-def test_the_script_has_nothing_that_jdbc_takes_for_a_parameter_or_an_escape(everything: str) -> None:
+def test_script_contains_no_jdbc_parameter_markers_or_escape_sequences(everything: str) -> None:
     unquoted = re.sub(r"""--.*|'[^']*'|"[^"]*"|(\$\w*\$)(?s:.*?)\1""", "", everything)
     assert "CREATE TABLE" in unquoted
     assert re.findall(".*[?{].*", unquoted) == []
-    assert "${" not in everything  # a placeholder of Flyway and Liquibase
+    assert "${" not in everything  # Flyway and Liquibase would treat this as a placeholder.

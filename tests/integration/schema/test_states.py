@@ -1,4 +1,4 @@
-"""Which rows the constraints of the three tables allow."""
+"""The row states that the constraints on the job, destination and attempt tables allow and reject."""
 
 import pytest
 from psycopg import errors, sql
@@ -50,18 +50,18 @@ async def write(connection: Connection, table: str, columns: Columns) -> None:
 
 
 def job(status: str, changes: Columns) -> Columns:
-    """Returns the columns of a valid row in a status, with changes."""
+    """Returns the columns of a valid job with the given status, overridden by `changes`."""
     return {**SMALLEST, "status": status, **LEGAL[status], **changes}
 
 
 @pytest.mark.parametrize("case", [*((status, Columns()) for status in LEGAL), *ALSO_LEGAL], ids=_named)
-async def test_a_valid_row_is_accepted(connection: Connection, case: tuple[str, Columns]) -> None:
+async def test_valid_job_state_is_accepted(connection: Connection, case: tuple[str, Columns]) -> None:
     await write(connection, "job", job(*case))
 
 
-# A new pending job without a destination is routed instead.
+# Skip the pending job without a destination, because the insert trigger routes it instead of rejecting it.
 @pytest.mark.parametrize("case", [c for c in ILLEGAL if c[:2] != ("pending", {"destination": None})], ids=_named)
-async def test_an_invalid_row_is_refused_by_a_named_constraint(
+async def test_inserting_an_invalid_job_state_violates_the_expected_constraint(
     connection: Connection, case: tuple[str, Columns, str]
 ) -> None:
     await write(connection, "job", job("pending", {"id": 1}))
@@ -71,7 +71,7 @@ async def test_an_invalid_row_is_refused_by_a_named_constraint(
     assert refused.value.diag.constraint_name == constraint
 
 
-async def test_no_update_can_make_a_valid_row_invalid(connection: Connection) -> None:
+async def test_updating_a_job_to_an_invalid_state_violates_the_expected_constraint(connection: Connection) -> None:
     became: list[tuple[str, Columns, str | None]] = []
     by_update = [case for case in ILLEGAL if case[2] != "job_pkey"]
     for status, changes, _ in by_update:
@@ -85,7 +85,7 @@ async def test_no_update_can_make_a_valid_row_invalid(connection: Connection) ->
 
 
 @pytest.mark.parametrize("case", OTHER_TABLES, ids=_named)
-async def test_the_other_tables_refuse_invalid_rows_by_name_too(
+async def test_invalid_destination_or_attempt_violates_the_expected_constraint(
     connection: Connection, case: tuple[str, Columns, str]
 ) -> None:
     await write(connection, "destination", DESTINATION | {"name": "taken"})
@@ -96,7 +96,7 @@ async def test_the_other_tables_refuse_invalid_rows_by_name_too(
     assert refused.value.diag.constraint_name == constraint
 
 
-async def test_two_jobs_of_one_lane_cannot_run(connection: Connection) -> None:
+async def test_two_jobs_in_the_same_lane_cannot_both_be_running(connection: Connection) -> None:
     await write(connection, "job", job("running", {"entity_key": "order-1"}))
     with pytest.raises(errors.UniqueViolation) as refused:
         await write(connection, "job", job("running", {"entity_key": "order-1"}))
@@ -108,13 +108,13 @@ async def test_two_jobs_of_one_lane_cannot_run(connection: Connection) -> None:
     [{"entity_key": "order-2"}, {"entity_key": "order-1", "destination": "crm"}, {"entity_key": None}],
     ids=["entity", "destination", "unordered"],
 )
-async def test_jobs_of_different_lanes_can_run_together(connection: Connection, other: Columns) -> None:
+async def test_jobs_in_different_lanes_can_be_running_concurrently(connection: Connection, other: Columns) -> None:
     together: list[Columns] = [{"entity_key": "order-1"}, {"entity_key": None}, other]
     for changes in together:
         await write(connection, "job", job("running", changes))
     assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status = 'running'") == 3
 
 
-async def test_a_producer_cannot_choose_the_id(connection: Connection) -> None:
+async def test_explicit_job_id_is_rejected_without_overriding_system_value(connection: Connection) -> None:
     with pytest.raises(errors.GeneratedAlways):
         await insert(connection, id=7)

@@ -1,4 +1,4 @@
-"""No policy checks a timer, so `relay migrate` lets an administrator keep timers from the producers."""
+"""Timers bypass row-level security on `outbox.job`, so administrators must be able to deny producers access to them."""
 
 import pytest
 
@@ -25,7 +25,7 @@ SELECT p.oid::regproc::text
 
 
 @pytest.mark.parametrize("lost", ["", "REVOKE ALL ON outbox.job FROM outbox_reader"], ids=["alone", "beside a repair"])
-async def test_the_manuals_revoke_stays_and_is_no_fault(copy, lost):
+async def test_documented_revoke_of_timer_functions_survives_migrate_and_is_not_reported(copy, lost):
     async with connected(copy) as owner:
         await owner.execute(snippet("docs/deploy/database.md", "sql policies") + lost)
         said = []
@@ -35,7 +35,7 @@ async def test_the_manuals_revoke_stays_and_is_no_fault(copy, lost):
     assert "schedule" not in relay(copy, "check", "--schema").stdout
 
 
-async def test_timers_that_work_beside_policies_stay_until_the_statement_of_check_is_run(copy):
+async def test_enabling_row_level_security_keeps_timer_grants_and_check_suggests_a_revoke(copy):
     async with connected(copy) as owner:
         await owner.execute(POLICIES)
         await migrate(copy)
@@ -49,7 +49,7 @@ async def test_timers_that_work_beside_policies_stay_until_the_statement_of_chec
 @pytest.mark.parametrize(
     "way", ["command", pytest.param("script", marks=pytest.mark.long), pytest.param("roles", marks=pytest.mark.long)]
 )
-async def test_producers_under_policies_do_not_get_timers_by_an_upgrade(new_database, way):
+async def test_upgrade_does_not_grant_timer_functions_if_row_level_security_is_enabled(new_database, way):
     await migrate(new_database, load_migrations()[:BEFORE_TIMERS], roles=way != "roles")
     async with connected(new_database) as owner:
         await owner.execute(POLICIES)
@@ -60,9 +60,9 @@ async def test_producers_under_policies_do_not_get_timers_by_an_upgrade(new_data
         assert await one(owner, MAY_CALL) == (False, False)
 
 
-async def test_only_timers_and_captures_let_a_producer_insert_as_the_owner(copy):
+async def test_only_timer_and_capture_functions_let_a_producer_insert_jobs_as_the_owner(copy):
     async with connected(copy) as owner:
         await owner.execute("SELECT outbox.prepare_capture()")
         found = await column(owner, INSERT_AS_OWNER)
-    # The second has the text of the third.
+    # outbox.prepare_capture matches only because its body contains the source of outbox_capture.write.
     assert set(found) == {"outbox.schedule", "outbox.prepare_capture", "outbox_capture.write"}

@@ -1,4 +1,4 @@
-"""outbox.schedule refuses what a producer's INSERT refuses, and its timer becomes the job that the INSERT makes."""
+"""`outbox.schedule` validates its arguments like a job INSERT, and its timer creates the same job as that INSERT."""
 
 import random
 import re
@@ -15,7 +15,7 @@ USUAL = {"topic": "order.paid", "payload": "{}"}
 RESERVED = "job_topic_does_not_begin_with_relay"
 PRIORITIES = ["", "", "0", "3", "4", "high"]
 FIRE = b"SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer FOR UPDATE))"
-# The settings of the producer's transaction are gone when its timer fires.
+# Resets the producer's role and settings, which are no longer in effect when a timer fires.
 LATER = b"RESET ROLE; RESET outbox.priority; RESET outbox.traceparent; RESET outbox.tracestate"
 JOBS = b"""
 SELECT destination, topic, tenant, entity_key, status, priority, max_attempts, expires_at::text, content_type,
@@ -49,7 +49,7 @@ def as_timer(row):
 
 
 def outcome(owner, statement, settings):
-    """Returns the producer's error, or else the jobs after all timers have fired."""
+    """Runs `statement` as a producer and returns its error, or else the jobs that exist after all timers have fired."""
     with owner.transaction(force_rollback=True):
         owner.execute(";".join(["SET LOCAL ROLE outbox_producer", *settings]).encode())
         try:
@@ -68,7 +68,7 @@ def same_outcome(owner, row, settings=()):
     return expected
 
 
-def test_each_rule_and_each_pair_of_rules_gives_the_same_error(owner):
+def test_schedule_and_insert_raise_the_same_error_for_each_invalid_row(owner):
     rows = [USUAL | row for some in INVALID_ROWS.values() for row in some] + rule_violations()
     rows += [USUAL | {"destination": "ep.a", "tenant": "acme"}, USUAL | {"priority": 70_000}, USUAL | {"topic": None}]
 
@@ -77,7 +77,7 @@ def test_each_rule_and_each_pair_of_rules_gives_the_same_error(owner):
     assert {each[1] for each in errors} == {*INVALID_ROWS, RESERVED, None}
 
 
-def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):
+def test_schedule_and_insert_produce_the_same_error_or_jobs_for_random_rows(owner):
     draw, accepted = random.Random(0), 0
     for _ in range(400):
         case = generate(draw)
@@ -90,7 +90,7 @@ def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):
     assert 100 < accepted < 300
 
 
-def test_both_functions_name_the_same_rules_and_a_timer_has_every_column_of_a_producer(owner):
+def test_schedule_checks_the_same_constraints_and_accepts_the_same_columns_as_insert(owner):
     def rules(function):
         [(source,)] = owner.execute("SELECT prosrc FROM pg_proc WHERE oid = %s::regproc", [function])
         return set(re.findall(r"'(job_\w+)'", source))

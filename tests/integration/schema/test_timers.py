@@ -1,4 +1,4 @@
-"""Timers: what scheduling and unscheduling do, what a firing does, and who waits for whom."""
+"""Scheduling, unscheduling and firing timers, and the locking between these operations."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ MANY = """
 SELECT count(outbox.schedule('reminder', n::text, now() + %s + n * interval '1 ms', to_json(n), destination => 'shop'))
   FROM generate_series(%s::integer, 1, -1) n
 """
-# The pages of outbox.timer and its indexes that this transaction has read.
+# Counts the pages of outbox.timer and its indexes that the current transaction has read.
 PAGES = """
 SELECT sum(pg_stat_get_xact_blocks_fetched(c.oid))
   FROM pg_class c
@@ -33,7 +33,7 @@ DAY = timedelta(days=1)
 
 
 async def schedule(connection: Connection, name: str | None = "a", after: timedelta = timedelta(), **arguments):
-    """Returns the timer's time. Its payload is its name, unless `arguments` have one."""
+    """Schedules a timer and returns its `run_at`. The payload defaults to the timer's name."""
     arguments = {"topic": "reminder", "name": name, "payload": json.dumps(name), "destination": "shop"} | arguments
     named = sql.SQL(", ").join(sql.SQL("{} => %s").format(sql.Identifier(each)) for each in arguments)
     query = sql.SQL("SELECT outbox.schedule(run_at => now() + %s, {})").format(named)
@@ -49,25 +49,25 @@ async def fire(connection: Connection) -> tuple[int, int]:
     return counts
 
 
-def firer(database: Database, *, has_timers: bool = True) -> TimerLoop:
+def make_timer_loop(database: Database, *, has_timers: bool = True) -> TimerLoop:
     return TimerLoop(database, has_timers=lambda: has_timers, on_fired=lambda: None)
 
 
 @pytest.fixture
 async def own(copy):
-    """The owner's connection to `copy`."""
+    """A connection to the `copy` database as the schema owner."""
     async with connected(copy) as connection:
         yield connection
 
 
 @pytest.fixture
 async def copy(postgres, template):
-    """A database whose schema the test may change."""
+    """The DSN of a temporary database whose schema the test may change."""
     async with temporary_database(postgres, template, "timers") as dsn:
         yield dsn
 
 
-async def test_a_due_timer_becomes_a_job_for_each_subscriber_once(connection, producer, replica):
+async def test_due_timer_fires_once_and_creates_a_job_for_each_subscriber(connection, producer, replica):
     await subscribe(connection, "crm", "reminder")
     await subscribe(connection, "mail", "*")
     await schedule(producer, destination=None)
@@ -79,7 +79,7 @@ async def test_a_due_timer_becomes_a_job_for_each_subscriber_once(connection, pr
     assert await column(connection, NAMES) == ["later"]
 
 
-async def test_topic_tenant_and_name_identify_a_timer(connection, producer):
+async def test_timer_is_identified_by_topic_tenant_and_name(connection, producer):
     for other in ({}, {"tenant": "acme"}, {"tenant": "globex"}, {"topic": "other"}, {"name": "b"}):
         await schedule(producer, **other)
 
@@ -89,7 +89,7 @@ async def test_topic_tenant_and_name_identify_a_timer(connection, producer):
 
 
 @pytest.mark.parametrize("keep_time", [False, True])
-async def test_scheduling_again_replaces_the_content_and_may_keep_the_time(connection, producer, keep_time):
+async def test_rescheduling_replaces_the_content_and_keeps_run_at_only_with_keep_time(connection, producer, keep_time):
     first = await schedule(producer, after=DAY, entity_key="old", keep_time=keep_time)
     second = await schedule(producer, after=2 * DAY, payload="2", keep_time=keep_time)
 
@@ -97,7 +97,9 @@ async def test_scheduling_again_replaces_the_content_and_may_keep_the_time(conne
     assert await rows(connection, "SELECT run_at, payload, entity_key FROM outbox.timer") == [(second, 2, None)]
 
 
-async def test_new_content_is_not_as_old_as_the_overdue_time_that_it_keeps(connection, producer, replica):
+async def test_overdue_timer_replaced_with_keep_time_uses_the_replacement_time_as_scheduled_at(
+    connection, producer, replica
+):
     await schedule(producer)
     await connection.execute(AGE)
     await schedule(producer, keep_time=True)
@@ -107,7 +109,7 @@ async def test_new_content_is_not_as_old_as_the_overdue_time_that_it_keeps(conne
     assert await value(connection, "SELECT scheduled_at FROM outbox.job") == replaced_at
 
 
-async def test_each_firing_has_a_new_key_unless_the_producer_gave_one(connection, producer, replica):
+async def test_each_timer_gets_a_new_idempotency_key_unless_the_producer_provides_one(connection, producer, replica):
     for key in (None, None, "mine"):
         await schedule(producer, idempotency_key=key)
         await fire(replica)
@@ -116,7 +118,7 @@ async def test_each_firing_has_a_new_key_unless_the_producer_gave_one(connection
     assert (first != second, third) == (True, "mine")
 
 
-async def test_a_firing_that_is_repeated_as_after_a_restore_has_the_same_key(producer, replica):
+async def test_timer_fired_again_after_a_rollback_keeps_its_idempotency_key(producer, replica):
     await schedule(producer)
     keys = []
     for _ in range(2):
@@ -128,19 +130,19 @@ async def test_a_firing_that_is_repeated_as_after_a_restore_has_the_same_key(pro
 
 
 @pytest.mark.parametrize("name", [None, "", "é" * 257])
-async def test_a_timer_needs_a_name(producer, name):
+async def test_schedule_rejects_a_null_empty_or_too_long_name(producer, name):
     with pytest.raises(errors.CheckViolation, match="timer_name_is_1_to_512_bytes"):
         await schedule(producer, name)
 
 
 @pytest.mark.parametrize(("name", "tenant"), [(None, None), ("", None), ("a", "")])
-async def test_unscheduling_a_timer_that_cannot_exist_is_an_error(producer, name, tenant):
+async def test_unschedule_rejects_a_missing_name_or_an_empty_tenant(producer, name, tenant):
     with pytest.raises(errors.InvalidParameterValue, match="needs a topic and a name"):
         await unschedule(producer, name, tenant)
 
 
 @pytest.mark.parametrize(("ending", "sent"), [("COMMIT", ["b"]), ("ROLLBACK", ["b", "a"])])
-async def test_a_firing_passes_a_timer_that_is_being_taken_back(connection, producer, replica, ending, sent):
+async def test_firing_skips_a_timer_locked_by_an_uncommitted_unschedule(connection, producer, replica, ending, sent):
     await schedule(producer)
     await schedule(producer, "b")
     await producer.execute("BEGIN")
@@ -154,23 +156,23 @@ async def test_a_firing_passes_a_timer_that_is_being_taken_back(connection, prod
 
 
 @pytest.mark.parametrize(("ending", "taken_back"), [("COMMIT", False), ("ROLLBACK", True)])
-async def test_unscheduling_waits_for_a_firing_so_that_the_next_job_follows_the_timers(
+async def test_unschedule_waits_for_a_concurrent_firing_so_later_jobs_stay_in_order(
     connection, producer, replica, ending, taken_back
 ):
     await schedule(producer, entity_key="order")
     await replica.execute("BEGIN")
     await fire(replica)
-    taking_back = asyncio.create_task(unschedule(producer))
+    unscheduling = asyncio.create_task(unschedule(producer))
     await until_blocked(connection, producer)
 
     await replica.execute(ending)
 
-    assert await taking_back is taken_back
+    assert await unscheduling is taken_back
     await insert(producer, entity_key="order", payload='"paid"')
     assert await column(connection, PAYLOADS) == (["paid"] if taken_back else ["a", "paid"])
 
 
-async def test_scheduling_during_a_firing_makes_a_new_timer_with_its_own_time(connection, producer, replica):
+async def test_schedule_during_a_firing_creates_a_new_timer_with_the_new_run_at(connection, producer, replica):
     fired_at = await schedule(producer)
     async with replica.transaction():
         await fire(replica)
@@ -181,17 +183,17 @@ async def test_scheduling_during_a_firing_makes_a_new_timer_with_its_own_time(co
     assert (await column(connection, PAYLOADS), await column(connection, NAMES)) == (["a"], ["a"])
 
 
-async def test_unscheduling_finds_a_timer_that_is_being_moved(connection, producer, replica):
+async def test_unschedule_removes_a_timer_that_is_concurrently_rescheduled(connection, producer, replica):
     await schedule(producer)
     async with connection.transaction():
         await schedule(connection, after=DAY)
-        taking_back = asyncio.create_task(unschedule(producer))
+        unscheduling = asyncio.create_task(unschedule(producer))
         await until_blocked(replica, producer)
 
-    assert await taking_back
+    assert await unscheduling
 
 
-async def test_repeatable_read_does_not_take_back_a_timer_that_has_fired_since_its_snapshot(producer, replica):
+async def test_unschedule_at_repeatable_read_fails_if_the_timer_fired_after_the_snapshot(producer, replica):
     await schedule(producer)
     await producer.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
     await fire(replica)
@@ -200,7 +202,7 @@ async def test_repeatable_read_does_not_take_back_a_timer_that_has_fired_since_i
         await unschedule(producer)
 
 
-async def test_overdue_timers_fire_by_the_hundred_in_order_and_at_one_replica_at_a_time(connection, replica):
+async def test_overdue_timers_fire_in_order_in_batches_of_100_from_one_session_at_a_time(connection, replica):
     await connection.execute(MANY, (timedelta(seconds=1), 250))
     await connection.execute(AGE)
 
@@ -211,21 +213,21 @@ async def test_overdue_timers_fire_by_the_hundred_in_order_and_at_one_replica_at
     assert await column(connection, PAYLOADS) == list(range(1, 251))
 
 
-async def test_a_firing_leaves_the_lock_timeout_for_the_commit_as_it_was(replica):
+async def test_firing_restores_the_callers_lock_timeout(replica):
     async with replica.transaction():
         await replica.execute("SET LOCAL lock_timeout = '7s'")
         await fire(replica)
         assert await value(replica, "SHOW lock_timeout") == "7s"
 
 
-async def test_large_timers_fire_a_few_at_a_time(producer, replica):
+async def test_timers_with_1_mib_payloads_fire_in_batches_of_four(producer, replica):
     for name in "abcdef":
         await schedule(producer, name, payload=json.dumps("x" * (2**20 - 2)))
 
     assert [await fire(replica), await fire(replica)] == [(4, 0), (2, 0)]
 
 
-async def test_a_timer_from_before_its_tenants_erasure_gets_no_job(connection, producer, replica):
+async def test_timer_scheduled_before_its_tenant_was_erased_creates_no_job(connection, producer, replica):
     await schedule(producer, "before", tenant="acme")
     await connection.execute("INSERT INTO outbox.erasure (tenant, erased_at) VALUES ('acme', now())")
     await schedule(producer, "after", tenant="acme")
@@ -243,13 +245,13 @@ CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON outbox.job {}
 
 
 @pytest.mark.parametrize(("error", "when"), [("P0001", ""), ("P0001", "INITIALLY DEFERRED"), ("assert_failure", "")])
-async def test_a_timer_whose_job_is_refused_is_set_aside_until_it_is_scheduled_again(own, copy, error, when):
+async def test_timer_whose_job_is_rejected_is_marked_failed_until_rescheduled(own, copy, error, when):
     await own.execute(REFUSE.format(error, when).encode())
     for name in ("a", "bad", "c"):
         await schedule(own, name, entity_key=name)
 
     async with Database(copy, name="test") as database:
-        assert await firer(database).step() == math.inf
+        assert await make_timer_loop(database).step() == math.inf
 
     assert await column(own, PAYLOADS) == ["a", "c"]
     assert await rows(own, "SELECT name, error FROM outbox.timer WHERE failed_at <= now()") == [("bad", "not today")]
@@ -258,7 +260,7 @@ async def test_a_timer_whose_job_is_refused_is_set_aside_until_it_is_scheduled_a
     assert await rows(own, "SELECT failed_at, error FROM outbox.timer") == [(None, None)]
 
 
-async def test_a_fault_of_the_server_sets_no_timer_aside(own):
+async def test_disk_full_error_is_raised_instead_of_marking_the_timer_failed(own):
     await own.execute(REFUSE.format("disk_full", "").encode())
     await schedule(own, entity_key="bad")
 
@@ -266,7 +268,7 @@ async def test_a_fault_of_the_server_sets_no_timer_aside(own):
         await fire(own)
 
 
-async def test_a_sequence_that_is_behind_sets_no_timer_aside(connection):
+async def test_duplicate_job_id_error_is_raised_instead_of_marking_the_timer_failed(connection):
     await insert(connection)
     await insert(connection)
     await connection.execute("SELECT setval('outbox.job_id_seq', 1, false)")
@@ -276,7 +278,7 @@ async def test_a_sequence_that_is_behind_sets_no_timer_aside(connection):
         await fire(connection)
 
 
-async def test_a_firing_does_not_wait_for_a_producer_that_holds_a_key_of_a_unique_index(own, copy):
+async def test_firing_skips_a_timer_whose_job_would_wait_on_a_unique_index_conflict(own, copy):
     await own.execute("CREATE UNIQUE INDEX ON outbox.job (idempotency_key)")
     await schedule(own, idempotency_key="held")
     await schedule(own, "b")
@@ -289,7 +291,9 @@ async def test_a_firing_does_not_wait_for_a_producer_that_holds_a_key_of_a_uniqu
 
 
 @pytest.mark.parametrize("table", ["job", "destination", "routing_failure"])
-async def test_a_firing_that_waits_for_a_table_has_locked_no_timer(database, connection, producer, replica, table):
+async def test_firing_holds_no_timer_locks_while_waiting_for_a_table_lock(
+    database, connection, producer, replica, table
+):
     await schedule(producer)
     async with connected(database) as migration, migration.transaction():
         await migration.execute(f"LOCK outbox.{table}".encode())
@@ -300,7 +304,7 @@ async def test_a_firing_that_waits_for_a_table_has_locked_no_timer(database, con
     assert await firing == (0, 0)
 
 
-async def test_future_timers_cost_a_firing_and_an_unschedule_no_pages(connection):
+async def test_firing_and_unschedule_read_few_extra_pages_with_10000_future_timers(connection):
     async def pages() -> int:
         await schedule(connection)
         await schedule(connection, "b", 2 * DAY)
@@ -309,7 +313,7 @@ async def test_future_timers_cost_a_firing_and_an_unschedule_no_pages(connection
             assert (await fire(connection), await unschedule(connection, "b")) == ((1, 0), True)
             return await value(connection, PAGES) - before
 
-    # The session makes its plans while the table is nearly empty.
+    # Make the session cache its query plans while the table is nearly empty.
     few = [await pages() for _ in range(8)][-1]
     await connection.execute(MANY, (DAY, 10_000))
 
@@ -317,25 +321,25 @@ async def test_future_timers_cost_a_firing_and_an_unschedule_no_pages(connection
 
 
 @pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
-async def test_the_loop_goes_on_at_once_in_a_burst_and_then_waits_for_the_next_timer(connection, open_database):
+async def test_timer_loop_continues_immediately_with_a_backlog_then_waits_for_the_next_timer(connection, open_database):
     await connection.execute(MANY, (-DAY, 150))
     await schedule(connection, after=DAY)
-    loop = firer(await open_database())
+    loop = make_timer_loop(await open_database())
 
     assert await loop.step() == 0
     assert await loop.step() == pytest.approx(DAY.total_seconds(), abs=600)
     assert len(await column(connection, PAYLOADS)) == 150
 
 
-async def test_the_loop_pauses_for_a_timer_that_is_locked(connections, producer):
+async def test_timer_loop_waits_briefly_if_the_due_timer_is_locked(connections, producer):
     await schedule(producer)
     async with producer.transaction():
         await unschedule(producer)
-        assert 0 < await firer(connections).step() < 1
+        assert 0 < await make_timer_loop(connections).step() < 1
 
 
-async def test_the_loop_sends_nothing_until_a_heartbeat_has_seen_a_timer(connection, connections):
+async def test_timer_loop_fires_nothing_until_a_heartbeat_reports_that_timers_exist(connection, connections):
     await schedule(connection)
 
-    assert await firer(connections, has_timers=False).step() == math.inf
+    assert await make_timer_loop(connections, has_timers=False).step() == math.inf
     assert await column(connection, NAMES) == ["a"]

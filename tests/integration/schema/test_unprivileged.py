@@ -1,4 +1,4 @@
-"""The steps of a migration say what to do if the user may not take them."""
+"""A migration step explains what to do when the database user lacks the privilege to run it."""
 
 from collections.abc import AsyncIterator
 
@@ -17,29 +17,29 @@ def migrator(connection: Connection) -> MigrationConnection:
 
 @pytest.fixture
 async def stranger(several) -> AsyncIterator[Connection]:
-    """A session of the role that delivers, in a database without the indexes for endpoints."""
+    """A connection as `outbox_relay` to a database that does not have the endpoint indexes."""
     async with await Connection.connect(several("own")["own"], autocommit=True) as connection:
         await connection.execute("SET SESSION AUTHORIZATION outbox_relay")
         yield connection
 
 
-async def test_a_user_who_may_not_act_as_the_owner_is_told_its_name(stranger: Connection) -> None:
+async def test_error_says_which_role_to_migrate_as_if_the_user_cannot_become_the_owner(stranger: Connection) -> None:
     with pytest.raises(DatabaseUnavailableError, match='run `relay migrate` as "postgres"'):
         async with migrator(stranger).transaction(role="postgres"):
             pass
 
 
-async def test_only_the_owner_builds_the_indexes_for_endpoints(stranger: Connection) -> None:
+async def test_only_the_table_owner_can_build_the_endpoint_indexes(stranger: Connection) -> None:
     with pytest.raises(SchemaError, match=r"only the owner of outbox\.job can build the indexes"):
         await set_up_endpoints(migrator(stranger), lambda _: None, one_login=False)
 
 
-async def test_a_user_who_may_not_create_the_role_for_endpoints_is_told_so_and_goes_on(with_indexes: str) -> None:
-    told: list[str] = []
+async def test_endpoint_setup_continues_with_a_hint_if_the_user_cannot_create_its_role(with_indexes: str) -> None:
+    messages: list[str] = []
     async with (
         await Connection.connect(with_indexes, autocommit=True) as connection,
         connection.transaction(force_rollback=True),
     ):
         await connection.execute("ALTER ROLE outbox_endpoints RENAME TO hidden; SET LOCAL ROLE outbox_relay")
-        await set_up_endpoints(migrator(connection), told.append, one_login=False)
-    assert ["CREATE ROLE outbox_endpoints NOLOGIN" in each for each in told] == [True]
+        await set_up_endpoints(migrator(connection), messages.append, one_login=False)
+    assert ["CREATE ROLE outbox_endpoints NOLOGIN" in each for each in messages] == [True]

@@ -1,4 +1,4 @@
-"""When an INSERT sends a NOTIFY, and when it does not."""
+"""Inserting a job sends a NOTIFY only if the job is due soon and an idle relay has set the `outbox.idle` flag."""
 
 import pytest
 from psycopg import errors
@@ -11,8 +11,8 @@ IDLE = "SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigi
 EXPIRED = f"SELECT setval('outbox.idle', (date_part('epoch', clock_timestamp()) - {HEARTBEAT_TTL_S + 1})::bigint)"
 
 
-async def heard(listener: Connection, producer: Connection) -> list[str]:
-    """Returns every notification since LISTEN, up to a last one that marks the end."""
+async def received_payloads(listener: Connection, producer: Connection) -> list[str]:
+    """Returns the payloads of all notifications since LISTEN, using a final NOTIFY as an end marker."""
     await producer.execute("NOTIFY outbox, 'the end'")
     found: list[str] = []
     async for notification in listener.notifies(timeout=20):
@@ -24,100 +24,112 @@ async def heard(listener: Connection, producer: Connection) -> list[str]:
 
 @pytest.fixture
 async def listener(connection: Connection) -> Connection:
-    """A connection that listens like a replica."""
+    """A connection that listens on the `outbox` channel, as a relay process does."""
     await connection.execute("LISTEN outbox")
     return connection
 
 
-async def test_an_idle_relay_is_notified_with_the_destination(listener: Connection, producer: Connection) -> None:
+async def test_insert_notifies_with_the_destination_name_while_the_idle_flag_is_set(
+    listener: Connection, producer: Connection
+) -> None:
     await listener.execute(IDLE)
     await insert(producer, destination="shop")
-    assert await heard(listener, producer) == ["shop"]
+    assert await received_payloads(listener, producer) == ["shop"]
 
 
-async def test_each_copy_of_an_event_sends_a_notify(listener: Connection, producer: Connection) -> None:
+async def test_fan_out_notifies_once_for_each_destination(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     for name in ("one", "two", "three"):
         await subscribe(listener, name, "*")
     await insert(producer, destination=None)
-    assert sorted(await heard(listener, producer)) == ["one", "three", "two"]
+    assert sorted(await received_payloads(listener, producer)) == ["one", "three", "two"]
 
 
-async def test_a_transaction_notifies_each_destination_once(listener: Connection, producer: Connection) -> None:
+async def test_multi_row_insert_notifies_once_per_destination(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     await producer.execute(
         "INSERT INTO outbox.job (destination, topic, payload)"
         " SELECT 'd' || n % 2, 'x', '{}' FROM generate_series(1, 100) AS n"
     )
-    assert sorted(await heard(listener, producer)) == ["d0", "d1"]
+    assert sorted(await received_payloads(listener, producer)) == ["d0", "d1"]
 
 
-async def test_the_idle_flag_of_an_older_relay_counts(listener: Connection, producer: Connection) -> None:
+async def test_idle_flag_value_1_set_by_older_releases_enables_notify(
+    listener: Connection, producer: Connection
+) -> None:
     await listener.execute("SELECT setval('outbox.idle', 1)")
     await insert(producer)
-    assert await heard(listener, producer) == ["shop"]
+    assert await received_payloads(listener, producer) == ["shop"]
 
 
-async def test_an_expired_idle_flag_does_not_count(listener: Connection, producer: Connection) -> None:
+async def test_expired_idle_flag_does_not_enable_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(EXPIRED)
     await insert(producer)
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_an_idle_flag_in_the_future_does_not_count(listener: Connection, producer: Connection) -> None:
+async def test_idle_flag_with_a_future_timestamp_does_not_enable_notify(
+    listener: Connection, producer: Connection
+) -> None:
     await listener.execute("SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint + 3600)")
     await insert(producer)
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_no_notify_is_sent_while_relays_are_busy(listener: Connection, producer: Connection) -> None:
+async def test_insert_sends_no_notify_while_the_idle_flag_is_clear(listener: Connection, producer: Connection) -> None:
     await insert(producer)
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_a_scheduled_job_sends_no_notify(listener: Connection, producer: Connection) -> None:
+async def test_job_scheduled_far_in_the_future_sends_no_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     await insert(producer, run_at="2222-02-02")
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_a_job_due_within_seconds_notifies_no_destination(listener: Connection, producer: Connection) -> None:
+async def test_job_due_within_seconds_sends_a_notify_with_an_empty_payload(
+    listener: Connection, producer: Connection
+) -> None:
     await listener.execute(IDLE)
     await producer.execute(
         "INSERT INTO outbox.job (destination, topic, payload, run_at) VALUES ('shop', 'x', '{}', now() + '4 s')"
     )
-    assert await heard(listener, producer) == [""]
+    assert await received_payloads(listener, producer) == [""]
 
 
-async def test_a_job_due_in_the_past_sends_a_notify(listener: Connection, producer: Connection) -> None:
+async def test_job_with_a_past_run_at_sends_a_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     await insert(producer, run_at="2001-01-01")
-    assert await heard(listener, producer) == ["shop"]
+    assert await received_payloads(listener, producer) == ["shop"]
 
 
-async def test_an_unrouted_job_sends_no_notify(listener: Connection, producer: Connection) -> None:
+async def test_unrouted_job_sends_no_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     await insert(producer, destination=None)
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_a_rolled_back_job_sends_no_notify(listener: Connection, producer: Connection) -> None:
+async def test_rolled_back_job_sends_no_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(IDLE)
     async with producer.transaction(force_rollback=True):
         await insert(producer)
-    assert await heard(listener, producer) == []
+    assert await received_payloads(listener, producer) == []
 
 
-async def test_an_older_transaction_sees_the_idle_flag(listener: Connection, producer: Connection) -> None:
+async def test_repeatable_read_transaction_sees_an_idle_flag_set_after_its_snapshot(
+    listener: Connection, producer: Connection
+) -> None:
     async with producer.transaction():
         await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await rows(producer, "SELECT id FROM outbox.job")
         await listener.execute(IDLE)
         await insert(producer)
-    assert await heard(listener, producer) == ["shop"]
+    assert await received_payloads(listener, producer) == ["shop"]
 
 
-async def test_prepare_transaction_works_while_relays_are_busy(producer: Connection, connection: Connection) -> None:
+async def test_prepare_transaction_works_while_the_idle_flag_is_clear(
+    producer: Connection, connection: Connection
+) -> None:
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     await producer.execute("BEGIN")
@@ -128,10 +140,10 @@ async def test_prepare_transaction_works_while_relays_are_busy(producer: Connect
     assert len(await rows(connection, "SELECT destination FROM outbox.job")) == 2
 
 
-async def test_postgresql_refuses_prepare_transaction_after_a_notify(
+async def test_prepare_transaction_fails_after_an_insert_sends_a_notify(
     producer: Connection, connection: Connection
 ) -> None:
-    # This is why replica.notify can be switched off: then no replica raises the flag.
+    # This limitation is why `replica.notify` can be turned off, which stops replicas from setting the idle flag.
     await connection.execute(IDLE)
     await producer.execute("BEGIN")
     await insert(producer)
@@ -139,7 +151,9 @@ async def test_postgresql_refuses_prepare_transaction_after_a_notify(
         await producer.execute("PREPARE TRANSACTION 'order-1'")
 
 
-async def test_prepare_transaction_works_after_a_killed_relay(producer: Connection, connection: Connection) -> None:
+async def test_prepare_transaction_works_after_the_idle_flag_expires(
+    producer: Connection, connection: Connection
+) -> None:
     await connection.execute(EXPIRED)
     await producer.execute("BEGIN")
     await insert(producer)
@@ -148,7 +162,7 @@ async def test_prepare_transaction_works_after_a_killed_relay(producer: Connecti
     assert len(await rows(connection, "SELECT id FROM outbox.job")) == 1
 
 
-async def test_a_producer_needs_no_grant_on_the_idle_flag(connection: Connection) -> None:
+async def test_inserting_a_job_requires_no_privilege_on_the_idle_sequence(connection: Connection) -> None:
     await connection.execute("DROP ROLE IF EXISTS stranger")
     await connection.execute("CREATE ROLE stranger")
     async with connection.transaction(force_rollback=True):
