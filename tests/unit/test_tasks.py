@@ -1,4 +1,4 @@
-"""No task outlives the coroutine that has started it."""
+"""The helpers in `relay.tasks` ensure that no task outlives the coroutine that started it."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ async def answer() -> int:
 
 
 class Stubborn:
-    """Ignores its first cancellation, as psycopg does while it waits for a silent server."""
+    """Ignores its first cancellation, as psycopg does while it waits for an unresponsive server."""
 
     def __init__(self) -> None:
         self.started, self.ignored, self.has_ended = asyncio.Event(), asyncio.Event(), False
@@ -34,14 +34,14 @@ class Stubborn:
             self.has_ended = True
 
 
-async def test_a_task_is_cancelled_until_it_ends() -> None:
+async def test_background_task_is_canceled_repeatedly_until_it_ends() -> None:
     work = Stubborn()
     async with background_task(work.run(), "stubborn"):
         await work.started.wait()
     assert work.has_ended
 
 
-async def test_a_caller_that_is_cancelled_too_still_ends_its_tasks() -> None:
+async def test_race_ends_its_tasks_even_if_the_caller_is_canceled() -> None:
     work = Stubborn()
     caller = asyncio.create_task(race(work.run(), answer()))
     await work.ignored.wait()
@@ -51,7 +51,7 @@ async def test_a_caller_that_is_cancelled_too_still_ends_its_tasks() -> None:
     assert work.has_ended
 
 
-async def test_an_error_in_place_of_the_cancellation_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_exception_raised_by_a_task_during_cancellation_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     started = asyncio.Event()
 
     async def fail() -> None:
@@ -64,16 +64,16 @@ async def test_an_error_in_place_of_the_cancellation_is_not_logged(caplog: pytes
     await started.wait()
     await cancel(tasks)
     tasks.clear()
-    await asyncio.sleep(0)  # the event loop still holds the task
+    await asyncio.sleep(0)  # let the event loop drop its reference to the task
     gc.collect()
     assert "ConnectionError" not in caplog.text
 
 
-async def test_work_that_ends_first_keeps_its_result_and_cancels_its_rival() -> None:
+async def test_race_cancels_the_second_task_if_the_first_finishes() -> None:
     work, rival = await race(answer(), for_ever())
     assert (work.result(), rival.cancelled()) == (42, True)
 
 
-async def test_a_rival_that_ends_first_cancels_the_work() -> None:
+async def test_race_cancels_the_first_task_if_the_second_finishes() -> None:
     work, rival = await race(for_ever(), answer())
     assert (work.cancelled(), rival.result()) == (True, 42)

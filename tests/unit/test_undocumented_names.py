@@ -1,4 +1,4 @@
-"""The names that the relay uses although their libraries do not document them; see docs/design/libraries.md."""
+"""Checks that the undocumented library names that the relay uses still exist. See docs/design/libraries.md."""
 
 import dataclasses
 import importlib.util
@@ -19,12 +19,12 @@ NAMES = (
     "psycopg.waiting:Wait.R",
     "psycopg.waiting:Wait.RW",
     *(f"psycopg.adapt:Transformer.{name}" for name in ("dump_sequence", "set_pgresult", "load_rows")),
-    # The relay overrides these, so their loss would raise no error.
+    # The relay overrides these methods, so their removal from the library would otherwise go unnoticed.
     "uvicorn:Server.capture_signals",
     "uvicorn.protocols.http.h11_impl:H11Protocol.on_response_complete",
     "opentelemetry.sdk.metrics.export:MetricExporter.export",
 )
-# The relay builds or copies these, to add its histograms to an export.
+# The relay builds or copies these OpenTelemetry dataclasses to add its histograms to an export.
 FIELDS = {
     "MetricsData": "resource_metrics",
     "ResourceMetrics": "resource scope_metrics",
@@ -38,22 +38,22 @@ FIELDS = {
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_the_library_still_has_the_name(name: str) -> None:
+def test_undocumented_library_name_still_exists(name: str) -> None:
     assert pkgutil.resolve_name(name) is not None
 
 
 @pytest.mark.parametrize("name", FIELDS)
-def test_the_data_of_an_export_still_begin_with_these_fields(name: str) -> None:
+def test_opentelemetry_export_dataclass_still_starts_with_the_expected_fields(name: str) -> None:
     fields = dataclasses.fields(pkgutil.resolve_name(f"opentelemetry.sdk.metrics.export:{name}"))
     wanted = FIELDS[name].split()
     assert [each.name for each in fields[: len(wanted)]] == wanted
 
 
-def test_the_command_line_of_httpx_is_still_in_the_module_that_the_relay_keeps_out() -> None:
+def test_httpx_cli_module_that_the_relay_blocks_from_loading_still_exists() -> None:
     assert importlib.util.find_spec("httpx._main") is not None
 
 
 @pytest.mark.parametrize("name", ["connections", "loop", "timeout_keep_alive_task", "transport"])
-async def test_a_connection_of_uvicorn_still_has_the_attribute(name: str) -> None:
+async def test_uvicorn_h11_protocol_still_has_the_attributes_that_the_relay_uses(name: str) -> None:
     config = uvicorn.Config(Starlette(), ws="none", log_config=None)
     assert hasattr(H11Protocol(config, ServerState(), {}), name)

@@ -1,4 +1,4 @@
-"""`relay check` compares `when` with the payloads of a captured table."""
+"""`relay check` warns about `when` conditions that do not fit the payloads of a captured table."""
 
 from dataclasses import replace
 
@@ -33,7 +33,7 @@ def warnings(when, options):
         ({"path": "$.row.public", "eq": True}, {}, "use $.public"),
     ],
 )
-def test_a_condition_that_cannot_fit_gets_one_warning_with_a_fix(when, options, fix):
+def test_condition_that_mismatches_the_captured_payload_gets_a_warning_with_a_fix(when, options, fix):
     [warning] = warnings(when, options)
     assert fix in warning
 
@@ -54,5 +54,5 @@ def test_a_condition_that_cannot_fit_gets_one_warning_with_a_fix(when, options, 
         ({"path": "$.old_record", "eq": None}, {"shape": "supabase"}),
     ],
 )
-def test_a_condition_that_can_fit_gets_no_warning(when, options):
+def test_condition_compatible_with_the_captured_payload_gets_no_warning(when, options):
     assert warnings(when, options) == []

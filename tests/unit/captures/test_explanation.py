@@ -1,10 +1,10 @@
-"""What the catalog says against a capture."""
+"""Warnings about a captured table, based on the PostgreSQL system catalog."""
 
 from relay.captures.explanation import catalog_warnings
 from relay.model.captures import CaptureWarnings
 
 
-def test_a_table_that_logical_replication_writes_gets_the_statement_that_makes_its_events() -> None:
+def test_warning_for_a_logically_replicated_table_suggests_enable_always_trigger() -> None:
     [found] = catalog_warnings(
         "shop.orders", CaptureWarnings(None, renamed=False, children=[], subscribed=True, unsorted=None)
     )

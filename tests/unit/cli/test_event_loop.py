@@ -1,4 +1,4 @@
-"""The event loop of a command. It runs in a new process, since libuv starts its threads once for each."""
+"""The CLI's event loop. The test uses a subprocess, because libuv starts its thread pool once per process."""
 
 import subprocess
 import sys
@@ -21,5 +21,5 @@ print(event_loop.run(connect()))
 
 
 @pytest.mark.linux
-def test_a_connection_to_an_address_needs_no_thread():
+def test_connecting_to_an_ip_address_starts_no_thread():
     assert subprocess.check_output([sys.executable, "-c", THREADS_FOR_A_CONNECT], text=True) == "0\n"

@@ -1,4 +1,4 @@
-"""What `relay check` says about a cluster of Citus."""
+"""The results that `relay check` reports for a Citus cluster."""
 
 from dataclasses import replace
 
@@ -12,7 +12,10 @@ SINGLE = ServedNodes({0}, is_complete=True, is_single=True, notify=True)
 
 
 def cluster(outboxes: str, writers: tuple[JobWriter, ...] = (TABLE,)) -> Cluster:
-    """A cluster whose nodes, the coordinator first, have an outbox (y), have none (n) or do not say (?)."""
+    """Builds a cluster with one node per character, the coordinator first.
+
+    `y` means that the node has an outbox, `n` that it has no outbox, and `?` that this is unknown.
+    """
     nodes = [Node(group, f"db-{group}:5432", {"y": True, "n": False}.get(has)) for group, has in enumerate(outboxes)]
     return Cluster("13.2.0", nodes, writers)
 
@@ -45,7 +48,9 @@ EVERYWHERE = cluster("yyy")
         (cluster("yn", writers=(JobWriter("delegated", "pay", []),)), SINGLE, "warning", "Citus runs pay on"),
     ],
 )
-def test_each_situation_has_one_verdict(found: Cluster, served: ServedNodes, level: str, words: str) -> None:
+def test_each_citus_cluster_setup_produces_exactly_one_check_result(
+    found: Cluster, served: ServedNodes, level: str, words: str
+) -> None:
     [verdict] = check_cluster(found, served)
     assert verdict[0] == level
     assert words in verdict[1]

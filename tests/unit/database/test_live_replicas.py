@@ -1,4 +1,7 @@
-"""All statements agree on which replicas are alive. A view for that would cost every installation a migration."""
+"""All SQL statements must use the same definition of a live replica.
+
+A shared view would enforce this, but would require a migration in every installation.
+"""
 
 import re
 
@@ -12,7 +15,7 @@ ALIVE = "seen_at BETWEEN now() - {0} AND statement_timestamp() + {0}"
 PARAMETER, LITERAL = "%(alive)s::interval", f"interval '{HEARTBEAT_TTL_S:g} s'"
 
 
-def test_only_the_beat_counts_a_replica_without_the_usual_condition() -> None:
+def test_all_statements_except_heartbeat_use_the_standard_liveness_condition() -> None:
     unusual = {
         name
         for name, source in SQL.items()
@@ -30,10 +33,10 @@ def test_only_the_beat_counts_a_replica_without_the_usual_condition() -> None:
         ("schema/fleet.sql", f"seen_at > now() - {LITERAL}"),
         ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g})"),
         ("schema/endpoints.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g} THEN"),
-        # The hook also runs in the images of earlier releases, which lack the constant.
+        # The Helm hook also runs in the images of earlier releases, which do not define `HEARTBEAT_TTL_S`.
         ("charts/relay/files/served.py", ALIVE.format(LITERAL)),
     ],
     ids=["longest wait", "idle flag", "idle flag of endpoints", "chart"],
 )
-def test_sql_that_runs_without_the_relay_lets_a_heartbeat_count_as_long(file: str, condition: str) -> None:
+def test_hardcoded_heartbeat_ttl_in_the_schema_and_chart_matches_the_constant(file: str, condition: str) -> None:
     assert condition in text(file)

@@ -1,4 +1,4 @@
-"""The tokens of one identity, from a function that the test controls."""
+"""`TokenCache`, which fetches and renews cloud database tokens, tested with a fake identity provider."""
 
 import asyncio
 import queue
@@ -15,7 +15,7 @@ HOUR_S, PATIENCE_S = 3_600, 30
 
 
 class Provider:
-    """Each call waits for the next of `answers`."""
+    """A fake identity provider. Each fetch blocks until it can take a token or an exception from `answers`."""
 
     def __init__(self, *answers, **options):
         self.calls, self.faults, self.answers = queue.Queue(), queue.Queue(), queue.Queue()
@@ -36,7 +36,7 @@ class Provider:
         return self.tokens.get(key, wait_s)
 
 
-async def test_all_connections_of_all_threads_share_one_call():
+async def test_concurrent_requests_from_all_threads_share_one_token_fetch():
     provider = Provider()
     here = asyncio.gather(*(provider.get() for _ in range(1_000)))
     there = asyncio.create_task(asyncio.to_thread(asyncio.run, provider.get()))
@@ -47,13 +47,13 @@ async def test_all_connections_of_all_threads_share_one_call():
     assert thread.daemon
 
 
-async def test_a_token_is_renewed_unasked():
+async def test_token_is_renewed_in_the_background():
     provider = Provider(Token("one", 2))
     assert await provider.get() == "one"
     assert [(await provider.called())[0] for _ in range(2)] == ["a", "a"]
 
 
-async def test_a_token_stays_in_use_while_its_renewal_hangs_or_fails():
+async def test_cached_token_stays_in_use_while_its_renewal_hangs_or_fails():
     provider = Provider(Token("one", HOUR_S), recheck_after_s=0)
     await provider.get()
     provider.tokens.renew_rejected("a")
@@ -64,14 +64,14 @@ async def test_a_token_stays_in_use_while_its_renewal_hangs_or_fails():
     assert await provider.get(wait_s=0) == "one"
 
 
-async def test_a_failure_is_the_answer_for_all_keys_until_the_provider_is_asked_again():
+async def test_one_failed_fetch_fails_the_concurrent_requests_for_all_keys():
     provider = Provider(IdentityError("no credentials"))
     found = await asyncio.gather(*(provider.get(key) for key in range(1_000)), return_exceptions=True)
     assert {str(each) for each in found} == {"no credentials"}
     assert provider.calls.qsize() == 1
 
 
-async def test_a_provider_that_hangs_is_named_and_its_late_token_is_used():
+async def test_slow_provider_causes_a_timeout_error_and_its_late_token_is_still_used():
     provider = Provider()
     with pytest.raises(IdentityError, match=r"^Cloud has not responded within 0\.01 s; check that this process can"):
         await provider.get(wait_s=0.01)
@@ -80,12 +80,12 @@ async def test_a_provider_that_hangs_is_named_and_its_late_token_is_used():
     assert provider.calls.qsize() == 1
 
 
-async def test_the_text_of_an_unexpected_error_is_withheld():
+async def test_message_of_an_unexpected_provider_error_is_not_exposed():
     with pytest.raises(IdentityError, match=r"^the Cloud client library failed with KeyError; upgrade it$"):
         await Provider(KeyError("a secret")).get()
 
 
-async def test_a_token_that_nobody_asks_for_is_dropped_with_its_thread():
+async def test_unused_token_is_dropped_and_its_renewal_thread_exits():
     provider = Provider(unused_s=0.5)
     before = set(threading.enumerate())
     getting = asyncio.create_task(provider.get())
@@ -99,7 +99,7 @@ async def test_a_token_that_nobody_asks_for_is_dropped_with_its_thread():
     assert await provider.get() == "two"
 
 
-async def test_a_call_that_hangs_is_left_behind_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hung_token_fetch_is_abandoned_and_retried_in_a_new_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 0.01)
     provider = Provider()
     assert not provider.tokens.has("a")
@@ -108,7 +108,7 @@ async def test_a_call_that_hangs_is_left_behind_for_a_new_one(monkeypatch: pytes
     assert provider.faults.get_nowait().startswith("Cloud has not responded within 0.01 s;")
 
 
-async def test_only_a_few_calls_hang_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_number_of_hung_token_fetches_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 0.01)
     monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", 0.01)
     provider, fault = Provider(), ""
@@ -117,5 +117,5 @@ async def test_only_a_few_calls_hang_at_a_time(monkeypatch: pytest.MonkeyPatch) 
             with pytest.raises(IdentityError) as raised:
                 await provider.get()
             fault = str(raised.value)
-            await asyncio.sleep(0)  # a failure during the pause is raised without a wait
+            await asyncio.sleep(0)  # during the backoff, `get` raises without yielding to the event loop
     assert provider.calls.qsize() == token_renewal.MAX_ABANDONED

@@ -1,4 +1,4 @@
-"""An endpoint as the database stores it."""
+"""Builds endpoints in their stored form, with encrypted credentials."""
 
 from relay.config.endpoints.keyring import Keyring
 from relay.model.endpoints import Credentials, SigningSecret, StoredEndpoint

@@ -1,4 +1,4 @@
-"""Which loaded endpoints, and which of their jobs, may be used."""
+"""`EndpointCache`: which endpoints it loads and evicts, and which claimed jobs it allows to be sent."""
 
 from dataclasses import replace
 
@@ -18,7 +18,7 @@ OWN_JOB = replace(JOB, destination="ep.1", tenant="acme", endpoint_version=1)
 
 @pytest.fixture
 def cache(tmp_path) -> EndpointCache:
-    """A cache in which only `ep.0` has work, and `ep.new` waits for its first turn."""
+    """A cache in which only `ep.0` has work, and `ep.new` is loaded but has not had its first claim."""
     file = tmp_path / "relay.yaml"
     write(file, {"database": {"dsn": "dbname=unused"}, "endpoints": {"keys": [{"env": "KEY"}], "topics": {"a": {}}}})
     policy = load(environ={"RELAY_CONFIG": str(file), "KEY": KEY}).resolved_endpoints()
@@ -34,37 +34,39 @@ def cache(tmp_path) -> EndpointCache:
     )
 
 
-def test_an_endpoint_with_plain_http_is_not_served_once_that_is_forbidden(cache: EndpointCache) -> None:
+def test_plain_http_endpoint_is_not_loaded_if_the_policy_forbids_http(cache: EndpointCache) -> None:
     assert cache.add([stored_endpoint(url="http://acme.invalid/"), stored_endpoint("ep.2")]) == ["ep.2"]
     assert "plain http is no longer allowed" in cache.unusable_reason
 
 
 @pytest.mark.parametrize("changes", [{"tenant": "other"}, {"endpoint_version": FORBIDDEN_VERSION}])
-def test_a_job_that_its_endpoint_may_not_get_is_discarded(cache: EndpointCache, changes: dict[str, object]) -> None:
+def test_job_with_another_tenant_or_the_forbidden_version_is_discarded(
+    cache: EndpointCache, changes: dict[str, object]
+) -> None:
     cache.add([stored_endpoint()])
     jobs, [refused] = cache.screen([replace(OWN_JOB, **changes), OWN_JOB])
     assert (jobs, refused.status, refused.discard.reason) == ([OWN_JOB], "discarded", "forbidden")
 
 
-def test_a_job_for_a_newer_version_is_released_and_the_older_one_dropped(cache: EndpointCache) -> None:
+def test_job_for_a_newer_endpoint_version_is_released_and_evicts_the_stale_entry(cache: EndpointCache) -> None:
     cache.add([stored_endpoint()])
     jobs, [refused] = cache.screen([replace(OWN_JOB, endpoint_version=2)])
     assert (jobs, refused.status, refused.counts_as_attempt, "ep.1" in cache) == ([], "pending", False, False)
 
 
-def test_a_full_cache_drops_the_oldest_endpoints_without_work(cache: EndpointCache) -> None:
+def test_full_cache_evicts_the_oldest_idle_endpoints(cache: EndpointCache) -> None:
     names = cache.add([stored_endpoint(f"ep.{number}") for number in range(2_050)])
     cache.trim()
     assert [name for name in names if name not in cache] == ["ep.1", "ep.2"]
 
 
-def test_an_overfull_cache_drops_a_busy_endpoint_only_after_its_first_turn(cache: EndpointCache) -> None:
+def test_overfull_cache_evicts_busy_endpoints_but_keeps_newly_loaded_endpoints(cache: EndpointCache) -> None:
     cache.add([stored_endpoint(f"ep.{each}") for each in ("new", *range(2_060))])
     cache.trim()
     assert ("ep.new" in cache, "ep.0" in cache) == (True, False)
 
 
-def test_an_overfull_cache_keeps_a_pinned_endpoint_while_it_has_work(cache: EndpointCache) -> None:
+def test_overfull_cache_keeps_a_pinned_endpoint_only_if_it_has_work(cache: EndpointCache) -> None:
     cache.add([stored_endpoint(f"ep.{each}") for each in range(2_062)])
     cache.pins.on_scanned(["ep.0", "ep.1"])
     cache.pins.on_new_scan()

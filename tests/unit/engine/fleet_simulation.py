@@ -1,4 +1,7 @@
-"""The claim policies of several replicas at one table, in virtual time. It counts their claims, polls and settles."""
+"""Simulates the claim policies of several replicas that share one job table, in virtual time.
+
+The simulation counts the statements that the replicas run to claim, poll and settle.
+"""
 
 import heapq
 import itertools
@@ -19,20 +22,20 @@ from relay.model.notification import CommitLatency
 from tests.support.engine.policy import MIB, SHOP, PolicyHarness
 
 _JOB = Job(0, "", "t", None, "key", "x/y", b"{}", {}, attempts=1, claims=1)
-# Ordered jobs take so many statements to settle.
+# The number of statements needed to settle ordered jobs.
 _SETTLE = 2
 
 
 class Replica(PolicyHarness):
-    """The loops around a claim policy. It claims no job ahead of its slots."""
+    """A simulated replica that runs the claim and poll loops. It claims jobs only for free slots (no prefetching)."""
 
-    #: How far its reading of the database's clock is ahead.
+    #: How far this replica's estimate of the database clock is ahead of the true time.
     skew_s = 0.0
 
     def start(self, fleet: "Fleet") -> None:
         self.fleet, self.is_alive = fleet, True
         self.in_flight = Counter[str]()
-        #: How long its requests take, and how many it has begun.
+        #: The duration of each request, and the number of requests that this replica has started.
         self.answer_s, self.attempts = fleet.answer_s, 0
         self._is_claiming, self._timer_s = False, math.inf
         self.flag.on_commit_latency(self.now_s, CommitLatency(server=1, seconds=fleet.commit_s))
@@ -51,7 +54,7 @@ class Replica(PolicyHarness):
         return self.fleet.now_s + self.skew_s
 
     def after(self, wait_s: float, action: Callable[[], object], *, steps: bool = False) -> None:
-        """Plans an action. The claim loop has a step after it if it `steps`, or if the policy wakes the loop."""
+        """Schedules an action, followed by a claim loop iteration if `steps` is true or the policy wakes the loop."""
 
         def act() -> None:
             if self.is_alive:
@@ -108,7 +111,7 @@ class Replica(PolicyHarness):
 
 
 class Fleet:
-    """Idle replicas. Until `heartbeat`, each claims as if it were alone."""
+    """A group of idle replicas. Until `heartbeat` is called, each replica claims as if it were the only one."""
 
     def __init__(
         self, replicas: int, destinations: Sequence[Destination] = (SHOP,), *, notifies: bool, answer_s: float = 0.01
@@ -130,11 +133,11 @@ class Fleet:
         self.statements = 0
 
     def in_order(self) -> list[Replica]:
-        """The replicas in the order of the present term."""
+        """Returns the replicas in their current rotation order, starting with the leader."""
         return [self.replicas[int(each.name)] for each in turn_order(self._peers, int(self.now_s // TURN_S))]
 
     def heartbeat(self, **of_first: frozenset[str]) -> "Fleet":
-        """Tells the replicas of each other. `of_first` has fields of the `Peer` of the one that is first now."""
+        """Gives each replica the list of its peers. `of_first` overrides fields in the current leader's `Peer`."""
         peers, first = list(self._peers), self.in_order()[0].seed
         peers[first] = replace(peers[first], **of_first)
         for peer, each in zip(peers, self.replicas, strict=True):
@@ -152,14 +155,14 @@ class Fleet:
         self.now_s = until_s
 
     def commit(self, names: Sequence[str]) -> None:
-        """Commits a job for each of these names."""
+        """Commits one job for each destination in `names`."""
         for name in names:
             self.due[name].append(replace(_JOB, id=next(self._serials), destination=name, due_s=self.now_s))
         for each in self.replicas if self.notifies else ():
             each.after(0.0, partial(each.hear, sorted(set(names))))
 
     def traffic(self, per_s: float, seconds: float, *, subscribers: int = 1) -> "Fleet":
-        """Commits events at random times, which are the same for every fleet."""
+        """Commits events at random times. The seed is fixed, so that every fleet gets the same traffic."""
         rng = random.Random(2)
         for _ in range(int(per_s * seconds)):
             self.after(rng.uniform(0, seconds), partial(self.commit, rng.sample(list(self.due), subscribers)))

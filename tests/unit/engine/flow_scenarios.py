@@ -1,9 +1,11 @@
-"""Random worlds for flow control, on a simulated clock.
+"""Random scenarios for flow control, on a simulated clock.
 
-The seed picks a world: the receiver's limit, failures that load does not cause, an incident, the traffic and the number
-of replicas. Flow control and an ideal sender, which knows the receiver's true limit, each live through it. Only the
-last 120 s are judged, which begin 90 s after the incident. Flow control *misses* a world if it delivers less than 0.6
-of the ideal sender's backlog, or if in steady traffic a first attempt waits 15 s longer than any does there.
+The seed selects a scenario (`world` in the code): the receiver's capacity limit, failures unrelated to load, an
+incident, the traffic and the number of replicas. Each scenario runs once with flow control and once with an ideal
+sender that knows the receiver's true limit. Only the last 120 s are evaluated, starting 90 s after the incident.
+
+Flow control *misses* a scenario if it delivers less than 60% as many backlog jobs as the ideal sender, or if, in steady
+traffic, its longest wait for a first attempt is more than 15 s longer than the ideal sender's.
 """
 
 import heapq
@@ -26,7 +28,7 @@ _QUICK_S = 0.01
 
 @dataclass(frozen=True)
 class Noise:
-    """Failures that load does not cause: a `share` of all requests, or of the jobs if it is `of_topic`."""
+    """Failures unrelated to load. `share` is the fraction of requests that fail, or of jobs if `of_topic` is set."""
 
     status: int = 200
     share: float = 0.0
@@ -47,7 +49,10 @@ _NOISES = (
 
 @dataclass(frozen=True)
 class FlowScenario:
-    """A receiver that works on `size` requests at once, each for `takes_s`. `jobs_per_s` is None for a backlog."""
+    """A scenario whose receiver handles `size` concurrent requests, each taking `takes_s`.
+
+    `jobs_per_s` is the insert rate, or None for an endless backlog.
+    """
 
     seed: int
     limit: str = "none"
@@ -62,14 +67,14 @@ class FlowScenario:
 
 
 def random_scenario(seed):
-    """Returns the world of a seed."""
+    """Returns the random scenario for a seed."""
     pick = random.Random(seed).choice
     limit = pick(["none", "none", "at_once", "per_s", "workers"])
     takes_s, size, replicas = pick([0.1, 0.3, 1]), pick([2, 4, 8]), pick([1, 2, 3])
     refusal, noise = pick([(429, None), (429, 1), (503, None)]), pick(_NOISES)
     incident, is_steady = pick(["none", "outage", "slow", "halved"]), pick([True, True, False])
     if limit == "none" and not is_steady:
-        takes_s = 1  # a quicker receiver would only make the simulation long
+        takes_s = 1  # a faster receiver would only make the simulation take longer
     jobs_per_s = min(3.5, 0.3 * size / takes_s) if is_steady else None
     return FlowScenario(seed, limit, takes_s, size, replicas, refusal, noise, incident, jobs_per_s)
 
@@ -123,7 +128,7 @@ class _Receiver:
 
 
 class _IdealSender:
-    """Has the slots of a replica, no breaker, and sends exactly what the receiver has room for."""
+    """A baseline with a replica's slots but no circuit breaker. It sends only when the receiver has capacity."""
 
     def __init__(self, receiver):
         self._receiver, self._in_flight = receiver, Counter()
@@ -155,7 +160,7 @@ class _Job:
 
 
 class ScenarioRun:
-    """One sender's way through a world. Jobs have no entities, and no early tries."""
+    """Simulates one scenario with flow control or the ideal sender. Jobs are unordered and get no early tries."""
 
     def __init__(self, world, *, is_ideal=False):
         self._world, self._rng = world, random.Random(world.seed)
@@ -167,7 +172,7 @@ class ScenarioRun:
         self._fresh, self._retries = deque(), deque()
         self._now_s = self._timer_s = 0.0
         self._is_turn_of_retries = False
-        #: When each first attempt began, and how long it had waited. The last entry may be of a job that still waits.
+        #: The start time and the wait of each first attempt. The last entry may belong to a job that is still waiting.
         self._waits_s = []
         self.delivered = 0
         self._at(0.0, self._insert)
@@ -235,7 +240,7 @@ class ScenarioRun:
 
 
 def find_shortfall(world):
-    """Says how flow control misses a world; None if it does not."""
+    """Describes how flow control falls short of the ideal sender in a scenario, or returns None if it does not."""
     ideal, real = ScenarioRun(world, is_ideal=True), ScenarioRun(world)
     if world.jobs_per_s is None:
         share = real.delivered / ideal.delivered

@@ -1,4 +1,4 @@
-"""Drives the flow control of replicas with an endless backlog against model receivers, on a simulated clock."""
+"""Simulates the flow control of replicas that send an endless backlog to model receivers, in virtual time."""
 
 import bisect
 import heapq
@@ -22,13 +22,13 @@ def _signal(status, retry_after_s):
 
 
 def at(value, now_s):
-    """A parameter of a receiver is a number, or a function of the time."""
+    """Evaluates a receiver parameter, which is either a number or a function of the time."""
     return value(now_s) if callable(value) else value
 
 
 @dataclass
 class ConcurrencyLimited:
-    """Works on `slots` requests at a time, and refuses the others. `spread` is the share by which its times vary."""
+    """Handles `slots` concurrent requests and rejects the excess. Latency varies by the fraction `spread`."""
 
     slots: object
     takes_s: float
@@ -50,7 +50,7 @@ class ConcurrencyLimited:
 
 @dataclass
 class RateLimited:
-    """Takes `per_s` requests a second with bursts of `burst`, and refuses the others."""
+    """Accepts `per_s` requests per second, with bursts of up to `burst`, and rejects the excess."""
 
     per_s: object
     burst: float
@@ -72,7 +72,7 @@ class RateLimited:
 
 @dataclass
 class FixedWindow:
-    """Takes `per_s` requests in each second of the clock, and refuses the others."""
+    """Accepts `per_s` requests in each fixed one-second window, and rejects the excess."""
 
     per_s: int
     _second: int = -1
@@ -90,7 +90,7 @@ class FixedWindow:
 
 @dataclass
 class WorkerPool:
-    """Has `workers` behind a queue without an end. It also works on requests whose sender has given up."""
+    """A pool of `workers` behind an unbounded queue. It still processes requests whose sender has timed out."""
 
     workers: object
     takes_s: float
@@ -110,7 +110,7 @@ class WorkerPool:
 
 @dataclass
 class Unlimited:
-    """Takes any number of requests, and answers the share `failing` of them with `status`."""
+    """Accepts any number of requests, and returns `status` for the fraction `failing` of them."""
 
     takes_s: object
     failing: object = 0.0
@@ -118,7 +118,7 @@ class Unlimited:
     spread: float = 0.05
 
     def capacity(self, now_s):
-        """What one replica delivers if nothing holds it back."""
+        """Returns the jobs per second that one replica delivers when all 64 of its slots are in use."""
         return 64 / at(self.takes_s, now_s)
 
     def handle(self, now_s, rng):
@@ -129,7 +129,10 @@ class Unlimited:
 
 @dataclass
 class Result:
-    """Of the measured time: the deliveries as a share of the receiver's capacity, and the requests that failed."""
+    """Results for the measured period.
+
+    `share` is the deliveries as a fraction of the receiver's capacity. `refused` is the fraction of failed requests.
+    """
 
     share: float
     refused: float
@@ -138,10 +141,12 @@ class Result:
 
 
 class Simulation:
-    """`retry_after_s` goes with each refusal. A claim takes 5 ms, and brings the jobs for all free slots.
+    """Simulates replicas that send an endless backlog to one receiver.
 
-    On a busy machine, a replica stalls for `stall_s` on average, for a third of its time. It then reads all answers
-    and sends all requests at once.
+    Each rejection includes `retry_after_s`. A claim takes up to 5 ms and returns jobs for all free slots.
+
+    `stall_s` simulates a busy machine: each replica is stalled for a third of the time, for `stall_s` seconds on
+    average. After a stall, the replica reads all responses and sends all requests in one burst.
     """
 
     def __init__(self, receiver, *, replicas=1, retry_after_s=None, seed=1, max_in_flight=64, stall_s=0.0):
@@ -169,7 +174,7 @@ class Simulation:
         heapq.heappush(self._events, (self._now_s + wait_s, next(self._serials), event))
 
     def _unless_stalled(self, flow, wait_s):
-        """Returns `wait_s`, or the time until the end of a stall in which it would end."""
+        """Returns `wait_s`, extended to the end of a stall if the wait would end during that stall."""
         if not self._stall_s:
             return wait_s
         stalls, at_s = self._stalls.setdefault(flow, [(0.0, 0.0)]), self._now_s + wait_s

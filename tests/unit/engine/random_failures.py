@@ -1,4 +1,4 @@
-"""Troubles that a seed draws, and the figures by which two designs of retries are compared in them."""
+"""Generates random failure scenarios, and measures the results that are used to compare two retry designs."""
 
 import math
 import random
@@ -10,7 +10,11 @@ from tests.unit.engine.recovery_simulation import simulate_recovery
 
 
 class Result(NamedTuple):
-    """How long after the repair the last waiting job arrived, the mean wait, and whether that job was late."""
+    """The measurements of one scenario.
+
+    `last_s` is the time from the receiver's recovery until the last waiting job was delivered, and `is_late` is whether
+    that time exceeded its limit. `mean_s` is the mean wait of the deliverable jobs.
+    """
 
     last_s: float
     mean_s: float
@@ -22,7 +26,10 @@ class Result(NamedTuple):
 
 
 def drawn(seed):
-    """Returns a trouble, the end of its run, and the number of replicas. A change here outdates the recorded twins."""
+    """Returns a random scenario, the time at which its simulation ends, and the number of replicas.
+
+    Changing this function invalidates the baseline results in random_troubles_1_11_2.csv.
+    """
     rng = random.Random(seed)
     length_s = rng.choice([40, 150, 400, 600, 1_800, 7_200])
     every_s, entities = rng.choice([3, 10, 60, 300]) * max(1, length_s / 1_200), rng.choice([0, 0, 3, 20])

@@ -1,6 +1,7 @@
-"""Replicas that live through a `Trouble` on a simulated clock, with the real decisions, rules and flow control.
+"""Simulates replicas during a `FailureScenario` in virtual time, using the real retry rules and flow control.
 
-A list stands for the table. tests/integration/engine/test_retries.py checks that the statements treat it alike.
+In-memory collections replace the job table. tests/integration/engine/test_retries.py checks that the SQL statements
+behave the same way.
 """
 
 import heapq
@@ -48,7 +49,7 @@ class _Replica:
 
 
 def simulate_recovery(trouble, until_s, *, replicas=1, early=True, seed=1):
-    """Returns the receiver after the replicas have served it for so long."""
+    """Runs the scenario until `until_s`, and returns the simulated receiver with its record of requests."""
     return _Fleet(trouble, replicas, early, seed).run(until_s)
 
 
@@ -58,10 +59,10 @@ class _Fleet:
         self._shop = Destination("shop", "http://127.0.0.1:1/", retry=RetryPolicy(trouble.max_attempts, early=early))
         self._replicas = [_Replica() for _ in range(replicas)]
         self._events, self._serials, self._now_s = [], itertools.count(), 0.0
-        # The pending retries, and the due first attempts and retries, by their ids.
+        # The pending retries, and the due jobs (first attempts under False, retries under True), keyed by job id.
         self._retries, self._due = {}, {False: {}, True: {}}
         self._lanes = defaultdict(deque)
-        # The last delivery that a heartbeat has stored.
+        # The time of the last delivery that a heartbeat has stored.
         self._delivered_s = -math.inf
         for number, each in enumerate(trouble.inserts):
             entity = object() if each.entity is None else each.entity
@@ -76,7 +77,8 @@ class _Fleet:
                 if replica.recovery.next_page_s <= self._now_s:
                     self._bring_along(replica.recovery)
                 self._claim(replica)
-                # While a breaker sifts, first attempts may start at once, and the retries wait for its probe.
+                # While the breaker is sifting, first attempts may start immediately, but retries wait for the next
+                # probe.
                 flow = replica.flow
                 change_s = self._now_s + (flow.ready_in_s(self._now_s) or flow.wait_s(self._now_s) or math.inf)
                 next_s = max(self._now_s, min(replica.recovery.next_page_s, change_s)) + 0.001
@@ -98,7 +100,7 @@ class _Fleet:
             self._due[row.attempts > 0][row.id] = row
 
     def _claim(self, replica):
-        """First attempts and retries take turns, and every second probe is the newest job."""
+        """Starts due jobs, mixing first attempts and retries. Every second probe uses the newest job."""
         flow, now_s = replica.flow, self._now_s
         while (self._due[False] or self._due[True]) and flow.free(now_s):
             fresh, retries = self._due[False], self._due[True] if flow.free_for_retries(now_s) else {}
@@ -113,7 +115,7 @@ class _Fleet:
                 self._send(replica, next(iter(due.values())))
 
     def _bring_along(self, recovery):
-        """Does what expedite_retries.sql does, in a page that has all retries."""
+        """Simulates expedite_retries.sql, with a single page that contains all retries."""
         now_s, after = self._now_s, recovery.begin_page(self._now_s)
         reach_s = recovery.max_ages_s if self._shop.retry.early else {}
         start = max((now_s + MIN_EARLY_DELAY_S, math.inf), (after.run_at or 0.0, after.id))

@@ -1,4 +1,4 @@
-"""The share of a receiver's capacity that flow control uses, in a seeded simulation of 45 s unless stated."""
+"""How much of a receiver's capacity the adaptive limits use. Simulations are seeded and last 45 s by default."""
 
 import pytest
 
@@ -19,7 +19,7 @@ SEEDS = (1, 2)
 
 
 def step(before, after):
-    """A parameter that changes after 30 s."""
+    """Returns a receiver parameter that changes from `before` to `after` at 30 s."""
     return lambda now_s: before if now_s < 30 else after
 
 
@@ -51,35 +51,35 @@ FLEETS = [(replicas, retry_after_s) for replicas in (1, 2, 3) for retry_after_s 
 
 @pytest.mark.parametrize(("replicas", "retry_after_s"), FLEETS)
 @pytest.mark.parametrize("name", SMALL)
-def test_a_backlog_uses_most_of_a_small_receiver(name, replicas, retry_after_s):
+def test_backlog_uses_at_least_70_percent_of_a_small_receivers_capacity(name, replicas, retry_after_s):
     assert share(SMALL[name], replicas=replicas, retry_after_s=retry_after_s) >= 0.7
 
 
 @pytest.mark.parametrize(("replicas", "retry_after_s"), FLEETS)
 @pytest.mark.parametrize("name", CHANGING)
 @pytest.mark.long
-def test_the_limit_has_followed_a_change_of_capacity_after_45_s(name, replicas, retry_after_s):
+def test_limit_adapts_to_a_change_in_receiver_capacity_within_45_s(name, replicas, retry_after_s):
     assert share(CHANGING[name], 75, 120, replicas=replicas, retry_after_s=retry_after_s) >= 0.7
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_replicas_on_a_busy_machine_use_most_of_a_small_receiver(replicas):
+def test_stalling_replicas_use_at_least_80_percent_of_a_small_receivers_capacity(replicas):
     assert share(SMALL["8 at once"], replicas=replicas, stall_s=0.02) >= 0.8
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3])
 @pytest.mark.parametrize("workers", [4, step(8, 3), step(3, 8)], ids=["4", "fewer", "more"])
-def test_workers_behind_a_queue_are_kept_busy_after_the_first_minute(workers, replicas):
+def test_receiver_with_a_worker_pool_stays_70_percent_busy_after_the_first_minute(workers, replicas):
     assert share(lambda: WorkerPool(workers, 1.0), 60, 300, replicas=replicas) >= 0.7
 
 
 @pytest.mark.parametrize("name", ["8 at once", "20 a second"])
-def test_one_replica_has_at_most_a_quarter_refused_once_it_knows_the_limit(name):
+def test_at_most_25_percent_of_requests_are_rejected_once_the_limit_is_learned(name):
     assert max(each.refused for each in results(SMALL[name], 5, 45)) <= 0.25
 
 
 @pytest.mark.parametrize("status", [502, 503])
-def test_a_receiver_that_is_full_without_saying_429_has_as_few_refused(status):
+def test_receiver_that_signals_overload_with_5xx_rejects_at_most_25_percent(status):
     assert max(each.refused for each in results(lambda: ConcurrencyLimited(8, 0.1, status=status), 5, 45)) <= 0.25
 
 
@@ -93,7 +93,7 @@ def test_a_receiver_that_is_full_without_saying_429_has_as_few_refused(status):
         pytest.param(lambda: Unlimited(6.0, failing=0.05), id="both"),
     ],
 )
-def test_a_large_receiver_keeps_its_rate(receiver):
+def test_unlimited_receiver_keeps_its_throughput_despite_latency_or_rare_errors(receiver):
     assert share(receiver, 3, 63) >= 0.9
 
 
@@ -105,15 +105,15 @@ def test_a_large_receiver_keeps_its_rate(receiver):
         pytest.param(lambda: Unlimited(step(1.0, 8.0)), id="becomes slow"),
     ],
 )
-def test_signs_that_load_does_not_cause_leave_no_limit(receiver):
+def test_errors_and_latency_unrelated_to_load_do_not_limit_throughput_for_long(receiver):
     assert share(receiver, 120, 240) >= 0.7
 
 
-def test_a_large_receiver_has_its_rate_again_soon_after_a_restart():
+def test_throughput_recovers_soon_after_an_unlimited_receiver_restarts():
     assert share(lambda: Unlimited(0.5, failing=lambda now_s: float(10 <= now_s < 12)), 20, 30) >= 0.9
 
 
-def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
+def test_all_slots_are_available_initially_and_after_the_learned_limit_expires():
     assert FlowControl(64).free(0) == 64
     [flow] = Simulation(RateLimited(20, burst=20)).run(0, 20).flows
     assert 10 < flow.learned(20).per_s < 40
@@ -121,7 +121,7 @@ def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
 
 
 @pytest.mark.parametrize(("refused_here", "is_cut"), [(True, True), (False, False)])
-def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is_cut):
+def test_only_the_replica_that_received_a_retry_after_lowers_its_rate(refused_here, is_cut):
     flow = FlowControl(64)
     for outcome, now_s in (("healthy", 0), ("throttled" if refused_here else "neutral", 0), ("healthy", 1)):
         flow.finish(flow.take(now_s), outcome, now_s, 0.0, 1.0)
@@ -129,11 +129,11 @@ def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is
     assert flow.has_adaptive_rate is is_cut
 
 
-def test_max_in_flight_remains_a_ceiling():
+def test_adaptive_limit_never_exceeds_max_in_flight():
     assert max(each.share for each in results(lambda: ConcurrencyLimited(8, 0.1), max_in_flight=4)) <= 0.5
 
 
-def test_a_receiver_that_was_slow_and_then_hangs_is_not_reported_as_full():
+def test_learned_limit_is_not_reported_once_a_slow_receiver_hangs():
     flow = FlowControl(64, deadline_s=10)
     flow.finish(flow.take(0), "healthy", 9, 0.0, took_s=9)
     for request in [flow.take(9) for _ in range(3)]:
@@ -143,7 +143,7 @@ def test_a_receiver_that_was_slow_and_then_hangs_is_not_reported_as_full():
     assert flow.learned(30) is None
 
 
-def test_a_small_receiver_that_goes_down_is_not_reported_as_full():
+def test_learned_limit_is_not_reported_during_an_outage():
     [flow] = Simulation(RateLimited(20, burst=20)).run(0, 20).flows
     flow.finish(flow.take(21), "healthy", 21, 0.0)
     assert flow.learned(45)

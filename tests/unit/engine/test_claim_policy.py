@@ -1,4 +1,7 @@
-"""When the policy claims, for which destinations, how many jobs, and from where. The tests state the results."""
+"""The claim policy: when it claims, for which destinations, how many jobs, and from which index position.
+
+No database is used. Each test supplies the results of the claims and polls.
+"""
 
 import math
 import time
@@ -20,7 +23,7 @@ LIMITED = replace(SHOP, max_in_flight_total=2)
 
 
 def jobs(number: int, size: int = 2) -> list[Job]:
-    """First attempts for `shop`, with payloads of this size."""
+    """Returns first attempts for `shop`, each with a payload of `size` bytes."""
     return [Job(n, "shop", "t", None, f"key-{n}", "x/y", bytes(size), {}, attempts=1, claims=1) for n in range(number)]
 
 
@@ -29,21 +32,21 @@ def names(claim: BatchClaim) -> list[str]:
 
 
 def start(claim: BatchClaim) -> Cursor:
-    """Where a claim starts to read the first attempts of priority 1."""
+    """Returns the index position at which a claim starts to read first attempts with priority 1."""
     [after] = [each.after for each in claim.ranges if each.priority == 1 and not each.retries]
     return after
 
 
 class Replica(PolicyHarness):
-    """Gives the policy the results that the test states."""
+    """A harness that passes the claim and poll results chosen by the test to the claim policy."""
 
     def plan(self) -> FastClaim | BatchClaim:
-        """The one claim that is due."""
+        """Returns the claim that is due. There must be exactly one."""
         [claim] = self.policy.due_claims()
         return claim
 
     def answer(self, claim, found: int = 0, *, rows: int | None = None, size: int = 2, left=None) -> None:
-        """Ends a claim that started `found` jobs of `shop`, and read as many rows unless `rows` says otherwise."""
+        """Completes a claim that started `found` jobs for `shop` and scanned `rows` rows (by default, `found`)."""
         rows = found if rows is None else rows
         if isinstance(claim, FastClaim):
             self.policy.on_fast_claim(claim, jobs(found, size), has_more=rows > found)
@@ -52,7 +55,7 @@ class Replica(PolicyHarness):
             self.policy.on_batch_claim(claim, ClaimResult(jobs(found, size), scanned, left or {}))
 
     def claim(self, found: int = 0, *, took_s: float = 0.0, **result) -> FastClaim | BatchClaim:
-        """Wakes `shop`, and ends the claim that follows."""
+        """Wakes `shop`, then completes and returns the resulting claim."""
         self.policy.wake("shop")
         claim = self.plan()
         self.now_s += took_s
@@ -60,7 +63,7 @@ class Replica(PolicyHarness):
         return claim
 
     def pauses_s(self) -> list[float]:
-        """The pauses between claims that find nothing, until no claim is planned any more."""
+        """Completes empty claims until no claim is scheduled, and returns the delay before each claim."""
         pauses_s = []
         while (pause_s := self.policy.next_claim_in_s()) < math.inf:
             pauses_s.append(pause_s)
@@ -70,12 +73,12 @@ class Replica(PolicyHarness):
         return pauses_s
 
     def scout(self, name: str = "shop", before: Cursor = START) -> None:
-        """Reports a due first attempt of priority 1."""
+        """Simulates a poll that finds a due first attempt with priority 1."""
         self.policy.on_polled([FirstDue(name, 1, retries=False, before=before)], next_due_s=math.inf, took_s=0.0)
 
 
-def resting(*destinations: Destination, free: int = 64) -> Replica:
-    """An idle replica that has no claim planned."""
+def idle_replica(*destinations: Destination, free: int = 64) -> Replica:
+    """Returns an idle replica with no claim scheduled."""
     replica = Replica(destinations or (SHOP,), free=free)
     replica.announce()
     while replica.policy.next_claim_in_s() < math.inf:
@@ -84,27 +87,27 @@ def resting(*destinations: Destination, free: int = 64) -> Replica:
 
 
 def about(*seconds: float) -> list[object]:
-    """These pauses with their jitter."""
+    """Returns matchers for the given delays that allow for 10% jitter."""
     return [pytest.approx(each, rel=0.101) for each in seconds]
 
 
-# When
+# When to claim
 
 
-def test_the_pause_doubles_up_to_poll_s_while_claims_find_nothing() -> None:
+def test_delay_between_empty_claims_doubles_up_to_poll_s() -> None:
     replica = Replica(is_listening=False)
     replica.announce()
     replica.claim()
     assert replica.pauses_s() == about(0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0)
 
 
-def test_without_notifies_the_poller_takes_over_after_50_ms() -> None:
+def test_without_notify_empty_claims_stop_once_their_delay_reaches_50_ms() -> None:
     replica = Replica()
     replica.claim(found=1)
     assert replica.pauses_s() == about(0.005, 0.01, 0.02, 0.04, 0.05)
 
 
-def test_a_wake_up_shortens_the_pause_again() -> None:
+def test_waking_a_destination_resets_the_claim_backoff() -> None:
     replica = Replica()
     replica.claim()
     replica.pauses_s()
@@ -113,35 +116,35 @@ def test_a_wake_up_shortens_the_pause_again() -> None:
     assert replica.woken == {"claim": 2}
 
 
-def test_announced_jobs_need_no_second_claim() -> None:
+def test_no_follow_up_claim_is_scheduled_while_every_insert_sends_a_notify() -> None:
     replica = Replica()
     replica.announce()
     replica.claim(found=1)
     assert replica.policy.next_claim_in_s() == math.inf
 
 
-def test_claims_go_on_just_after_the_flag_was_raised() -> None:
+def test_follow_up_claims_continue_just_after_the_idle_flag_is_set() -> None:
     replica = Replica()
     replica.flag.on_written(idle=True)
     replica.claim(found=1)
     assert [replica.policy.next_claim_in_s()] == about(0.005)
 
 
-def test_claims_go_on_as_soon_as_the_flag_is_being_lowered() -> None:
-    replica = resting()
+def test_follow_up_claims_resume_as_soon_as_the_idle_flag_is_being_cleared() -> None:
+    replica = idle_replica()
     replica.flag.begin_clear()
     replica.claim(found=1)
     assert replica.policy.next_claim_in_s() < math.inf
 
 
-def test_the_poller_stays_quick_while_claims_find_unannounced_jobs() -> None:
+def test_poll_interval_stays_short_while_claims_find_jobs_without_a_notify() -> None:
     replica = Replica()
     for _ in range(8):
         replica.claim(found=1)
         assert [replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)] == about(0.05)
 
 
-def test_claims_go_on_while_they_leave_a_due_row() -> None:
+def test_claim_that_scans_a_due_row_without_starting_it_is_repeated() -> None:
     replica = Replica()
     replica.announce()
     replica.claim(found=0, rows=1)
@@ -149,9 +152,9 @@ def test_claims_go_on_while_they_leave_a_due_row() -> None:
 
 
 @pytest.mark.parametrize(("free", "kind"), [(8, BatchClaim), (64, FastClaim)])
-def test_a_notify_during_a_claim_causes_another_at_once(free: int, kind: type) -> None:
-    """The claim may have begun before the commit of the job."""
-    replica = resting(free=free)
+def test_notify_during_a_claim_triggers_another_claim_immediately(free: int, kind: type) -> None:
+    """The running claim may have started before the new job was committed."""
+    replica = idle_replica(free=free)
     replica.policy.wake("shop")
     claim = replica.plan()
     assert isinstance(claim, kind)
@@ -160,15 +163,15 @@ def test_a_notify_during_a_claim_causes_another_at_once(free: int, kind: type) -
     assert replica.pauses_s() == [0.0]
 
 
-def test_a_destination_that_is_not_served_wakes_nothing() -> None:
-    replica = resting()
+def test_notify_or_poll_for_an_unknown_destination_schedules_no_claim() -> None:
+    replica = idle_replica()
     replica.policy.wake("unknown")
     replica.scout("unknown")
     assert (replica.policy.next_claim_in_s(), replica.woken) == (math.inf, {})
 
 
-def test_claims_stop_until_the_poller_finds_a_job() -> None:
-    replica = resting(SHOP, MAIL)
+def test_dormant_destination_gets_no_claim_until_a_poll_finds_a_job() -> None:
+    replica = idle_replica(SHOP, MAIL)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
     assert list(replica.policy.due_claims()) == []
     replica.scout()
@@ -176,14 +179,14 @@ def test_claims_stop_until_the_poller_finds_a_job() -> None:
     assert names(replica.plan()) == ["shop"]
 
 
-def test_the_poller_wakes_no_destination_whose_claim_used_up_the_capacity() -> None:
+def test_poll_does_not_wake_a_destination_whose_last_claim_filled_its_capacity() -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout()
     assert (replica.policy.next_claim_in_s(), replica.more) == (replica.poll_s, {"shop": True})
 
 
-def test_a_destination_without_free_capacity_gets_no_claim() -> None:
+def test_destination_without_free_capacity_gets_no_claim() -> None:
     replica = Replica(free=0)
     assert list(replica.policy.due_claims()) == []
     replica.scout()
@@ -191,17 +194,19 @@ def test_a_destination_without_free_capacity_gets_no_claim() -> None:
 
 
 @pytest.mark.parametrize(("left", "limit"), [(0, "total"), (None, None)], ids=["at the limit", "another one claims"])
-def test_a_claim_follows_soon_while_others_use_the_limit_of_the_fleet(left: int | None, limit: str | None) -> None:
+def test_claim_is_retried_within_50_ms_while_peers_use_up_max_in_flight_total(
+    left: int | None, limit: str | None
+) -> None:
     replica = Replica([LIMITED])
     replica.claim(left={"shop": left})
     assert 0.0 < replica.policy.next_claim_in_s() <= 0.05
     assert replica.limits == {"shop": limit}
 
 
-# For which destinations
+# Which destinations to claim for
 
 
-def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
+def test_claim_covers_at_most_50_destinations_with_woken_destinations_first() -> None:
     replica = Replica([replace(SHOP, name=f"{number:03}") for number in range(120)], is_listening=False)
     claimed = []
     for _ in range(3):
@@ -219,14 +224,14 @@ def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
     assert names(replica.plan())[0] == "119"
 
 
-def test_destinations_with_a_limit_of_the_fleet_get_a_claim_of_their_own() -> None:
+def test_destinations_with_max_in_flight_total_get_a_separate_claim() -> None:
     claims = Replica([LIMITED, MAIL]).policy.due_claims()
     assert [(names(each), each.fleet_limits) for each in claims] == [(["mail"], {}), (["shop"], {"shop": 2})]
 
 
-def test_dormant_destinations_add_no_call_to_a_step() -> None:
+def test_function_calls_per_claim_iteration_do_not_grow_with_dormant_destinations() -> None:
     def step_calls(number: int) -> int:
-        policy = resting(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
+        policy = idle_replica(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
         assert (list(policy.due_claims()), policy.next_claim_in_s()) == ([], math.inf)
         return count_calls(lambda: (list(policy.due_claims()), policy.next_claim_in_s()))
 
@@ -234,9 +239,9 @@ def test_dormant_destinations_add_no_call_to_a_step() -> None:
 
 
 @pytest.mark.timed
-def test_dormant_destinations_cost_a_step_nothing() -> None:
+def test_cpu_time_per_claim_iteration_barely_grows_with_dormant_destinations() -> None:
     def step_s(number: int) -> float:
-        policy = resting(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
+        policy = idle_replica(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
         tries = []
         for _ in range(5):
             began_s = time.process_time()
@@ -248,17 +253,17 @@ def test_dormant_destinations_cost_a_step_nothing() -> None:
     assert step_s(2_000) < 10 * step_s(10)
 
 
-# A changed configuration
+# Configuration changes
 
 
-def test_a_new_destination_is_claimed_for_at_once_and_the_others_stay_dormant() -> None:
-    replica = resting()
+def test_adding_a_destination_triggers_a_claim_only_for_that_destination() -> None:
+    replica = idle_replica()
     replica.served.replace([replace(SHOP, max_in_flight=3), MAIL])
     assert replica.woken == {"claim": 1}
     assert names(replica.plan()) == ["mail"]
 
 
-def test_a_removed_destination_gets_no_more_claims() -> None:
+def test_removed_destination_gets_no_more_claims() -> None:
     replica = Replica()
     claim = replica.plan()
     replica.served.replace([])
@@ -266,7 +271,7 @@ def test_a_removed_destination_gets_no_more_claims() -> None:
     assert (replica.policy.next_claim_in_s(), replica.more) == (math.inf, {})
 
 
-def test_a_destination_removed_during_the_first_claim_is_left_out_of_the_second() -> None:
+def test_destination_removed_between_two_due_claims_is_left_out_of_the_second() -> None:
     replica = Replica([LIMITED, MAIL])
     claims = replica.policy.due_claims()
     first = next(claims)
@@ -276,8 +281,8 @@ def test_a_destination_removed_during_the_first_claim_is_left_out_of_the_second(
 
 
 @pytest.mark.parametrize(("free", "kind"), [(8, BatchClaim), (64, FastClaim)])
-def test_a_destination_put_back_during_a_claim_is_claimed_for(free: int, kind: type) -> None:
-    replica = resting(free=free)
+def test_destination_removed_and_added_again_during_a_claim_gets_a_new_claim(free: int, kind: type) -> None:
+    replica = idle_replica(free=free)
     replica.policy.wake("shop")
     claim = replica.plan()
     assert isinstance(claim, kind)
@@ -287,60 +292,60 @@ def test_a_destination_put_back_during_a_claim_is_claimed_for(free: int, kind: t
     assert names(replica.plan()) == ["shop"]
 
 
-def test_the_next_claim_has_a_new_limit_of_the_fleet() -> None:
-    replica = resting()
+def test_new_max_in_flight_total_applies_to_the_next_claim() -> None:
+    replica = idle_replica()
     replica.served.replace([LIMITED])
     assert replica.claim().fleet_limits == {"shop": 2}
 
 
-# How many jobs
+# How many jobs to claim
 
 
-def test_a_claim_takes_half_of_the_payload_budget_in_equal_shares() -> None:
+def test_claim_splits_half_of_the_payload_budget_equally_among_destinations() -> None:
     claim = Replica([SHOP, MAIL], budget_bytes=8 * MIB).plan()
     assert (claim.payload_shares, claim.payload_bytes) == ({"shop": 2 * MIB, "mail": 2 * MIB}, 4 * MIB)
 
 
-def test_a_claim_that_uses_up_its_share_reports_the_payload_limit() -> None:
+def test_claim_that_exhausts_its_payload_share_reports_the_payload_limit() -> None:
     replica = Replica(budget_bytes=4 * MIB)
     replica.claim(found=2, rows=3, size=900_000)
     assert (replica.more, replica.limits) == ({"shop": True}, {"shop": "payload"})
 
 
-def test_a_small_share_is_no_limit_for_a_claim_that_starts_all_due_jobs() -> None:
+def test_payload_limit_is_not_reported_if_the_claim_starts_all_due_jobs() -> None:
     replica = Replica(budget_bytes=2 * MIB)
     replica.claim(found=2)
     assert (replica.more, replica.limits) == ({"shop": False}, {"shop": None})
 
 
-def test_a_destination_that_uses_up_the_budget_delays_no_other() -> None:
+def test_destination_that_exhausts_the_payload_budget_does_not_block_others() -> None:
     replica = Replica([SHOP, MAIL], budget_bytes=4 * MIB, held={"shop": 4 * MIB})
     assert replica.plan().payload_shares == {"mail": MIB}
     assert replica.limits == {"shop": "payload"}
 
 
-def test_the_first_claim_of_a_dormant_destination_is_a_short_one() -> None:
-    replica = resting()
+def test_first_claim_for_a_dormant_destination_is_a_fast_claim() -> None:
+    replica = idle_replica()
     claim = replica.claim(found=1)
     assert isinstance(claim, FastClaim)
     assert claim.batch_size == 4
     assert replica.policy.next_claim_in_s() == math.inf
 
 
-def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs() -> None:
-    replica = resting()
+def test_batch_claim_follows_a_fast_claim_that_leaves_due_jobs() -> None:
+    replica = idle_replica()
     replica.claim(found=4, rows=5)
     assert isinstance(replica.plan(), BatchClaim)
 
 
-def test_a_long_claim_follows_a_short_one_that_fails() -> None:
-    replica = resting()
+def test_batch_claim_follows_a_failed_fast_claim() -> None:
+    replica = idle_replica()
     replica.policy.wake("shop")
     assert [type(replica.plan()), type(replica.plan())] == [FastClaim, BatchClaim]
 
 
-def test_a_short_claim_ends_the_backlog_of_retries() -> None:
-    replica = resting()
+def test_fast_claim_clears_the_backlog_flag_set_while_retry_slots_were_full() -> None:
+    replica = idle_replica()
     replica.retries_free = 0
     replica.claim()
     assert replica.more["shop"]
@@ -349,12 +354,15 @@ def test_a_short_claim_ends_the_backlog_of_retries() -> None:
     assert not replica.more["shop"]
 
 
-# From where
+# Where a claim starts to scan
 
 
-def test_no_destination_starves_its_least_urgent_jobs() -> None:
-    """Fails if turns are counted for all destinations together: of two claimed in turn, one never has its eighth."""
-    replica, least_urgent_first = resting(SHOP, MAIL, free=1), []
+def test_no_destination_starves_its_lowest_priority_jobs() -> None:
+    """Each destination must count its own claims, because every eighth claim favors the lower priorities.
+
+    With a shared counter, one of two alternating destinations would never get the eighth claim.
+    """
+    replica, least_urgent_first = idle_replica(SHOP, MAIL, free=1), []
     for name in ("shop", "mail") * 8:
         replica.policy.wake(name)
         claim = replica.plan()
@@ -366,14 +374,14 @@ def test_no_destination_starves_its_least_urgent_jobs() -> None:
     assert least_urgent_first == ["shop", "mail"]
 
 
-def test_claims_at_a_distant_database_start_at_the_front() -> None:
+def test_high_database_latency_does_not_make_claims_skip_the_start_of_the_index() -> None:
     replica = Replica()
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
     replica.claim(found=1, took_s=0.5)
     assert start(replica.claim()) == START
 
 
-def test_while_vacuum_is_held_back_the_poller_moves_the_start_back() -> None:
+def test_poll_moves_the_claim_start_position_back_while_vacuum_is_blocked() -> None:
     replica = Replica(unremovable_rows=10_000)
     replica.claim(found=1)
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=0.1))
@@ -381,8 +389,8 @@ def test_while_vacuum_is_held_back_the_poller_moves_the_start_back() -> None:
     assert start(replica.claim()) == LATE
 
 
-def test_while_vacuum_is_held_back_claims_of_a_dormant_destination_are_long_and_start_2_s_early() -> None:
-    replica = resting(free=8)
+def test_dormant_destination_gets_a_batch_claim_with_2_s_overlap_if_vacuum_is_blocked() -> None:
+    replica = idle_replica(free=8)
     replica.unremovable_rows = 10_000
     replica.claim(found=1)
     replica.free = 64
@@ -390,35 +398,37 @@ def test_while_vacuum_is_held_back_claims_of_a_dormant_destination_are_long_and_
 
 
 @pytest.mark.parametrize(("unremovable_rows", "every_s"), [(50_000, 2), (450_000, 10), (10**8, 30)])
-def test_without_polls_claims_restart_less_often_the_more_rows_are_dead(unremovable_rows: int, every_s: int) -> None:
+def test_full_rescans_get_rarer_as_dead_tuples_accumulate_without_polls(unremovable_rows: int, every_s: int) -> None:
     replica = Replica(unremovable_rows=unremovable_rows)
     restarts = [second for second in range(61) if start(replica.claim(found=1, took_s=1.0)) == START]
     assert restarts == list(range(0, 61, every_s))
 
 
 @pytest.mark.parametrize(("unremovable_rows", "pauses_s"), [(0, []), (50_000, [2.0])])
-def test_an_endpoint_whose_last_claim_skipped_rows_gets_one_more(unremovable_rows: int, pauses_s: list[float]) -> None:
+def test_endpoint_gets_a_rescan_if_its_last_claim_skipped_dead_tuples(
+    unremovable_rows: int, pauses_s: list[float]
+) -> None:
     replica = Replica(unremovable_rows=unremovable_rows, repeats_claims=False)
     replica.claim(found=1)
     replica.claim()
     assert replica.pauses_s() == pauses_s
 
 
-def test_before_the_first_sample_only_the_claims_of_a_backlog_skip_rows() -> None:
+def test_only_backlog_claims_skip_rows_while_the_dead_tuple_count_is_unknown() -> None:
     replica = Replica(unremovable_rows=None)
     replica.announce()
     assert [start(replica.claim(found)) == START for found in (8, 8, 8, 1)] == [True, True, False, False]
     assert start(replica.plan()) == START
 
 
-def test_claims_do_not_restart_while_the_poller_uses_marks() -> None:
+def test_claims_do_not_rescan_from_the_start_while_polls_use_watermarks() -> None:
     replica = Replica(unremovable_rows=10_000)
     replica.claim(found=1, took_s=60.0)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, used_watermark=True)
     assert start(replica.claim()) != START
 
 
-def test_a_backlog_that_polls_leave_out_is_read_from_its_start_after_a_second() -> None:
+def test_backlog_is_rescanned_from_the_start_after_1_s_without_a_poll_result() -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout(before=LATE)
@@ -426,7 +436,7 @@ def test_a_backlog_that_polls_leave_out_is_read_from_its_start_after_a_second() 
 
 
 @pytest.mark.parametrize(("pause_s", "after"), [(0.05, LATE), (1.0, START)])
-def test_only_frequent_claims_from_a_backlog_start_at_the_pollers_row(pause_s: float, after: Cursor) -> None:
+def test_backlog_claims_start_at_the_polled_position_only_if_they_are_frequent(pause_s: float, after: Cursor) -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout(before=LATE)
@@ -434,10 +444,10 @@ def test_only_frequent_claims_from_a_backlog_start_at_the_pollers_row(pause_s: f
     assert start(replica.claim(found=8)) == after
 
 
-# Destinations in line
+# Parked destinations, which are waiting for a connection slot
 
 
-def test_a_parked_destination_gets_no_turns_until_it_is_woken() -> None:
+def test_destination_waiting_for_a_slot_gets_no_claim_until_it_is_woken() -> None:
     replica = Replica(free=0, in_line={"shop"})
     assert (list(replica.policy.due_claims()), replica.policy.next_claim_in_s()) == ([], math.inf)
     replica.free = 1
@@ -445,7 +455,7 @@ def test_a_parked_destination_gets_no_turns_until_it_is_woken() -> None:
     assert names(replica.plan()) == ["shop"]
 
 
-def test_the_poller_gives_a_parked_destination_a_turn_at_first_and_then_once_a_minute() -> None:
+def test_polls_wake_a_destination_waiting_for_a_slot_only_once_per_minute() -> None:
     replica, turns = Replica(free=0, in_line={"shop"}), []
     for second in range(100):
         assert list(replica.policy.due_claims()) == []
@@ -456,7 +466,7 @@ def test_the_poller_gives_a_parked_destination_a_turn_at_first_and_then_once_a_m
 
 
 @pytest.mark.parametrize(("parked", "known"), [(100, 0), (101, 101)])
-def test_many_parked_backlogs_are_known_once_the_poller_has_reported_them(parked: int, known: int) -> None:
+def test_polls_skip_reported_backlogs_only_if_over_100_destinations_await_a_slot(parked: int, known: int) -> None:
     in_line = {f"shop-{number}" for number in range(parked)}
     replica = Replica([replace(SHOP, name=name) for name in in_line], free=0, in_line=in_line)
     assert (list(replica.policy.due_claims()), replica.policy.known_backlogs()) == ([], [])
@@ -465,13 +475,13 @@ def test_many_parked_backlogs_are_known_once_the_poller_has_reported_them(parked
     assert (list(replica.policy.due_claims()), len(replica.policy.known_backlogs())) == ([], known)
 
 
-def test_a_new_job_does_not_wait_for_the_first_claims_of_all_destinations() -> None:
+def test_woken_destination_does_not_wait_for_the_startup_claims_of_the_others() -> None:
     replica = Replica([replace(SHOP, name=f"shop-{number}") for number in range(1_000)])
     replica.policy.wake("shop-999")
     assert "shop-999" in names(replica.plan())
 
 
-def test_destinations_that_are_always_woken_leave_turns_to_the_others() -> None:
+def test_constantly_woken_destinations_do_not_starve_other_destinations() -> None:
     replica, served = Replica([replace(SHOP, name=f"shop-{number}") for number in range(200)]), set()
     for _ in range(8):
         claim = replica.plan()

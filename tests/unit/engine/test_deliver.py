@@ -1,4 +1,4 @@
-"""An attempt whose job or lease expires before its request is written."""
+"""Attempts whose job or lease expires before the request is sent."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from tests.support.receiver import raw_receiver, respond_with
 from tests.support.samples import traced_job
 
 
-async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
+async def test_expired_job_is_released_unsent_without_affecting_destination_health() -> None:
     expired = replace(traced_job(1, None), expires_s=time.monotonic())
     async with Sender() as sender, raw_receiver(respond_with()) as receiver:
         result = await new_deliverer(sender.send).deliver(expired, receiver.destination())
@@ -22,7 +22,7 @@ async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
     assert receiver.connections == []
 
 
-async def test_a_job_whose_lease_runs_out_while_its_body_is_made_is_released() -> None:
+async def test_job_is_released_if_its_lease_expires_while_the_body_is_rendered() -> None:
     wide, lease_s = replace(traced_job(1, None), body=json.dumps([0] * 1_000).encode()), [60.0]
     async with Sender() as sender, raw_receiver(respond_with()) as receiver:
         destination = receiver.destination(requests=(RequestTemplate("*", body=parse_body("{$[-1]}")),))

@@ -1,4 +1,4 @@
-"""Flow control in steady traffic and with several troubles at once, in the simulation of flow_scenarios.py."""
+"""Flow control under steady traffic and combinations of failures, using the simulation in flow_scenarios.py."""
 
 import pytest
 
@@ -23,41 +23,41 @@ NOISES = {
 }
 
 
-def lives(**world):
+def simulate_runs(**world):
     return [ScenarioRun(FlowScenario(seed, replicas=replicas, **world)) for seed in (1, 2, 3) for replicas in (1, 2)]
 
 
 @pytest.mark.parametrize("name", NOISES)
-def test_failures_of_other_jobs_keep_no_first_attempt_waiting_for_10_s(name):
-    assert max(each.longest_wait_s(0) for each in lives(noise=NOISES[name], jobs_per_s=5)) <= 10
+def test_failures_of_other_jobs_delay_no_first_attempt_by_more_than_10_s(name):
+    assert max(each.longest_wait_s(0) for each in simulate_runs(noise=NOISES[name], jobs_per_s=5)) <= 10
 
 
 @pytest.mark.parametrize("name", NOISES)
-def test_slow_answers_keep_no_first_attempt_waiting_during_the_spell_or_after_it(name):
-    found = lives(noise=NOISES[name], incident="slow")
+def test_period_of_slow_responses_delays_first_attempts_by_at_most_10_s(name):
+    found = simulate_runs(noise=NOISES[name], incident="slow")
     assert max(each.longest_wait_s(0) for each in found) <= 10
     assert max(each.longest_wait_s(INCIDENT_UNTIL_S + 15) for each in found) <= 5
 
 
-def test_a_topic_that_hangs_is_not_taken_for_a_queue_while_answers_are_near_the_deadline():
-    found = lives(noise=NOISES["a topic hangs"], incident="slow", slow_s=11.5, jobs_per_s=2)
+def test_hanging_topic_is_not_mistaken_for_overload_when_latency_nears_the_deadline():
+    found = simulate_runs(noise=NOISES["a topic hangs"], incident="slow", slow_s=11.5, jobs_per_s=2)
     assert max(each.longest_wait_s(0) for each in found) <= 10
 
 
-def test_a_receiver_that_limits_one_tenant_is_not_slowed_to_a_trickle():
-    assert max(each.longest_wait_s(0) for each in lives(noise=Noise(429, 1 / 7, of_topic=True))) <= 30
+def test_429s_for_a_subset_of_jobs_delay_first_attempts_by_at_most_30_s():
+    assert max(each.longest_wait_s(0) for each in simulate_runs(noise=Noise(429, 1 / 7, of_topic=True))) <= 30
 
 
 @pytest.mark.long
-def test_at_most_2_of_25_worlds_are_missed():
+def test_flow_control_falls_short_of_the_ideal_in_at_most_2_of_25_scenarios():
     missed = {world: how for world in map(random_scenario, range(10_000, 10_025)) if (how := find_shortfall(world))}
     assert len(missed) <= 2, missed
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1_200)
-def test_at_most_24_of_300_worlds_are_missed(pytestconfig, length, report):
-    """`--seed` chooses the first of other worlds."""
+def test_flow_control_falls_short_of_the_ideal_in_at_most_24_of_300_scenarios(pytestconfig, length, report):
+    """Pass `--seed N` to run the 300 scenarios that start at seed N instead."""
     if length.is_short:
         pytest.skip("needs --length full")
     given = pytestconfig.getoption("seed")

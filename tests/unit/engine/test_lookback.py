@@ -1,4 +1,4 @@
-"""How far searches reach back."""
+"""`Lookback` decides how far back each scan starts, so that it overlaps with earlier scans."""
 
 from relay.engine.claim.search import Lookback, LookbackWindow
 
@@ -9,18 +9,18 @@ def search(overlap: Lookback, now_s: float, *, force_long: bool = False) -> Look
     return reach
 
 
-def test_a_short_overlap_starts_before_the_last_search_and_a_long_one_before_the_last_long_one() -> None:
+def test_short_lookback_overlaps_the_last_scan_and_long_lookback_the_last_long_scan() -> None:
     overlap = Lookback(long_every_s=2, now_s=100)
     assert [search(overlap, now_s).since_s for now_s in (101, 102, 103, 104)] == [99.9, 98, 101.9, 100]
 
 
-def test_a_forced_long_overlap_postpones_the_next() -> None:
+def test_forced_long_lookback_postpones_the_next_long_lookback() -> None:
     overlap = Lookback(long_every_s=2, now_s=100)
     assert search(overlap, 101, force_long=True).overlap_s == 2
     assert [search(overlap, now_s).overlap_s for now_s in (102, 103)] == [0.1, 2]
 
 
-def test_the_search_after_one_that_failed_covers_its_time() -> None:
+def test_scan_after_a_failed_scan_covers_the_failed_scans_time_range() -> None:
     overlap = Lookback(long_every_s=2, now_s=100)
     failed = overlap.next_window(102)
     assert search(overlap, 103).since_s == failed.since_s == 98

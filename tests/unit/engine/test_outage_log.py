@@ -1,4 +1,4 @@
-"""Which verdicts get a line in the log."""
+"""Which destination failures and recoveries are logged."""
 
 import logging
 
@@ -27,11 +27,11 @@ def events(caplog):
 
 
 @pytest.mark.parametrize(("at_s", "is_logged"), [(9, False), (10, True)])
-def test_failures_between_close_deliveries_get_no_line(at_s, is_logged):
+def test_failure_is_confirmed_only_after_10_s_without_a_delivery(at_s, is_logged):
     assert evaluate_failures([(retry_at(at_s), 1.0)], StoredHealth(delivered_s=0.0), 300.0).is_confirmed == is_logged
 
 
-def test_the_deliveries_of_one_database_do_not_hide_the_failures_of_another(log, caplog):
+def test_deliveries_from_one_database_do_not_hide_failures_from_another(log, caplog):
     for at_s in range(10):
         log.record_delivery("south", at_s)
         log.record_failure("south", retry_at(at_s), 1, is_confirmed=False)
@@ -41,7 +41,7 @@ def test_the_deliveries_of_one_database_do_not_hide_the_failures_of_another(log,
     assert events(caplog)[1:] == ["destination_recovered"]
 
 
-def test_one_reminder_counts_all_failures_since_the_first(log, caplog):
+def test_still_failing_log_event_counts_all_attempts_since_the_first_failure(log, caplog):
     for at_s in range(0, 400, 100):
         log.record_failure("", retry_at(at_s), 25, is_confirmed=True)
     assert events(caplog) == ["destination_failing", "destination_still_failing"]
@@ -49,7 +49,7 @@ def test_one_reminder_counts_all_failures_since_the_first(log, caplog):
 
 
 @pytest.mark.parametrize("others_deliver", [True, False])
-def test_a_replica_is_faulty_although_it_hears_of_each_delivery_only_after_further_failures(others_deliver):
+def test_failing_replica_is_faulty_if_peers_deliver_even_if_their_reports_lag(others_deliver):
     health = FailureDetector()
     for now_s in range(60):
         health.count_failure(now_s)

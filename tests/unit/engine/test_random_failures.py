@@ -1,6 +1,7 @@
-"""Retries are no worse than those of release 1.11.2, whose results in the same troubles are recorded beside this file.
+"""Compares retry behavior with release 1.11.2 in random failure scenarios.
 
-The record is `run_seed(seed)` of random_failures.py for the seeds 0 to 599, with the recovery_simulation.py of commit 7211e256.
+The baseline in random_troubles_1_11_2.csv is the result of `run_seed(seed)` from random_failures.py for seeds 0 to 599,
+using recovery_simulation.py as of commit 7211e256.
 """
 
 import csv
@@ -15,15 +16,15 @@ from tests.unit.engine.recovery_simulation import simulate_recovery
 pytestmark = pytest.mark.slow
 
 
-def twins():
+def baseline_results():
     with Path(__file__).with_name("random_troubles_1_11_2.csv").open() as file:
         _header, *found = csv.reader(file)
     return [Result(float(last), float(mean), int(requests), late == "1") for _, last, mean, requests, late in found]
 
 
 @pytest.mark.parametrize("troubles", [100, pytest.param(600, marks=pytest.mark.long)])
-def test_fewer_are_late_few_are_clearly_later_and_requests_rise_by_at_most_a_half(troubles):
-    own, earlier = [run_seed(seed) for seed in range(troubles)], twins()[:troubles]
+def test_fewer_recoveries_are_late_than_in_1_11_2_with_at_most_50_percent_more_requests(troubles):
+    own, earlier = [run_seed(seed) for seed in range(troubles)], baseline_results()[:troubles]
 
     assert sum(each.is_late for each in own) <= 0.6 * sum(each.is_late for each in earlier)
     assert sum(map(Result.is_clearly_later_than, own, earlier)) <= 35 * troubles / 600
@@ -32,7 +33,7 @@ def test_fewer_are_late_few_are_clearly_later_and_requests_rise_by_at_most_a_hal
 
 @pytest.mark.long
 @pytest.mark.parametrize(("replicas", "requests_of_1_11_2"), [(1, 6_470), (3, 7_516)])
-def test_bad_jobs_beside_a_flaky_receiver_get_at_most_half_as_many_requests_more(replicas, requests_of_1_11_2):
+def test_poison_jobs_at_a_flaky_receiver_get_at_most_1_5_times_the_requests_of_1_11_2(replicas, requests_of_1_11_2):
     trouble = FailureScenario(burst(0, 1_000, is_bad=True) + steady(1, 3_600), bad=Reply(422), flaky=0.3)
     requests_s = simulate_recovery(trouble, 3_600, replicas=replicas).requests_s[:1_000]
     assert sum(map(len, requests_s)) <= 1.5 * requests_of_1_11_2

@@ -1,4 +1,4 @@
-"""The table of requests in docs/reference/retries.md is what the code does."""
+"""Checks the retry schedule table in docs/reference/retries.md against the code."""
 
 import re
 from dataclasses import replace
@@ -20,7 +20,7 @@ def documented():
     ]
 
 
-def test_the_table_has_the_requests_of_a_job_that_fails_beside_deliveries():
+def test_documented_retry_schedule_matches_a_job_that_fails_while_others_succeed():
     requests, sent, now_s = [], job(), 0.0
     while True:
         requests.append((round(now_s), not sent.early))

@@ -1,4 +1,4 @@
-"""The two rules of retries and their budget, on a clock that the test moves."""
+"""Early tries, their retry budget, and the recovery scan that expedites retries. The tests control the clock."""
 
 import math
 from dataclasses import replace
@@ -32,39 +32,39 @@ def early_in_s(of, status, destination=SHOP, *, budgets=None, now_s=0.0, deliver
 
 
 @pytest.mark.parametrize(("failing_s", "wait_s"), [(5, 10), (90, 30), (700, 55), (900, 300), (9_000, 3_000)])
-def test_a_job_waits_a_third_of_the_time_for_which_it_has_been_failing(failing_s, wait_s):
+def test_early_try_delay_is_a_third_of_the_failure_duration_within_limits(failing_s, wait_s):
     assert early_in_s(early_try(failing_s), 500, delivered_s=-1.0) == wait_s
 
 
 @pytest.mark.parametrize("status", [301, 400, 401, 403, 404, 408, 409, 422, 429, 500, 502, 503, 504, "hangs", "resets"])
-def test_while_nothing_is_delivered_it_waits_five_minutes_unless_the_answer_judges_one_job(status):
+def test_early_try_delay_is_capped_at_5_min_in_an_outage_except_for_job_specific_errors(status):
     assert early_in_s(early_try(9_000), status) == (3_000 if status in {400, 409, 422} else 300)
 
 
-def test_no_try_is_planned_at_or_behind_the_planned_attempt():
+def test_early_try_is_scheduled_only_before_the_planned_attempt():
     assert [early_in_s(early_try(90, planned_in_s=each), 500) for each in (30, 31)] == [None, 30]
 
 
 @pytest.mark.parametrize(
     "destination", [replace(SHOP, retry=RetryPolicy(early=False)), replace(SHOP, permanent_statuses=frozenset({404}))]
 )
-def test_own_delays_and_a_permanent_status_allow_no_try(destination):
+def test_no_early_try_is_scheduled_if_disabled_or_after_a_permanent_status(destination):
     assert early_in_s(early_try(90), 404, destination) is None
 
 
 @pytest.mark.parametrize(("status", "at_first"), [(500, 30), (422, 15)])
-def test_a_broken_topic_gets_thirty_tries_a_minute(status, at_first):
+def test_retry_budget_allows_30_early_tries_per_minute_after_a_burst(status, at_first):
     budgets, times_s = [new_retry_budget()], [number / 5 for number in range(3_001)]
     tries = [early_in_s(early_try(90, now_s), status, budgets=budgets, now_s=now_s) for now_s in times_s]
     assert sum(each is not None for each in tries) == at_first + 30 * 10
 
 
-def test_no_try_is_planned_whose_retry_after_would_postpone_the_planned_attempt():
+def test_no_early_try_is_scheduled_if_its_retry_after_could_delay_the_planned_attempt():
     tries = [early_in_s(early_try(90, planned_in_s=each), 503, retry_after_s=100) for each in (200, 201)]
     assert tries == [None, 100]
 
 
-def test_all_endpoints_share_a_further_budget():
+def test_all_endpoints_share_an_additional_budget_of_300_early_tries():
     shared = new_retry_budget(all_endpoints=True)
     assert (
         sum(early_in_s(early_try(90), 500, budgets=[new_retry_budget(), shared]) is not None for _ in range(400)) == 300
@@ -74,7 +74,7 @@ def test_all_endpoints_share_a_further_budget():
 @pytest.mark.parametrize(
     ("retry_after_s", "delivered_s", "tries"), [(1, -1.0, 3), (4, -1.0, 0), (1, -60.0, 0), (4, NEVER, 30)]
 )
-def test_a_retry_after_that_stops_other_jobs_is_worth_few_tries(retry_after_s, delivered_s, tries):
+def test_retry_after_costs_extra_retry_budget_if_other_jobs_are_being_delivered(retry_after_s, delivered_s, tries):
     how = {"budgets": [new_retry_budget()], "delivered_s": delivered_s, "retry_after_s": retry_after_s}
     assert sum(early_in_s(early_try(90), 429, **how) is not None for _ in range(40)) == tries
 
@@ -83,11 +83,11 @@ def test_a_retry_after_that_stops_other_jobs_is_worth_few_tries(retry_after_s, d
     ("probe", "retry_after_s", "signal"),
     [(False, None, "neutral"), (True, None, "unavailable"), (False, 5, "unavailable")],
 )
-def test_a_failed_try_moves_flow_control_only_as_a_probe_or_by_its_retry_after(probe, retry_after_s, signal):
+def test_failed_early_try_affects_flow_control_only_as_a_probe_or_with_retry_after(probe, retry_after_s, signal):
     assert attempt(early_try(90, probe=probe), 503, retry_after_s=retry_after_s).signal == signal
 
 
-def test_an_endpoint_counts_as_failing_up_to_the_planned_attempt_whatever_is_tried_before():
+def test_early_tries_do_not_change_an_endpoints_failure_count_or_retry_time():
     endpoint = replace(SHOP, endpoint_context=EndpointContext("acme", 1))
     due = job(attempts=5, retry_state=RetryState(0.0, since_s=-400.0, kind="server_error"))
     failed = attempt(due, 500, endpoint).settlement
@@ -98,7 +98,7 @@ def test_an_endpoint_counts_as_failing_up_to_the_planned_attempt_whatever_is_tri
     assert [(each.failures, each.retry_s) for each in aggregate_outcomes([planned, tried])] == [(1, 1_280)]
 
 
-def after_a_pass(*, is_full=False):
+def after_one_page(*, is_full=False):
     recovery = RecoveryScan()
     recovery.on_recovered("unavailable", 100.0)
     assert (recovery.begin_page(0.0), recovery.max_ages_s) == (RetryCursor(), {"unavailable": 400})
@@ -107,15 +107,15 @@ def after_a_pass(*, is_full=False):
 
 
 @pytest.mark.parametrize(("failing_s", "next_s"), [(200, 15), (201, NEVER)])
-def test_the_next_pass_waits_unless_it_reaches_twice_as_far(failing_s, next_s):
-    recovery = after_a_pass()
+def test_next_recovery_scan_waits_15_s_unless_the_maximum_age_more_than_doubles(failing_s, next_s):
+    recovery = after_one_page()
     assert recovery.next_page_s == math.inf
     recovery.on_recovered("unavailable", failing_s)
     assert recovery.next_page_s == next_s
 
 
-def test_after_a_full_page_a_pass_goes_on_only_when_a_job_arrives():
-    recovery = after_a_pass(is_full=True)
+def test_recovery_scan_continues_after_a_full_page_only_when_a_job_is_delivered():
+    recovery = after_one_page(is_full=True)
     assert recovery.next_page_s == math.inf
     recovery.on_recovered("unavailable", 100.0)
     assert (recovery.next_page_s, recovery.begin_page(1.0).id) == (NEVER, 7)

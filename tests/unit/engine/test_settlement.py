@@ -1,3 +1,5 @@
+"""`decide_outcome` determines a job's next state from the result of an attempt."""
+
 from dataclasses import replace
 
 import pytest
@@ -22,20 +24,20 @@ def settle(job: Job, result: Response | RequestError, destination: Destination =
     return decide_outcome(job, result, destination, duration_s=0.5, jitter=rng, now_epoch_s=0.0).settlement
 
 
-def test_a_delivered_job_is_done_without_a_failure() -> None:
+def test_delivered_job_is_done_with_no_failure_recorded() -> None:
     assert settle(JOB, answer(204)) == Settlement(JOB, "done", http_status=204)
 
 
-def test_a_failed_job_is_due_after_the_backoff_of_its_attempt() -> None:
+def test_failed_job_is_rescheduled_with_the_backoff_for_its_attempt_number() -> None:
     settled = settle(replace(JOB, attempts=3), REFUSED)
     assert (settled.status, settled.delay_s, settled.counts_as_attempt) == ("pending", 80.0, True)
 
 
-def test_a_retry_after_lengthens_the_delay() -> None:
+def test_retry_after_header_lengthens_the_retry_delay() -> None:
     assert settle(JOB, answer(503, retry_after="60")).delay_s == 60
 
 
-def test_credentials_repeated_in_an_answer_are_not_stored() -> None:
+def test_credentials_echoed_in_a_response_are_redacted_before_storage() -> None:
     shop = replace(SHOP, headers=(("Authorization", "Bearer abc.def-0123456789"), ("X-Env", "live")))
     repeated = Response(401, {}, b'no: {"authorization": "Bearer abc.def-0123456789", "env": "live"}')
     failure = settle(JOB, repeated, shop).failure
@@ -43,22 +45,22 @@ def test_credentials_repeated_in_an_answer_are_not_stored() -> None:
     assert failure.response == b'no: {"authorization": "Bearer [withheld]", "env": "live"}'
 
 
-def test_a_job_is_dead_after_its_last_attempt() -> None:
+def test_job_is_dead_after_its_last_attempt_fails() -> None:
     destination = replace(SHOP, retry=RetryPolicy(max_attempts=3))
     assert settle(replace(JOB, attempts=2), REFUSED, destination).status == "pending"
     assert settle(replace(JOB, attempts=3), REFUSED, destination).status == "dead"
 
 
-def test_a_jobs_own_max_attempts_replaces_the_destinations() -> None:
+def test_max_attempts_of_a_job_overrides_the_destinations_setting() -> None:
     assert settle(replace(JOB, attempts=12, max_attempts=13), REFUSED).status == "pending"
     assert settle(replace(JOB, attempts=1, max_attempts=1), REFUSED).status == "dead"
 
 
-def test_a_job_beyond_its_last_attempt_is_dead_after_a_failure() -> None:
+def test_job_already_past_max_attempts_is_dead_after_a_failure() -> None:
     assert settle(replace(JOB, attempts=99), REFUSED).status == "dead"
 
 
-def test_a_permanent_status_makes_the_job_dead_at_once() -> None:
+def test_permanent_status_makes_the_job_dead_immediately() -> None:
     settled = settle(JOB, answer(422), replace(SHOP, permanent_statuses=frozenset({422})))
     assert settled.status == "dead"
     assert settled.failure is not None
@@ -69,7 +71,7 @@ def test_a_permanent_status_makes_the_job_dead_at_once() -> None:
     ("on_dead", "entity_key", "blocks"),
     [("block", "order-42", True), ("block", None, False), ("skip", "order-42", False), ("skip", None, False)],
 )
-def test_a_dead_job_blocks_its_lane_only_with_on_dead_block(
+def test_dead_job_blocks_its_lane_only_with_on_dead_block(
     on_dead: str, entity_key: str | None, *, blocks: bool
 ) -> None:
     destination = replace(SHOP, on_dead=on_dead)  # type: ignore[arg-type]
@@ -96,13 +98,13 @@ def test_only_an_unbuildable_relay_event_ignores_on_dead_block(
 
 
 @pytest.mark.parametrize("job", [replace(JOB, extra=True), EARLY_TRY], ids=["extra attempt", "early try"])
-def test_an_unbuildable_relay_event_does_not_block_its_lane_by_waiting_for_a_retry(job: Job) -> None:
+def test_unbuildable_relay_event_is_dead_even_on_an_uncounted_attempt(job: Job) -> None:
     unbuildable = RequestError(ErrorClass.BODY, "why")
     assert settle(job, unbuildable).status == "pending"
     assert settle(replace(job, topic="relay.job.delayed"), unbuildable).status == "dead"
 
 
-def test_a_410_is_not_charged_and_pauses_the_destination() -> None:
+def test_410_pauses_the_destination_and_does_not_count_as_an_attempt() -> None:
     settled = settle(replace(JOB, attempts=12), answer(410))
     assert (settled.status, settled.counts_as_attempt, settled.pauses_destination, settled.delay_s) == (
         "pending",
@@ -113,14 +115,14 @@ def test_a_410_is_not_charged_and_pauses_the_destination() -> None:
     assert settled.failure is not None
 
 
-def test_a_failure_has_the_answers_status_body_and_duration() -> None:
+def test_failure_records_the_response_status_body_and_duration() -> None:
     failure = settle(JOB, answer(500)).failure
     assert failure is not None
     assert failure.error_class is ErrorClass.STATUS
     assert (failure.status, failure.response, failure.duration_s) == (500, b"the answer", 0.5)
 
 
-def test_a_failure_without_an_answer_has_class_and_detail() -> None:
+def test_failure_without_a_response_records_the_error_class_and_detail() -> None:
     failure = settle(JOB, REFUSED).failure
     assert failure is not None
     assert failure.error_class is ErrorClass.CONNECT

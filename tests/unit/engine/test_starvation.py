@@ -1,6 +1,6 @@
-"""While all other work is saturated for ever, a due job starts within the turns that docs/design/claims.md states.
+"""Checks the starvation bounds in docs/design/claims.md: a due job starts even if all other work is saturated.
 
-The rules run in virtual time. The sizes lie on both sides of each of their constants.
+The scheduling rules run in virtual time. The generated sizes lie just below, at and just above their constants.
 """
 
 import math
@@ -43,7 +43,7 @@ def named(prefix: str, number: int) -> list[str]:
 
 
 class Replica(PolicyHarness):
-    """A claim policy beside a table with so many `due` jobs in each range. A slot is always free."""
+    """A claim policy with a simulated job table. `due` is the job count per index range. One slot is always free."""
 
     def __init__(self, names: Iterable[str] = ()) -> None:
         super().__init__([replace(SHOP, name=name) for name in names], free=1)
@@ -51,7 +51,7 @@ class Replica(PolicyHarness):
         self.started = Counter[Key]()
 
     def claim(self) -> None:
-        """Runs the claims that are due. Each destination that got a job then asks again, as the dispatcher does."""
+        """Runs the due claims, then wakes each destination that got a job, as the dispatcher does."""
         self.now_s += 0.05
         for claim in self.policy.due_claims():
             jobs, scanned = dict[str, Job](), list[ScannedRange]()
@@ -69,7 +69,7 @@ class Replica(PolicyHarness):
                 self.policy.wake(name)
 
     def starts_within(self, claims: int, name: str, key: Key = USUAL) -> bool:
-        """Adds a job that polls report, but no NOTIFY."""
+        """Adds a job that only polls report (no NOTIFY), and returns whether it starts within `claims` claims."""
         self.due[name][key] = 1
         for _ in range(claims):
             self.policy.on_polled([FirstDue(name, *key, START)], next_due_s=math.inf, took_s=0.0)
@@ -83,7 +83,7 @@ class Replica(PolicyHarness):
 @given(st.sets(st.sampled_from(RANGES)), st.sampled_from(RANGES), around(1, 8, 24))
 @example({(0, False), (3, False)}, USUAL, 0)
 @example(set(RANGES), (3, True), 0)
-def test_a_range_gets_one_of_64_claims(backlogs: set[Key], key: Key, before: int) -> None:
+def test_every_priority_and_retry_range_is_served_within_64_claims(backlogs: set[Key], key: Key, before: int) -> None:
     replica = Replica(["shop"])
     replica.due["shop"] = dict.fromkeys(backlogs - {key}, math.inf)
     for _ in range(before):
@@ -94,7 +94,7 @@ def test_a_range_gets_one_of_64_claims(backlogs: set[Key], key: Key, before: int
 
 @settings(max_examples=15)
 @given(st.sets(st.sampled_from(PRIORITIES), min_size=2))
-def test_the_most_urgent_backlog_gets_seven_of_eight_claims(priorities: set[int]) -> None:
+def test_highest_priority_backlog_gets_seven_of_every_eight_claims(priorities: set[int]) -> None:
     replica = Replica(["shop"])
     replica.due["shop"] = {(each, False): math.inf for each in priorities}
     for _ in range(48):
@@ -105,7 +105,7 @@ def test_the_most_urgent_backlog_gets_seven_of_eight_claims(priorities: set[int]
 @settings(max_examples=20)
 @given(around(25, 50, 100, 200), st.integers(0, 20))
 @example(200, 20)
-def test_a_destination_waits_one_claim_for_each_25_others(busy: int, between: int) -> None:
+def test_destination_waits_at_most_one_claim_per_25_busy_destinations(busy: int, between: int) -> None:
     replica = Replica([*named("busy", busy), "quiet"])
     replica.due |= {name: {USUAL: math.inf} for name in named("busy", busy)}
     for _ in range(2):
@@ -114,7 +114,7 @@ def test_a_destination_waits_one_claim_for_each_25_others(busy: int, between: in
             replica.claim()
 
 
-def test_a_new_job_is_in_the_next_claim_although_many_backlogs_have_asked_later() -> None:
+def test_newly_woken_destination_is_in_the_next_claim_despite_200_later_backlog_wakes() -> None:
     replica = Replica([*named("busy", 200), "quiet"])
     replica.announce()
     replica.due |= {name: {USUAL: math.inf} for name in named("busy", 200)}
@@ -127,7 +127,7 @@ def test_a_new_job_is_in_the_next_claim_although_many_backlogs_have_asked_later(
     assert "quiet" in claim.payload_shares
 
 
-def test_a_single_backlog_is_in_each_claim_while_a_thousand_others_wait() -> None:
+def test_only_destination_with_a_backlog_is_in_every_claim_despite_1000_idle_ones() -> None:
     replica = Replica(["busy", *named("idle", 1_000)])
     replica.due["busy"][USUAL] = math.inf
     for _ in range(8):
@@ -138,17 +138,17 @@ def test_a_single_backlog_is_in_each_claim_while_a_thousand_others_wait() -> Non
 @settings(max_examples=25)
 @given(busy=around(20, 100, 200, 500), ahead=around(1, 25, 100), walked=st.booleans(), congested=st.booleans())
 @example(busy=500, ahead=60, walked=False, congested=False)
-def test_an_endpoint_waits_one_load_for_each_25_before_it(
+def test_endpoint_waits_at_most_one_load_batch_per_25_endpoints_ahead_of_it(
     busy: int, ahead: int, *, walked: bool, congested: bool
 ) -> None:
-    """A load follows every fourth claim. While handshakes wait, each claim is followed by a tenth of a load."""
+    """A batch is loaded after every fourth claim. While handshakes are queued, a batch of 20 follows each claim."""
     replica, queue = Replica(named("busy", busy)), LoadQueue()
     replica.due |= {name: {USUAL: math.inf} for name in replica.served}
     waiting = [*named("ahead", ahead), "quiet"]
     if walked:
         queue.add_scan_results(dict.fromkeys(reversed(waiting), True))
     for claim in range(2 * (ahead // 2 + 1) if congested else 4 * (ahead // 25 + 1)):
-        # Polls report an endpoint again and again, and always more new ones than a load takes.
+        # Polls report the same endpoints repeatedly, and always add more new endpoints than a batch can load.
         for name in (*(() if walked else waiting), *named(f"new-{claim}", 12 if congested else 80)):
             queue.add(name)
         if not queue.has_scan_results:
@@ -167,10 +167,11 @@ def test_an_endpoint_waits_one_load_for_each_25_before_it(
 
 @settings(max_examples=15)
 @given(around(200, 256, 1_024), st.integers(1, 4), SEEDS)
-def test_an_endpoint_waits_one_stay_for_each_256_others_if_the_cache_keeps_only_pinned_ones(
-    endpoints: int, longest: int, seed: int
-) -> None:
-    """An endpoint is served once it has stayed for up to `longest` walks. The database may sort names differently."""
+def test_cache_pins_rotate_so_that_every_endpoint_is_eventually_served(endpoints: int, longest: int, seed: int) -> None:
+    """The cache keeps only pinned endpoints, and each must stay cached for up to `longest` scans to be served.
+
+    The names are shuffled because the database may sort them differently from Python.
+    """
     rng, names, stayed, served = random.Random(seed), named("ep", endpoints), dict[str, int](), set[str]()
     rng.shuffle(names)
     needed = {name: rng.randint(1, longest) for name in names}
@@ -186,7 +187,7 @@ def test_an_endpoint_waits_one_stay_for_each_256_others_if_the_cache_keeps_only_
     assert served == set(names), "an endpoint is always dropped"
 
 
-def test_a_pin_lasts_until_each_range_with_jobs_has_started_one() -> None:
+def test_has_served_all_ranges_only_after_each_nonempty_range_started_a_job() -> None:
     replica = Replica(["shop"])
     replica.due["shop"] = dict.fromkeys([(0, False), USUAL, (3, True)], math.inf)
     for _ in range(64):
@@ -194,7 +195,8 @@ def test_a_pin_lasts_until_each_range_with_jobs_has_started_one() -> None:
         replica.claim()
 
 
-# The outcome and the duration of each attempt. One that stays untried stands for a stream of new destinations.
+# The outcome and duration of every attempt, by health class. A destination that stays untried represents a stream of
+# new destinations.
 KINDS = {
     "answering": ("healthy", 0.0),
     "slow": ("healthy", 3.0),
@@ -204,7 +206,7 @@ KINDS = {
 
 
 def longest_wait_for_a_slot(slots: FairSlots, kinds: dict[SlotAllocation, str], requests: int) -> int:
-    """The most requests that end while one destination has no slot. Each always wants four."""
+    """Returns the most requests that finish while any one destination has no slot. Each always wants 4 slots."""
     in_flight, since, longest = deque[SlotAllocation](), dict.fromkeys(kinds, 0), 0
     for account, kind in kinds.items():
         slots.record(account, KINDS[kind][0], 0.0, KINDS[kind][1])
@@ -225,8 +227,10 @@ def longest_wait_for_a_slot(slots: FairSlots, kinds: dict[SlotAllocation, str], 
 @given(around(9, 32), around(16, 50), st.sets(st.sampled_from(list(KINDS)), min_size=1), around(1, 4), SEEDS)
 @example(8, 50, {"untried"}, 0, 0)
 @example(8, 50, set(KINDS), 3, 46)
-def test_a_first_slot_comes_within_eight_rounds(size: int, number: int, mix: set[str], each: int, seed: int) -> None:
-    """In a round, as many requests end as there are destinations and slots. A tenant has `each` endpoints, if any."""
+def test_every_destination_gets_its_first_slot_within_eight_rounds(
+    size: int, number: int, mix: set[str], each: int, seed: int
+) -> None:
+    """A round is one finished request per destination and per slot. `each` is endpoints per tenant (0: no tenants)."""
     rng, bound = random.Random(seed), 8 * (number + size)
     kinds = {SlotAllocation("", str(each and n // each)): rng.choice(sorted(mix)) for n in range(number)}
     slots = TenantSlots(size, rng.choice([1, 3, 64])) if each else FairSlots(size)
@@ -235,7 +239,7 @@ def test_a_first_slot_comes_within_eight_rounds(size: int, number: int, mix: set
 
 @settings(max_examples=20)
 @given(around(2, 32), SEEDS)
-def test_a_database_with_a_backlog_waits_one_turn_of_each_other(databases: int, seed: int) -> None:
+def test_databases_with_backlogs_claim_in_strict_round_robin_order(databases: int, seed: int) -> None:
     rng, order, turns = random.Random(seed), ClaimOrder(0.1), []
     for name in named("db", databases):
         order.join(name)
@@ -252,7 +256,9 @@ def test_a_database_with_a_backlog_waits_one_turn_of_each_other(databases: int, 
 @settings(max_examples=30)
 @given(slots=around(2, 64), ahead=around(1, 48, 64, 100), retries=st.booleans())
 @example(slots=64, ahead=100, retries=True)
-def test_a_database_on_a_waitlist_waits_one_call_of_each_before_it(slots: int, ahead: int, *, retries: bool) -> None:
+def test_waitlisted_database_is_woken_after_each_database_ahead_is_woken_once(
+    slots: int, ahead: int, *, retries: bool
+) -> None:
     waitlist, called = Waitlist(FlowControl(slots)), deque[str]()
     for name in named("db", ahead):
         waitlist.join(name)
@@ -266,8 +272,8 @@ def test_a_database_on_a_waitlist_waits_one_call_of_each_before_it(slots: int, a
 
 @settings(max_examples=30)
 @given(around(2, 16), around(20, 50), SEEDS)
-def test_a_database_gets_a_permit_within_two_rounds_of_its_queue(size: int, databases: int, seed: int) -> None:
-    """A permit is passed on each second, so each of the three queues gets at least one in four."""
+def test_database_gets_a_permit_within_two_rounds_of_its_queue(size: int, databases: int, seed: int) -> None:
+    """One permit is released per second, and each of the three queues gets at least every fourth permit."""
     rng, holders = random.Random(seed), deque[str]()
     permits = Permits(size, holders.append, rng.shuffle)
     needs = {

@@ -1,4 +1,4 @@
-"""From where a reader continues."""
+"""Watermarks: the index position at which a scan resumes, and how often a full scan runs instead."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,16 +10,16 @@ MARK = Watermark(at_s=100.0, era="one", position=50, open={"old": 10, "unknown":
 BOTH = {"old": False, "unknown": False}
 
 
-def test_an_open_transaction_does_not_hold_the_mark_back() -> None:
+def test_open_transaction_does_not_hold_back_the_watermark() -> None:
     assert resume_position(MARK, TransactionSnapshot(101.0, "one", BOTH)) == 50
 
 
-def test_a_reader_goes_back_to_where_an_ended_transaction_began() -> None:
+def test_scan_resumes_from_the_start_position_of_a_transaction_that_has_ended() -> None:
     assert resume_position(MARK, TransactionSnapshot(101.0, "one", {"unknown": False})) == 10
     assert resume_position(MARK, TransactionSnapshot(101.0, "one", {"old": False})) is None
 
 
-def test_a_mark_ends_with_its_era_with_its_age_and_when_the_clock_is_set_back() -> None:
+def test_watermark_is_invalid_after_an_era_change_expiry_or_a_backward_clock_step() -> None:
     cases = [
         TransactionSnapshot(101.0, "two", BOTH),
         TransactionSnapshot(101.0, None, BOTH),
@@ -30,8 +30,8 @@ def test_a_mark_ends_with_its_era_with_its_age_and_when_the_clock_is_set_back() 
 
 
 @given(st.lists(st.tuples(st.sampled_from(["begin", "prepare", "commit", "read"]), st.integers(0, 3)), max_size=60))
-def test_every_commit_is_behind_the_start_of_the_next_read(steps: list[tuple[str, int]]) -> None:
-    # For each session: the name of its transaction, and the time at which it began, which is the `run_at` of its job.
+def test_resume_position_never_skips_a_committed_job(steps: list[tuple[str, int]]) -> None:
+    # Maps each session to its transaction's name and start time. The start time is also the `run_at` of its job.
     open_: dict[int, tuple[str, int]] = {}
     unread: list[int] = []
     mark = None
@@ -51,7 +51,7 @@ def test_every_commit_is_behind_the_start_of_the_next_read(steps: list[tuple[str
             mark, unread = advance_watermark(mark, sessions, now), []
 
 
-def test_full_passes_take_half_a_percent_of_the_time_and_are_a_minute_apart() -> None:
+def test_full_scans_use_at_most_half_a_percent_of_the_time_and_run_at_least_60_s_apart() -> None:
     passes = FullScanSchedule()
     assert passes.is_due(0.0)
     passes.record(0.0, took_s=0.01)
@@ -61,7 +61,7 @@ def test_full_passes_take_half_a_percent_of_the_time_and_are_a_minute_apart() ->
     assert (passes.is_due(999.0), passes.is_due(1000.0)) == (False, True)
 
 
-def test_one_full_pass_that_stalls_does_not_delay_the_next() -> None:
+def test_single_slow_full_scan_does_not_delay_the_next_full_scan() -> None:
     passes = FullScanSchedule()
     passes.record(0.0, took_s=0.01)
     passes.record(0.0, took_s=30.0)

@@ -15,19 +15,19 @@ from tests.unit.http.resolver import names  # noqa: F401 - a fixture
 
 @pytest.fixture(autouse=True)
 def _never_late(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine any handshake may be late, which would turn the receiver's fault into a ShortageError."""
+    """Disables late handshake detection, which on a busy machine would turn receiver errors into `ShortageError`."""
     monkeypatch.setattr(transport, "LATE_HANDSHAKE_S", math.inf)
 
 
 @pytest.fixture
 def start_clock() -> Iterator[Callable[[], None]]:
-    """No time limit expires until the test calls this."""
+    """Stops the clock, so that no timeout expires until the test calls the returned function."""
     with stopped_clock() as start:
         yield start
 
 
 class ThroughHttpx(Sender):
-    """Sends as if each destination without `auth` had `httpx: {}`."""
+    """A sender that uses httpx for every destination without `auth`, as if it were configured with `httpx: {}`."""
 
     async def send(self, destination: Destination, *arguments: Any, **keywords: Any) -> RequestResult:
         return await super().send(replace(destination, auth=destination.auth or HttpxAuth()), *arguments, **keywords)
@@ -35,6 +35,6 @@ class ThroughHttpx(Sender):
 
 @pytest.fixture(params=[pytest.param(Sender, id="own"), pytest.param(ThroughHttpx, id="httpx", marks=pytest.mark.slow)])
 async def sender(request: pytest.FixtureRequest) -> AsyncIterator[Sender]:
-    """Each test of the sender runs over both ways of sending."""
+    """Runs each test twice: with the built-in HTTP client and with httpx."""
     async with request.param() as sender:
         yield sender

@@ -1,4 +1,4 @@
-"""A resolver whose answers the test gives."""
+"""A fake DNS resolver whose results the test controls."""
 
 import socket
 import threading
@@ -13,7 +13,7 @@ from tests.support.receiver import HEADERS, Receiver
 
 
 class FakeResolver:
-    """Replaces the operating system's resolver for `*.test`; `hangs.*.test` hangs until `released` is set."""
+    """Replaces the system resolver for `*.test` names. Lookups of `hangs.*.test` block until `released` is set."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.asked: list[str] = []
@@ -37,7 +37,7 @@ class FakeResolver:
 
 @pytest.fixture
 def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeResolver]:
-    """The resolver of the test."""
+    """Installs a `FakeResolver`, and releases its blocked lookups after the test."""
     built = FakeResolver(monkeypatch)
     yield built
     built.released.set()

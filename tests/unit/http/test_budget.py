@@ -1,4 +1,4 @@
-"""The sender stays within its budget, and tells a lack of its own from a fault of the receiver."""
+"""The sender stays within its connection budget, and distinguishes local resource shortages from receiver errors."""
 
 import asyncio
 import errno
@@ -31,7 +31,7 @@ def no_descriptor(*_arguments: object, **_options: object) -> NoReturn:
     raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
 
-async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(names: FakeResolver) -> None:
+async def test_longest_idle_connection_is_closed_when_the_budget_is_full(names: FakeResolver) -> None:
     async with Sender(8) as sender, raw_receiver(keep_responding) as receiver:
         for number in (*range(8), 0, 8):
             assert isinstance(await send(sender, receiver, f"{number}.test"), Response)
@@ -40,7 +40,7 @@ async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(nam
         assert (len(names.asked), sender.pool.busy, len(sender.pool.idle)) == (9, 0, 8)
 
 
-async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Sender) -> None:
+async def test_connection_closed_by_the_receiver_is_removed_from_the_pool(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         await sender.send(receiver.destination(), HEADERS, b"{}")
         assert len(sender.pool.idle) == 1
@@ -48,7 +48,7 @@ async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Se
 
 
 @pytest.mark.linux
-async def test_without_spare_sockets_addresses_are_tried_in_turn(
+async def test_addresses_are_tried_sequentially_without_spare_sockets(
     names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dial, "STAGGER_S", 3_600.0)
@@ -63,7 +63,7 @@ async def test_without_spare_sockets_addresses_are_tried_in_turn(
     assert isinstance(result, Response)
 
 
-async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: FakeResolver) -> None:
+async def test_1000_hung_dns_lookups_do_not_delay_a_new_lookup(names: FakeResolver) -> None:
     resolver = Resolver(16_384)
     hanging = [asyncio.create_task(resolver.resolve(f"hangs.{number}.test")) for number in range(1_000)]
     await asyncio.sleep(0)
@@ -73,7 +73,7 @@ async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: FakeReso
     await asyncio.gather(*hanging)
 
 
-async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes_later(names, monkeypatch):
+async def test_hung_dns_lookups_cannot_take_all_threads_from_later_lookups(names, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: now_s)
     monkeypatch.setattr("relay.http.connections.resolver.time", clock)
     resolver, hanging = Resolver(256), []
@@ -85,7 +85,7 @@ async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes
     assert any(isinstance(each, ShortageError) for each in await asyncio.gather(*hanging, return_exceptions=True))
 
 
-async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
+async def test_last_dns_threads_are_reserved_for_names_that_have_not_failed(
     names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.http.connections.resolver.CACHE_TTL_S", 0.0)
@@ -113,7 +113,9 @@ async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     assert await resolver.resolve("new.test") == ["127.0.0.1"]
 
 
-async def test_a_thread_that_cannot_start_is_a_shortage(names: FakeResolver, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failure_to_start_a_dns_thread_raises_a_shortage_error(
+    names: FakeResolver, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(_thread: threading.Thread) -> NoReturn:
         raise RuntimeError("can't start new thread")
 
@@ -125,7 +127,7 @@ async def test_a_thread_that_cannot_start_is_a_shortage(names: FakeResolver, mon
     assert (await resolver.resolve("shop.test"), names.asked) == (["127.0.0.1"], ["shop.test"])
 
 
-async def test_a_name_that_fails_while_no_file_can_be_opened_is_a_shortage(
+async def test_dns_failure_without_free_file_descriptors_raises_a_shortage_error(
     names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     names.answers["shop.test"] = []
@@ -136,7 +138,7 @@ async def test_a_name_that_fails_while_no_file_can_be_opened_is_a_shortage(
 
 
 @pytest.mark.parametrize("oauth2", [False, True], ids=["for a delivery", "for a token"])
-async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
+async def test_file_descriptor_exhaustion_raises_a_shortage_error_and_closes_idle_connections(
     sender: Sender, monkeypatch: pytest.MonkeyPatch, *, oauth2: bool
 ) -> None:
     async with raw_receiver(keep_responding) as receiver, raw_receiver(keep_responding) as other:
@@ -164,12 +166,12 @@ async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
         (TimeoutError(), None),
     ],
 )
-def test_only_errors_of_the_process_itself_are_shortages(error: Exception, resource: str | None) -> None:
+def test_only_local_resource_errors_are_classified_as_shortages(error: Exception, resource: str | None) -> None:
     found = as_exhaustion_error(error)
     assert (found and found.resource) == resource
 
 
-def test_an_unavailable_address_means_no_port_only_if_the_receiver_can_be_reached(
+def test_eaddrnotavail_means_port_exhaustion_only_if_the_receiver_is_routable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     error = OSError(errno.EADDRNOTAVAIL, "")
@@ -199,7 +201,7 @@ def test_an_unavailable_address_means_no_port_only_if_the_receiver_can_be_reache
         ),
     ],
 )
-def test_the_memory_is_the_lowest_limit_of_the_control_groups(
+def test_memory_limit_is_the_lowest_limit_in_the_cgroup_hierarchy(
     tmp_path: Path, groups: str, files: dict[str, str]
 ) -> None:
     assert memory_limit_bytes(tmp_path) > 1 << 26
@@ -210,7 +212,7 @@ def test_the_memory_is_the_lowest_limit_of_the_control_groups(
 
 
 @pytest.mark.parametrize("name", ["memory.max", "memory/memory.limit_in_bytes"])
-def test_the_memory_limit_is_found_without_proc(tmp_path: Path, name: str) -> None:
+def test_cgroup_memory_limit_is_found_without_the_proc_filesystem(tmp_path: Path, name: str) -> None:
     file = tmp_path / "sys/fs/cgroup" / name
     file.parent.mkdir(parents=True)
     file.write_text("1000\n")
@@ -218,7 +220,7 @@ def test_the_memory_limit_is_found_without_proc(tmp_path: Path, name: str) -> No
 
 
 @pytest.mark.parametrize("text", ["max", "9223372036854771712", ""])
-def test_without_a_memory_limit_the_memory_is_that_of_the_machine(tmp_path: Path, text: str) -> None:
+def test_memory_limit_defaults_to_the_machines_memory_without_a_cgroup_limit(tmp_path: Path, text: str) -> None:
     machine = memory_limit_bytes(tmp_path)
     (tmp_path / "sys/fs/cgroup").mkdir(parents=True)
     (tmp_path / "sys/fs/cgroup/memory.max").write_text(text)

@@ -1,4 +1,4 @@
-"""A file of authorities gives the same result on every Python. tools/matrix.py runs these tests on each."""
+"""A CA file must give the same verification result on every Python version. tools/matrix.py tests each version."""
 
 import asyncio
 import ssl
@@ -14,7 +14,7 @@ from relay.http.sender import Sender
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, Connection, raw_receiver
 
-#: Whether a request reaches a server, if the client trusts the authorities in a file.
+#: Returns whether a request reaches a TLS server when the client trusts the CA certificates in the given file.
 Reaches = Callable[[ssl.SSLContext, Path], Awaitable[bool]]
 
 
@@ -48,7 +48,7 @@ def server_of(authority: trustme.CA) -> ssl.SSLContext:
     return context
 
 
-async def test_an_authority_without_key_usage_is_trusted(reaches: Reaches, tmp_path: Path) -> None:
+async def test_ca_certificate_without_a_key_usage_extension_is_trusted(reaches: Reaches, tmp_path: Path) -> None:
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ca -keyout key -out ca.pem"
     )
@@ -57,13 +57,13 @@ async def test_an_authority_without_key_usage_is_trusted(reaches: Reaches, tmp_p
     assert await reaches(server_of(authority), tmp_path / "ca.pem")
 
 
-async def test_an_intermediate_authority_is_trusted_without_its_root(reaches: Reaches, tmp_path: Path) -> None:
+async def test_intermediate_ca_is_trusted_without_its_root(reaches: Reaches, tmp_path: Path) -> None:
     intermediate = trustme.CA().create_child_ca()
     intermediate.cert_pem.write_to_path(tmp_path / "ca.pem")
     assert await reaches(server_of(intermediate), tmp_path / "ca.pem")
 
 
-async def test_another_intermediate_of_the_same_root_is_not_trusted(reaches: Reaches, tmp_path: Path) -> None:
+async def test_sibling_of_the_trusted_intermediate_ca_is_not_trusted(reaches: Reaches, tmp_path: Path) -> None:
     root = trustme.CA()
     root.create_child_ca().cert_pem.write_to_path(tmp_path / "ca.pem")
     assert not await reaches(server_of(root.create_child_ca()), tmp_path / "ca.pem")

@@ -1,4 +1,4 @@
-"""A cancelled request closes its connection in every phase, and affects no other request."""
+"""Canceling a request closes its connection in every phase, and does not affect other requests."""
 
 import asyncio
 import socket
@@ -21,12 +21,12 @@ from tests.unit.http.closing import CLOSE_S
 
 
 def sockets() -> int:
-    """The number of open sockets of this process."""
+    """Returns the number of open sockets in this process."""
     return sum(stat.S_ISSOCK(path.stat().st_mode) for path in list(Path("/proc/self/fd").iterdir()) if path.exists())
 
 
 async def cancelled(send: Awaitable[object], reached: asyncio.Event) -> None:
-    """Cancel a request as soon as `reached` is set."""
+    """Starts a request, and cancels it as soon as `reached` is set."""
     task = asyncio.ensure_future(send)
     await asyncio.wait_for(reached.wait(), 25)
     task.cancel()
@@ -40,7 +40,9 @@ async def cancelled(send: Awaitable[object], reached: asyncio.Event) -> None:
     ids=["", "head", "body"],
 )
 @pytest.mark.parametrize("kept", [False, True])
-async def test_cancel_while_waiting_for_the_response(sender: Sender, written: bytes, *, kept: bool) -> None:
+async def test_cancel_while_waiting_for_the_response_closes_the_connection(
+    sender: Sender, written: bytes, *, kept: bool
+) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:
             if kept:
@@ -63,7 +65,7 @@ async def test_cancel_while_waiting_for_the_response(sender: Sender, written: by
     assert len(receiver.connections) == 2
 
 
-async def test_cancel_while_the_receiver_does_not_read(sender: Sender) -> None:
+async def test_cancel_during_a_blocked_upload_closes_the_connection(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         reached.set()
@@ -78,8 +80,8 @@ async def test_cancel_while_the_receiver_does_not_read(sender: Sender) -> None:
     assert receiver.connections[0].read < OVERSIZED_BYTES, "the rest was sent although nobody reads it"
 
 
-async def test_data_in_the_socket_buffer_is_discarded(sender: Sender) -> None:
-    """Otherwise an abandoned request could arrive after its retry."""
+async def test_cancel_resets_the_connection_to_discard_buffered_request_data(sender: Sender) -> None:
+    """Without the reset, a canceled request could reach the receiver after its retry."""
 
     async def handler(connection: Connection) -> None:
         await connection.head()
@@ -97,7 +99,9 @@ async def test_data_in_the_socket_buffer_is_discarded(sender: Sender) -> None:
         await asyncio.wait_for(reset.wait(), CLOSE_S)
 
 
-async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cancel_during_a_shared_dns_lookup_does_not_affect_other_requests(
+    sender: Sender, monkeypatch: pytest.MonkeyPatch
+) -> None:
     original, release, reached = socket.getaddrinfo, threading.Event(), asyncio.Event()
     loop = asyncio.get_running_loop()
 
@@ -119,7 +123,7 @@ async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: py
 
 
 @pytest.mark.linux
-async def test_cancel_while_connecting(sender: Sender) -> None:
+async def test_cancel_while_connecting_closes_the_socket(sender: Sender) -> None:
     before = sockets()
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as only_client:
         only_client.connect(full.getsockname())
@@ -133,7 +137,7 @@ async def test_cancel_while_connecting(sender: Sender) -> None:
     await eventually(lambda: sockets() <= before, within_s=25, every_s=0)
 
 
-async def test_cancel_during_the_tls_handshake(sender: Sender, tmp_path: Path) -> None:
+async def test_cancel_during_the_tls_handshake_closes_the_connection(sender: Sender, tmp_path: Path) -> None:
     async def handler(connection: Connection) -> None:
         await connection.reader.read(1)
         reached.set()
@@ -148,7 +152,7 @@ async def test_cancel_during_the_tls_handshake(sender: Sender, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("answered", [False, True], ids=["CONNECT", "TLS"])
-async def test_cancel_while_a_tunnel_is_opened(sender: Sender, *, answered: bool) -> None:
+async def test_cancel_while_opening_a_proxy_tunnel_closes_the_connection(sender: Sender, *, answered: bool) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         if answered:
@@ -164,7 +168,7 @@ async def test_cancel_while_a_tunnel_is_opened(sender: Sender, *, answered: bool
         await asyncio.wait_for(proxy.connections[0].lost.wait(), CLOSE_S)
 
 
-async def test_cancel_after_the_response_has_arrived(sender: Sender) -> None:
+async def test_cancel_around_the_arrival_of_the_response_does_not_affect_other_requests(sender: Sender) -> None:
     """The order in which the event loop runs the tasks must not matter."""
     async with raw_receiver(keep_responding) as receiver:
         for _ in range(20):
@@ -176,7 +180,7 @@ async def test_cancel_after_the_response_has_arrived(sender: Sender) -> None:
             assert all(isinstance(result, Response) for result in results[1:])
 
 
-async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path) -> None:
+async def test_cancel_on_a_reused_tls_connection_closes_the_connection(sender: Sender, tmp_path: Path) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:
             await connection.request()
@@ -200,14 +204,14 @@ async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path)
 
 
 @pytest.mark.linux
-async def test_a_cancel_stays_one_on_macos_if_the_receiver_has_just_reset_the_connection(
+async def test_cancel_just_after_a_connection_reset_raises_cancelled_error_on_macos(
     sender: Sender, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     macos.simulate(monkeypatch)
 
     async def reset_and_cancel(connection: Connection) -> None:
         await connection.head()
-        # The kernel has the reset before the sender's task resumes, and the event loop learns of it afterwards.
+        # The kernel receives the reset before the sender's task resumes, but the event loop notices it only later.
         connection.reset()
         task.cancel()
 

@@ -1,4 +1,4 @@
-"""Connections and TLS contexts after a change of destinations or their files."""
+"""What happens to connections and TLS contexts when destinations or their TLS files change."""
 
 import asyncio
 from dataclasses import replace
@@ -18,12 +18,12 @@ from tests.unit.http.closing import CLOSE_S
 
 
 def trusting(receiver: Receiver, file: str) -> Destination:
-    """A destination that trusts the current content of this file."""
+    """Returns a destination that trusts the CA certificates currently in `file`."""
     tls = Tls(ca_file=file, contents=(("ca_file", file_digest(file)),))
     return receiver.destination(url=f"https://localhost:{receiver.port}/", tls=tls)
 
 
-async def test_a_replaced_certificate_authority_is_trusted(sender: Sender, tmp_path: Path) -> None:
+async def test_replaced_ca_file_is_trusted_after_a_reload(sender: Sender, tmp_path: Path) -> None:
     old, new = (CertificateAuthority(tmp_path / name) for name in ("old", "new"))
     file = tmp_path / "ca.pem"
     old.ca.cert_pem.write_to_path(str(file))
@@ -37,7 +37,7 @@ async def test_a_replaced_certificate_authority_is_trusted(sender: Sender, tmp_p
         assert isinstance(await sender.send(after, HEADERS, b"{}"), Response)
 
 
-async def test_requests_in_flight_finish_before_the_connection_ends(sender: Sender) -> None:
+async def test_request_in_flight_finishes_before_a_removed_destinations_connection_closes(sender: Sender) -> None:
     answering = asyncio.Event()
 
     async def answer(connection: Connection) -> None:
@@ -56,7 +56,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
-async def test_a_change_of_limits_keeps_the_connection(sender: Sender) -> None:
+async def test_changing_max_in_flight_or_secrets_keeps_the_connection(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination()
         await sender.send(destination, HEADERS, b"{}")
@@ -66,7 +66,9 @@ async def test_a_change_of_limits_keeps_the_connection(sender: Sender) -> None:
     assert len(receiver.connections) == 1
 
 
-async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_client_certificate_with_a_mismatched_key_is_rejected(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     certificate, _ = authority.client()
     _, other = CertificateAuthority(authority.folder / "other").client()
     tls = Tls(client_certificate_file=certificate, client_key_file=other, contents=(("client_key_file", b"x"),))
@@ -79,5 +81,5 @@ async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, autho
 
 @pytest.fixture
 def authority(tmp_path: Path) -> CertificateAuthority:
-    """An authority whose files are in the test's folder."""
+    """A certificate authority that writes its files to the test's temporary directory."""
     return CertificateAuthority(tmp_path)

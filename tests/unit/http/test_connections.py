@@ -26,7 +26,7 @@ async def test_consecutive_requests_use_one_connection(sender: Sender) -> None:
     assert len(receiver.connections) == 1
 
 
-async def test_a_response_in_many_segments_keeps_the_connection(sender: Sender) -> None:
+async def test_response_split_across_tcp_segments_keeps_the_connection_reusable(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         while True:
             await connection.request()
@@ -43,7 +43,7 @@ async def test_a_response_in_many_segments_keeps_the_connection(sender: Sender) 
 
 
 @pytest.mark.parametrize("how", ["closed", "reset"])
-async def test_a_request_on_a_stale_connection_is_repeated(sender: Sender, how: str) -> None:
+async def test_request_on_a_stale_connection_is_resent(sender: Sender, how: str) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(OK)
@@ -59,7 +59,7 @@ async def test_a_request_on_a_stale_connection_is_repeated(sender: Sender, how: 
     assert len(receiver.connections) == 2
 
 
-async def test_a_repeated_request_uses_a_new_connection(sender: Sender) -> None:
+async def test_resent_request_uses_a_new_connection_instead_of_another_idle_one(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         if connection.number == 4:
@@ -76,7 +76,9 @@ async def test_a_repeated_request_uses_a_new_connection(sender: Sender) -> None:
     assert len(receiver.connections) == 5
 
 
-async def test_an_idle_connection_that_is_reset_logs_nothing(sender: Sender, caplog: pytest.LogCaptureFixture) -> None:
+async def test_reset_of_an_idle_connection_logs_no_asyncio_error(
+    sender: Sender, caplog: pytest.LogCaptureFixture
+) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(OK[:-1])
@@ -86,7 +88,7 @@ async def test_an_idle_connection_that_is_reset_logs_nothing(sender: Sender, cap
         connection.reset()
 
     gc.collect()
-    caplog.clear()  # of what earlier tests have left
+    caplog.clear()  # drop records caused by garbage from earlier tests
     answered = asyncio.Event()
     async with raw_receiver(handler) as receiver:
         for _ in range(2):
@@ -96,7 +98,7 @@ async def test_an_idle_connection_that_is_reset_logs_nothing(sender: Sender, cap
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []
 
 
-async def test_a_connection_closed_while_idle_causes_no_fault(sender: Sender) -> None:
+async def test_receiver_closing_idle_connections_causes_no_request_errors(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(OK)
@@ -107,7 +109,7 @@ async def test_a_connection_closed_while_idle_causes_no_fault(sender: Sender) ->
     assert len(receiver.connections) == 50
 
 
-async def test_a_request_is_repeated_only_once(sender: Sender) -> None:
+async def test_request_on_a_stale_connection_is_resent_only_once(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:
             await connection.request()
@@ -123,7 +125,7 @@ async def test_a_request_is_repeated_only_once(sender: Sender) -> None:
     assert len(receiver.connections) == 2
 
 
-async def test_a_request_on_a_new_connection_is_not_repeated(sender: Sender) -> None:
+async def test_request_that_fails_on_a_new_connection_is_not_resent(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         connection.reset()
@@ -138,7 +140,7 @@ EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </a>; rel=preload\r\n\r\n"
 
 @pytest.mark.parametrize("begun", [b"H", b"HTTP/1.1 200 OK\r\nConte", EARLY_HINTS], ids=["byte", "half", "103"])
 @pytest.mark.parametrize("how", ["closed", "reset"])
-async def test_a_request_with_a_partial_response_is_not_repeated(sender: Sender, begun: bytes, how: str) -> None:
+async def test_request_is_not_resent_after_a_partial_response(sender: Sender, begun: bytes, how: str) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(OK)
@@ -156,7 +158,7 @@ async def test_a_request_with_a_partial_response_is_not_repeated(sender: Sender,
     assert len(receiver.connections) == 1
 
 
-async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) -> None:
+async def test_large_request_is_resent_if_a_reused_connection_is_reset_during_the_upload(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:
             await connection.request()
@@ -176,7 +178,7 @@ async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) 
 
 
 @pytest.mark.parametrize("earlier_s", [1.0, 600.0])
-async def test_a_request_on_a_reused_connection_has_its_own_deadline(
+async def test_request_on_a_reused_connection_has_its_own_deadline(
     sender: Sender, start_clock, earlier_s: float
 ) -> None:
     async def handler(connection: Connection) -> None:
@@ -196,7 +198,7 @@ async def test_a_request_on_a_reused_connection_has_its_own_deadline(
     assert len(receiver.connections) == 1
 
 
-async def test_a_repeated_request_has_the_same_deadline(sender: Sender) -> None:
+async def test_resent_request_is_still_subject_to_the_deadline(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         if connection.number == 1:
             await connection.request()
@@ -229,7 +231,7 @@ async def test_unsolicited_data_does_not_become_the_next_response(sender: Sender
 
 
 @pytest.mark.parametrize("framing", [b"Content-Length: 5", b"Transfer-Encoding: chunked"])
-async def test_the_body_of_a_204_does_not_become_the_next_response(sender: Sender, framing: bytes) -> None:
+async def test_body_sent_with_a_204_is_not_read_as_the_next_response(sender: Sender, framing: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(b"HTTP/1.1 204 No Content\r\n" + framing + b"\r\n\r\n")
@@ -242,7 +244,7 @@ async def test_the_body_of_a_204_does_not_become_the_next_response(sender: Sende
     assert len(receiver.connections) == 2
 
 
-async def test_an_idle_connection_keeps_no_request_body_in_memory(sender: Sender) -> None:
+async def test_idle_connection_keeps_no_reference_to_the_request_body(sender: Sender) -> None:
     body = b"x" * (1 << 20)
     references = sys.getrefcount(body)
     async with raw_receiver(keep_responding) as receiver:
@@ -252,7 +254,7 @@ async def test_an_idle_connection_keeps_no_request_body_in_memory(sender: Sender
 
 @pytest.fixture
 def _many_files() -> Iterator[None]:
-    """Both ends of each connection are in this process, and a shell of macOS allows it only 256 open files."""
+    """Raises the open file limit. This process holds both ends of each connection, and macOS defaults to 256."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4096), hard))
     yield
@@ -260,7 +262,7 @@ def _many_files() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_many_files")
-async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> None:
+async def test_500_concurrent_requests_succeed_after_500_were_canceled(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         if connection.number <= 500:
@@ -286,7 +288,7 @@ async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> 
     assert len(receiver.connections) <= 1000
 
 
-async def test_requests_cancelled_at_any_moment_do_not_harm_the_next(sender: Sender) -> None:
+async def test_canceling_a_request_at_any_point_does_not_affect_the_next_request(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         for turns in range(60):
             task = asyncio.create_task(send(sender, receiver))

@@ -1,4 +1,4 @@
-"""Look-ups are shared and do not delay each other, and a connection uses an address that responds."""
+"""DNS lookups are shared and do not block each other, and connections fall back to an address that responds."""
 
 import asyncio
 import gc
@@ -17,14 +17,14 @@ from tests.support.waiting import eventually
 from tests.unit.http.resolver import FakeResolver, send
 
 
-async def test_concurrent_connections_share_one_look_up(sender: Sender, names: FakeResolver) -> None:
+async def test_concurrent_connections_share_one_dns_lookup(sender: Sender, names: FakeResolver) -> None:
     async with raw_receiver(keep_responding) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "shared.test") for _ in range(20)))
     assert all(isinstance(result, Response) for result in results)
     assert names.asked == ["shared.test"]
 
 
-async def test_a_failed_look_up_is_not_reused(sender: Sender, names: FakeResolver) -> None:
+async def test_failed_dns_lookup_is_not_cached(sender: Sender, names: FakeResolver) -> None:
     names.answers["recovering.test"] = []
     async with raw_receiver(keep_responding) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "recovering.test") for _ in range(5)))
@@ -37,7 +37,9 @@ async def test_a_failed_look_up_is_not_reused(sender: Sender, names: FakeResolve
     assert names.asked == ["recovering.test"] * 2
 
 
-async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender, names: FakeResolver) -> None:
+async def test_hung_dns_lookups_block_neither_other_lookups_nor_process_exit(
+    sender: Sender, names: FakeResolver
+) -> None:
     async with raw_receiver(keep_responding) as receiver:
         hanging = [
             asyncio.create_task(send(sender, receiver, f"hangs.{n}.test", deadline_s=60.0, connect_timeout_s=60.0))
@@ -52,14 +54,14 @@ async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender,
         assert all(isinstance(result, Response) for result in await asyncio.gather(*hanging))
 
 
-async def test_a_hanging_look_up_ends_at_the_connect_timeout(sender: Sender, names: FakeResolver) -> None:
+async def test_hung_dns_lookup_fails_at_the_connect_timeout(sender: Sender, names: FakeResolver) -> None:
     async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
     assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
     assert names.asked == ["hangs.0.test"]
 
 
-async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
+async def test_dns_lookup_that_fails_after_the_timeout_logs_no_asyncio_error(
     sender: Sender, names: FakeResolver, caplog: pytest.LogCaptureFixture
 ) -> None:
     names.answers["hangs.0.test"] = []
@@ -72,7 +74,9 @@ async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []
 
 
-async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, names: FakeResolver) -> None:
+async def test_hung_dns_lookup_fails_at_a_deadline_shorter_than_the_connect_timeout(
+    sender: Sender, names: FakeResolver
+) -> None:
     async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "hangs.0.test", deadline_s=0.1)
     assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.1 s while connecting")
@@ -81,7 +85,9 @@ async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, nam
 
 @pytest.mark.parametrize("answer", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
 @pytest.mark.linux
-async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: FakeResolver, answer: list[str]) -> None:
+async def test_next_address_is_tried_if_a_connection_is_refused(
+    sender: Sender, names: FakeResolver, answer: list[str]
+) -> None:
     names.answers["two.test"] = answer
     async with raw_receiver(keep_responding) as receiver:
         assert isinstance(await send(sender, receiver, "two.test"), Response)
@@ -89,7 +95,7 @@ async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: F
 
 
 @pytest.mark.linux
-async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, names: FakeResolver) -> None:
+async def test_connection_refused_by_all_addresses_is_a_connect_error(sender: Sender, names: FakeResolver) -> None:
     names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
     async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "dead.test")
@@ -99,7 +105,9 @@ async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, nam
 
 
 @pytest.mark.linux
-async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sender, names: FakeResolver) -> None:
+async def test_fourth_address_is_reached_within_the_connect_timeout_if_three_hang(
+    sender: Sender, names: FakeResolver
+) -> None:
     async with raw_receiver(keep_responding) as receiver:
         silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
         clients = [socket.create_connection(each.getsockname()) for each in silent]
@@ -110,8 +118,8 @@ async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sende
             each.close()
 
 
-def noting(seen: set[str]) -> Handler:
-    """A handler that responds to every request, and adds the local address to `seen`."""
+def recording_handler(seen: set[str]) -> Handler:
+    """Returns a handler that responds to every request and adds the connection's local address to `seen`."""
 
     async def handler(connection: Connection) -> None:
         seen.add(connection.writer.get_extra_info("sockname")[0])
@@ -121,7 +129,7 @@ def noting(seen: set[str]) -> Handler:
 
 
 @pytest.mark.linux
-async def test_a_new_address_of_a_name_is_used_under_steady_load(
+async def test_dns_change_takes_effect_under_steady_load(
     sender: Sender, names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(resolver, "CACHE_TTL_S", 0.0)
@@ -130,7 +138,7 @@ async def test_a_new_address_of_a_name_is_used_under_steady_load(
     destination = Destination(
         "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=60.0, connection_max_age_s=0.05
     )
-    async with serve_sockets(noting(seen), *listeners):
+    async with serve_sockets(recording_handler(seen), *listeners):
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         assert seen == {"127.0.0.1"}
         names.answers["moved.test"] = ["127.0.0.2"]
@@ -141,14 +149,14 @@ async def test_a_new_address_of_a_name_is_used_under_steady_load(
 
 
 @pytest.mark.linux
-async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, names: FakeResolver) -> None:
+async def test_connections_are_spread_over_all_addresses_of_a_host(sender: Sender, names: FakeResolver) -> None:
     seen: set[str] = set()
     addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
     names.answers["spread.test"] = addresses
     listeners = listen_on_same_port(*addresses)
     destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=60.0)
-    async with serve_sockets(noting(seen), *listeners):
-        # By chance, one of three is never chosen in 60 times once in 10 billion runs.
+    async with serve_sockets(recording_handler(seen), *listeners):
+        # The chance that 60 random choices miss one of the three addresses is about 1 in 10 billion.
         await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(60)))
     for listener in listeners:
         listener.close()
@@ -162,7 +170,7 @@ async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, n
         (["192.0.2.1", "2001:db8::1"], [4, 6]),
     ],
 )
-async def test_ipv6_and_ipv4_alternate_from_the_best_address(
+async def test_connection_attempts_alternate_ip_versions_starting_with_the_first_address(
     monkeypatch: pytest.MonkeyPatch, addresses: list[str], families: list[int]
 ) -> None:
     tried: list[int] = []

@@ -1,4 +1,4 @@
-"""Receivers that respond before they have read the request, and then reset the connection: the response counts."""
+"""A response is used even if the receiver sends it before reading the request and then resets the connection."""
 
 import socket
 import struct
@@ -12,7 +12,7 @@ from relay.model.destination import Destination, Tls
 from tests.support.certificate_authority import CertificateAuthority
 from tests.support.receiver import HEADERS, OK, threaded_server
 
-TIMES = 50  # without the fix, half of the responses were lost, and nearly all of them with TLS
+TIMES = 50  # the race would lose about half of the responses, and nearly all of them with TLS
 LONG = bytes(2**20)
 
 
@@ -34,7 +34,7 @@ def refuse(connection: socket.socket) -> None:
 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
-async def test_a_response_followed_by_a_reset_counts(
+async def test_early_response_followed_by_a_connection_reset_is_returned(
     sender: Sender, authority: CertificateAuthority, *, secured: bool
 ) -> None:
     with threaded_server(refuse, authority.server("localhost") if secured else None) as port:
@@ -45,10 +45,10 @@ async def test_a_response_followed_by_a_reset_counts(
 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
-async def test_data_received_before_a_request_is_not_its_response(
+async def test_data_received_before_a_request_is_not_treated_as_its_response(
     sender: Sender, authority: CertificateAuthority, *, secured: bool
 ) -> None:
-    """The test blocks the event loop until the second response is there: the loop must write before it reads it."""
+    """Blocks the event loop until the unsolicited 408 arrives, so the sender starts a request before reading it."""
     answered, second = threading.Event(), threading.Event()
 
     def respond_twice(connection: socket.socket) -> None:

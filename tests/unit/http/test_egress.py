@@ -10,7 +10,7 @@ from tests.support.receiver import HEADERS, keep_responding, raw_receiver
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "localhost", "2130706433", "127.1", "0x7f.0.0.1", "[::ffff:127.0.0.1]", "[::1]"]
 )
-async def test_a_refused_address_is_not_connected_to_in_any_notation(sender: Sender, host: str) -> None:
+async def test_forbidden_address_is_never_connected_to_in_any_notation(sender: Sender, host: str) -> None:
     async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(url=f"http://{host}:{receiver.port}/", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
@@ -19,7 +19,7 @@ async def test_a_refused_address_is_not_connected_to_in_any_notation(sender: Sen
     assert receiver.connections == []
 
 
-async def test_the_refusal_names_the_address_and_the_policy(sender: Sender) -> None:
+async def test_egress_error_includes_the_host_address_and_policy(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("10.0.0.0/8",))
@@ -30,7 +30,7 @@ async def test_the_refusal_names_the_address_and_the_policy(sender: Sender) -> N
     assert "10.0.0.0/8" in result.detail
 
 
-async def test_the_metadata_address_is_refused_under_every_policy(sender: Sender) -> None:
+async def test_cloud_metadata_address_is_rejected_even_with_egress_any(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(url="http://169.254.169.254/latest/", egress="any")
         result = await sender.send(destination, HEADERS, b"{}")
@@ -38,7 +38,7 @@ async def test_the_metadata_address_is_refused_under_every_policy(sender: Sender
     assert result.error_class is ErrorClass.EGRESS
 
 
-async def test_an_allowed_network_is_connected_to(sender: Sender) -> None:
+async def test_address_in_an_allowed_network_is_reachable(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("127.0.0.0/8",))

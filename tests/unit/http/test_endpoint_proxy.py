@@ -1,4 +1,4 @@
-"""Endpoints behind a proxy: which address it is asked for, and whose fault a failure is."""
+"""Endpoints behind a proxy: which address the proxy is asked to connect to, and whether it caused a failure."""
 
 import asyncio
 import contextlib
@@ -20,12 +20,12 @@ from tests.support.ports import free_port
 from tests.support.proxies.connect import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.receiver import HEADERS, OK, Receiver, keep_responding, raw_receiver, respond_with
 
-# No test asks a name server.
+# Use a fake resolver, so that no test queries a real name server.
 names = resolving.names
 pytestmark = pytest.mark.usefixtures("names")
 
 ALLOWED, FORBIDDEN = ("127.0.0.0/28", "::1/128"), "127.0.0.99"
-# For the tests that wait for it to pass.
+# A short timeout, for the tests that wait for a timeout to expire.
 SHORT_S = 0.6
 PATIENT = {"connect_timeout_s": 60.0, "deadline_s": 120.0}
 
@@ -53,7 +53,7 @@ async def proxied_route(*, enforces=False, proxy_tls=None, **settings):
 
 @pytest.fixture
 def certified(tmp_path):
-    """A server's context for hooks.test and 127.0.0.1, and the setting that trusts it."""
+    """Returns a server TLS context for hooks.test and 127.0.0.1, and the `Tls` settings that trust it."""
     ca, server = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     ca.issue_cert("hooks.test", "127.0.0.1").configure_cert(server)
@@ -62,7 +62,7 @@ def certified(tmp_path):
 
 @pytest.mark.parametrize("secure_proxy", [False, True])
 @pytest.mark.parametrize("scheme", ["http", "https"])
-async def test_the_proxy_is_asked_for_the_checked_address_and_the_host_sees_its_name(
+async def test_proxy_gets_the_validated_ip_address_and_the_receiver_gets_its_host_name(
     names, certified, scheme, secure_proxy
 ):
     (server, tls), heads = certified, []
@@ -84,7 +84,7 @@ async def test_the_proxy_is_asked_for_the_checked_address_and_the_host_sees_its_
     assert b"proxy" not in heads[0].lower()
 
 
-async def test_the_certificate_must_be_that_of_the_name_and_not_of_the_address(names, certified):
+async def test_certificate_is_verified_against_the_host_name_instead_of_the_ip_address(names, certified):
     server, tls = certified
     names["other.test"] = ["127.0.0.1"]
     async with proxied_route(tls=tls) as route, raw_receiver(keep_responding, tls=server) as host:
@@ -93,14 +93,14 @@ async def test_the_certificate_must_be_that_of_the_name_and_not_of_the_address(n
 
 @pytest.mark.parametrize(("host", "enforces"), [("inside.test", False), (FORBIDDEN, False), (FORBIDDEN, True)])
 @pytest.mark.linux
-async def test_the_proxy_is_not_asked_for_a_forbidden_address(names, host, enforces):
+async def test_forbidden_address_is_never_requested_from_the_proxy(names, host, enforces):
     names["inside.test"] = [FORBIDDEN]
     async with proxied_route(enforces=enforces) as route, Receiver(host=FORBIDDEN) as inside:
         result = await route.send(f"http://{host}:{inside.port}/")
     assert (result.error_class, route.proxy.asked, inside.arrivals) == (ErrorClass.EGRESS, [], [])
 
 
-async def test_a_proxy_that_enforces_the_policy_gets_the_name():
+async def test_proxy_that_enforces_the_egress_policy_gets_the_host_name():
     async with proxied_route(enforces=True) as route, Receiver() as host:
         route.proxy.names["hooks.test"] = "127.0.0.1"
         assert (await route.send(f"http://hooks.test:{host.port}/")).status == 204
@@ -109,7 +109,7 @@ async def test_a_proxy_that_enforces_the_policy_gets_the_name():
 
 @pytest.mark.parametrize("spare_sockets", [True, False])
 @pytest.mark.linux
-async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers(names, spare_sockets, start_clock):
+async def test_working_address_is_reached_despite_hanging_and_refusing_addresses(names, spare_sockets, start_clock):
     names["hooks.test"] = ["::1", "127.0.0.2", "127.0.0.1"]
     async with proxied_route() as route, Receiver() as host:
         route.proxy.for_host["[::1]"] = "silent"
@@ -123,7 +123,7 @@ async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers
 
 
 @pytest.mark.linux
-async def test_a_name_with_many_addresses_costs_the_proxy_only_a_few_connections(names):
+async def test_proxy_is_asked_for_at_most_max_addresses_of_a_host(names):
     names["hooks.test"], port = [f"127.0.0.{number}" for number in range(2, 14)], free_port()
     async with proxied_route() as route:
         assert isinstance(await route.send(f"http://hooks.test:{port}/"), RequestError)
@@ -131,7 +131,7 @@ async def test_a_name_with_many_addresses_costs_the_proxy_only_a_few_connections
 
 
 @pytest.mark.parametrize("outage", OUTAGES)
-async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certified, outage):
+async def test_proxy_outage_raises_proxy_down_error_and_is_never_bypassed(certified, outage):
     server, tls = certified
     async with (
         proxied_route(tls=tls, connect_timeout_s=SHORT_S if outage == "silent" else 60.0) as route,
@@ -154,7 +154,7 @@ async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certifi
         assert isinstance(await route.send(url), Response)
 
 
-async def test_a_proxy_with_an_untrusted_certificate_is_down_and_gets_no_password(certified):
+async def test_proxy_with_an_untrusted_certificate_counts_as_down_and_gets_no_request(certified):
     async with proxied_route(proxy_tls=certified[0]) as route:
         with pytest.raises(ProxyDownError):
             await route.send(route.site.url())
@@ -162,7 +162,7 @@ async def test_a_proxy_with_an_untrusted_certificate_is_down_and_gets_no_passwor
     assert route.proxy.asked == []
 
 
-async def test_a_proxy_that_dies_while_the_host_has_the_request_is_our_outage():
+async def test_proxy_failure_during_a_request_raises_proxy_down_error():
     async with proxied_route() as route:
 
         async def handler(connection):
@@ -174,7 +174,7 @@ async def test_a_proxy_that_dies_while_the_host_has_the_request_is_our_outage():
                 await route.send(f"http://127.0.0.1:{host.port}/")
 
 
-async def test_a_silence_that_ends_before_the_attempt_times_out_is_ours_too():
+async def test_proxy_that_hangs_but_recovers_before_the_timeout_raises_proxy_down_error():
     async with proxied_route(connect_timeout_s=2 * SHORT_S) as route:
         await route.proxy.fail("silent")
         attempt = asyncio.create_task(route.send(route.site.url()))
@@ -185,7 +185,7 @@ async def test_a_silence_that_ends_before_the_attempt_times_out_is_ours_too():
 
 
 @pytest.mark.parametrize("refusal", [401, 403, 407, "forbids", 500, 502, 503, 504, "hangs up"])
-async def test_a_refusal_for_one_host_is_its_failure_and_tells_nothing_of_the_proxy(refusal):
+async def test_proxy_rejection_of_one_host_is_a_connect_error_that_does_not_reveal_the_proxy(refusal):
     async with proxied_route(enforces=True) as route:
         route.proxy.for_host["hooks.test"] = refusal
         result = await route.send("http://hooks.test/")
@@ -196,7 +196,7 @@ async def test_a_refusal_for_one_host_is_its_failure_and_tells_nothing_of_the_pr
 @pytest.mark.parametrize("limit", [429, "overloaded"])
 @pytest.mark.parametrize("addresses", [["127.0.0.2"], ["127.0.0.2", "127.0.0.3"]], ids=["one", "two"])
 @pytest.mark.linux
-async def test_a_limit_of_the_proxy_is_ours_although_its_test_passes(names, limit, addresses):
+async def test_proxy_overload_raises_proxy_down_error_even_if_the_health_check_passes(names, limit, addresses):
     names["hooks.test"] = addresses
     async with proxied_route() as route:
         route.proxy.for_host["127.0.0.2"] = limit
@@ -207,14 +207,14 @@ async def test_a_limit_of_the_proxy_is_ours_although_its_test_passes(names, limi
 
 
 @pytest.mark.parametrize("limit", [429, "overloaded"])
-async def test_a_proxy_at_its_limit_is_named_and_may_still_serve_some(limit):
+async def test_health_check_reports_an_overloaded_proxy_as_a_partial_outage(limit):
     async with proxied_route() as route:
         await route.proxy.fail(limit)
         fault = await route.sender.test()
     assert ("raise the proxy's request and tunnel limits" in fault.remedy, fault.is_total_outage) == (True, False)
 
 
-async def test_a_407_that_asks_for_no_password_is_not_blamed_on_the_password():
+async def test_407_without_an_authentication_challenge_is_blamed_on_the_test_url():
     async with proxied_route() as route:
         route.proxy.for_host["127.0.0.1"] = "forbids"
         fault = await route.sender.test()
@@ -223,16 +223,16 @@ async def test_a_407_that_asks_for_no_password_is_not_blamed_on_the_password():
 
 
 @pytest.mark.parametrize("behaviour", ["silent", "drops"])
-async def test_a_host_that_misbehaves_behind_a_healthy_proxy_has_failed_itself(behaviour):
+async def test_host_that_hangs_or_disconnects_behind_a_healthy_proxy_is_a_request_error(behaviour):
     async with proxied_route() as route:
-        # Only the attempt gets the short limit. The test of the proxy, which begins after a second, has to pass.
+        # Only the attempt gets the short timeout. The proxy health check, which starts after 1 s, must pass.
         route.template = replace(route.template, connect_timeout_s=2 * SHORT_S)
         route.proxy.for_host["127.0.0.2"] = behaviour
         assert isinstance(await route.send("http://127.0.0.2/"), RequestError)
     assert route.changes.empty()
 
 
-async def test_a_407_from_the_host_is_its_answer():
+async def test_407_from_the_receiver_is_returned_as_a_normal_response():
     async with (
         proxied_route() as route,
         raw_receiver(respond_with(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")) as host,
@@ -241,7 +241,7 @@ async def test_a_407_from_the_host_is_its_answer():
     assert route.site.arrivals == []
 
 
-async def test_attempts_that_fail_together_share_their_tests():
+async def test_concurrent_failures_share_proxy_health_checks():
     url = f"http://127.0.0.1:{free_port()}/"
     async with proxied_route() as route:
         results = await asyncio.gather(*(route.send(url) for _ in range(50)))
@@ -250,7 +250,7 @@ async def test_attempts_that_fail_together_share_their_tests():
 
 
 @pytest.mark.linux
-async def test_while_only_the_test_url_is_down_healthy_hosts_get_their_requests():
+async def test_healthy_hosts_still_get_requests_while_only_the_test_url_is_down():
     async with proxied_route() as route, Receiver(host="127.0.0.2") as host:
         route.proxy.for_host["127.0.0.1"] = 503
         with pytest.raises(ProxyDownError):
@@ -259,7 +259,7 @@ async def test_while_only_the_test_url_is_down_healthy_hosts_get_their_requests(
         assert (await route.send(host.url())).status == 204
 
 
-async def test_a_proxy_may_end_its_lines_with_bare_line_feeds():
+async def test_proxy_response_with_bare_line_feeds_is_accepted():
     async with proxied_route() as route, Receiver() as host:
         route.proxy.line_end = "\n"
         assert (await route.send(host.url())).status == 204
@@ -267,7 +267,7 @@ async def test_a_proxy_may_end_its_lines_with_bare_line_feeds():
 
 @pytest.mark.parametrize("line_end", ["\r\n", "\n"])
 @pytest.mark.parametrize("header", ["x-envoy-overloaded: true", "x-envoy-local-overloaded: true"])
-async def test_an_overload_of_envoy_is_ours(header, line_end):
+async def test_envoy_overload_header_raises_proxy_down_error(header, line_end):
     async with proxied_route() as route:
         route.proxy.overload_header, route.proxy.line_end = header, line_end
         route.proxy.for_host["127.0.0.2"] = "overloaded"

@@ -1,4 +1,4 @@
-"""The sender for endpoints keeps the connections to a limited number of hosts."""
+"""The sender for endpoints keeps connections open to a limited number of hosts."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from relay.model.delivery import Response
 from tests.support.receiver import HEADERS, keep_responding, raw_receiver
 
 
-async def test_the_host_that_was_used_longest_ago_loses_its_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_least_recently_used_host_loses_its_connection_at_the_host_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     async with (
         EndpointSender() as sender,
         raw_receiver(keep_responding) as first,

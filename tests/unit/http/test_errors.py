@@ -1,4 +1,4 @@
-"""Every error of the network or a receiver is returned as a fault of the right class, within the deadline."""
+"""Every network or receiver failure is returned within the deadline, as a `RequestError` of the right class."""
 
 import asyncio
 import socket
@@ -13,7 +13,7 @@ from tests.support.receiver import HEADERS, OVERSIZED_BYTES, Connection, Handler
 from tests.unit.http.closing import CLOSE_S
 
 
-async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> RequestError:
+async def request_error(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> RequestError:
     async with raw_receiver(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(**settings), HEADERS, body)
         if receiver.connections:
@@ -35,7 +35,7 @@ async def drip_head(connection: Connection) -> None:
 
 
 @pytest.mark.parametrize("respond", [Connection.until_lost, drip_head])
-async def test_the_deadline_applies_until_the_headers_are_complete(
+async def test_deadline_applies_until_the_response_headers_are_complete(
     sender: Sender, start_clock, respond: Handler
 ) -> None:
     async def handler(connection: Connection) -> None:
@@ -43,11 +43,11 @@ async def test_the_deadline_applies_until_the_headers_are_complete(
         start_clock()
         await respond(connection)
 
-    result = await fault(sender, handler, deadline_s=0.2)
+    result = await request_error(sender, handler, deadline_s=0.2)
     assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.2 s while waiting for the response")
 
 
-async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sender, start_clock) -> None:
+async def test_deadline_closes_the_connection_if_the_receiver_stops_reading(sender: Sender, start_clock) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         start_clock()
@@ -65,7 +65,7 @@ async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sende
     assert receiver.connections[0].read < OVERSIZED_BYTES, "the connection was kept open until it was read"
 
 
-async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) -> None:
+async def test_large_request_body_is_not_copied_in_memory(sender: Sender, start_clock) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         start_clock()
@@ -83,7 +83,7 @@ async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) ->
     assert most_bytes < OVERSIZED_BYTES / 8
 
 
-async def test_a_receiver_that_stops_sending_early_is_a_write_fault(sender: Sender) -> None:
+async def test_half_close_by_the_receiver_during_the_upload_is_a_write_error(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         connection.writer.write_eof()
@@ -97,31 +97,31 @@ async def test_a_receiver_that_stops_sending_early_is_a_write_fault(sender: Send
     assert result == RequestError(ErrorClass.WRITE, "connection lost while sending the request: closed by the receiver")
 
 
-async def test_closing_before_the_response_is_a_read_fault(sender: Sender) -> None:
-    assert await fault(sender, respond_with()) == RequestError(
+async def test_connection_closed_before_the_response_is_a_read_error(sender: Sender) -> None:
+    assert await request_error(sender, respond_with()) == RequestError(
         ErrorClass.READ, "connection lost while waiting for the response: closed by the receiver"
     )
 
 
 @pytest.mark.parametrize("sent", [b"", b"HTTP/1.1 200 OK\r\nContent-"])
-async def test_a_reset_before_the_headers_end_is_a_read_fault(sender: Sender, sent: bytes) -> None:
+async def test_reset_before_the_end_of_the_response_headers_is_a_read_error(sender: Sender, sent: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(sent)
         await asyncio.sleep(0.01)  # otherwise the reset arrives before the data
         connection.reset()
 
-    assert await fault(sender, handler) == RequestError(
+    assert await request_error(sender, handler) == RequestError(
         ErrorClass.READ, "connection lost while waiting for the response: Connection reset by peer"
     )
 
 
-async def test_a_reset_during_the_request_is_a_write_fault(sender: Sender) -> None:
+async def test_reset_during_the_upload_is_a_write_error(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         connection.reset()
 
-    result = await fault(sender, handler, bytes(OVERSIZED_BYTES))
+    result = await request_error(sender, handler, bytes(OVERSIZED_BYTES))
     assert result.error_class is ErrorClass.WRITE
 
 
@@ -154,22 +154,22 @@ async def test_a_reset_during_the_request_is_a_write_fault(sender: Sender) -> No
         "status",
     ],
 )
-async def test_a_response_that_is_not_http_is_a_protocol_fault(sender: Sender, segment: bytes) -> None:
-    result = await fault(sender, respond_with(segment))
+async def test_invalid_http_response_is_a_protocol_error(sender: Sender, segment: bytes) -> None:
+    result = await request_error(sender, respond_with(segment))
     assert result.error_class is ErrorClass.PROTOCOL
     assert len(result.detail) < 250
     assert result.detail.isprintable()
 
 
-async def test_a_closed_port_is_a_connect_fault(sender: Sender) -> None:
+async def test_closed_port_is_a_connect_error(sender: Sender) -> None:
     receiver = Receiver(port=free_port())
     assert await sender.send(receiver.destination(), HEADERS, b"{}") == RequestError(
         ErrorClass.CONNECT, f"cannot connect to 127.0.0.1:{receiver.port}: Connection refused"
     )
 
 
-@pytest.mark.linux  # elsewhere, a backlog of 0 does not make a listener ignore connections
-async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
+@pytest.mark.linux  # on other systems, a backlog of 0 does not make a listener ignore connections
+async def test_connect_timeout_is_a_connect_error(sender: Sender) -> None:
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as only_client:
         only_client.connect(full.getsockname())
         async with raw_receiver(respond_with()) as receiver:
@@ -185,7 +185,7 @@ async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
 
 
 @pytest.mark.parametrize("host", ["no-such-host.invalid", f"{'a' * 64}.example"])
-async def test_a_name_that_does_not_resolve_is_a_dns_fault(sender: Sender, host: str) -> None:
+async def test_unresolvable_host_is_a_dns_error(sender: Sender, host: str) -> None:
     async with raw_receiver(respond_with()) as receiver:
         result = await sender.send(receiver.destination(url=f"http://{host}/secret"), HEADERS, b"{}")
     assert isinstance(result, RequestError)
@@ -198,7 +198,9 @@ async def reset_at_once(connection: Connection) -> None:
 
 
 @pytest.mark.parametrize("handler", [respond_with(), respond_with(b"nonsense\r\n\r\n"), reset_at_once, never_answer])
-async def test_no_fault_shows_the_path_or_the_user_of_a_url(sender: Sender, start_clock, handler: Handler) -> None:
+async def test_error_detail_never_includes_the_urls_password_path_or_query(
+    sender: Sender, start_clock, handler: Handler
+) -> None:
     async def accept(connection: Connection) -> None:
         start_clock()
         await handler(connection)

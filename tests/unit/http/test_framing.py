@@ -8,7 +8,7 @@ from tests.support.receiver import HEADERS, OK, Connection, Handler, raw_receive
 
 
 def repeating(answer: bytes) -> Handler:
-    """A handler that gives the same response to every request of a connection."""
+    """Returns a handler that sends the same response to every request on a connection."""
 
     async def handler(connection: Connection) -> None:
         while True:
@@ -19,7 +19,7 @@ def repeating(answer: bytes) -> Handler:
 
 
 async def connections(sender: Sender, answer: bytes) -> tuple[list[tuple[int, bytes]], int]:
-    """Sends three requests; returns status and body of each response, and the number of connections."""
+    """Sends three requests. Returns each response's status and body, and the number of connections used."""
     async with raw_receiver(repeating(answer)) as receiver:
         results = [await sender.send(receiver.destination(), HEADERS, b"{}") for _ in range(3)]
     assert all(isinstance(result, Response) for result in results), results
@@ -52,7 +52,7 @@ KEPT = {
 
 
 @pytest.mark.parametrize("answer", KEPT.values(), ids=KEPT.keys())
-async def test_a_response_with_a_clear_end_keeps_the_connection(sender: Sender, answer: bytes) -> None:
+async def test_response_with_unambiguous_framing_keeps_the_connection_open(sender: Sender, answer: bytes) -> None:
     assert await connections(sender, answer) == ([(200, b"ok")] * 3, 1)
 
 
@@ -63,21 +63,21 @@ async def test_a_response_with_a_clear_end_keeps_the_connection(sender: Sender, 
         (304, b""), (304, b"Content-Length: 0\r\n"), (304, b"Content-Length: 5\r\n"),
     ],
 )  # fmt: skip
-async def test_a_status_without_a_body_keeps_the_connection(sender: Sender, status: int, length: bytes) -> None:
+async def test_bodiless_204_or_304_keeps_the_connection_open(sender: Sender, status: int, length: bytes) -> None:
     assert await connections(sender, b"HTTP/1.1 %d X\r\n%s\r\n" % (status, length)) == ([(status, b"")] * 3, 1)
 
 
-async def test_a_204_that_announces_a_body_closes_the_connection(sender: Sender) -> None:
-    # RFC 9110, section 8.6 forbids the body, and if it came, it would be read as the next response.
+async def test_204_with_a_nonzero_content_length_closes_the_connection(sender: Sender) -> None:
+    # RFC 9110, section 8.6 forbids this. If the receiver did send a body, it would be read as the next response.
     assert await connections(sender, b"HTTP/1.1 204 X\r\nContent-Length: 5\r\n\r\n") == ([(204, b"")] * 3, 3)
 
 
-async def test_a_304_that_announces_chunks_closes_the_connection(sender: Sender) -> None:
+async def test_304_with_chunked_encoding_closes_the_connection(sender: Sender) -> None:
     assert await connections(sender, b"HTTP/1.1 304 X\r\nTransfer-Encoding: chunked\r\n\r\n") == ([(304, b"")] * 3, 3)
 
 
 ENDING = {
-    # RFC 9112, section 6.3: chunks override the length, but a receiver that sends both is not reliable.
+    # RFC 9112, section 6.3: Transfer-Encoding overrides Content-Length, but a receiver that sends both is unreliable.
     "length and chunks": _OK + b"Content-Length: 5\r\n" + _CHUNKS + b"\r\n",
     "chunks and length": _OK + b"Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n2\r\nok\r\n0\r\n\r\n",
     "chunks in 1.0": b"HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n" + _CHUNKS + b"\r\n",
@@ -87,12 +87,14 @@ ENDING = {
 
 
 @pytest.mark.parametrize("answer", ENDING.values(), ids=ENDING.keys())
-async def test_a_response_with_doubtful_framing_closes_the_connection(sender: Sender, answer: bytes) -> None:
+async def test_response_with_ambiguous_framing_or_no_keep_alive_closes_the_connection(
+    sender: Sender, answer: bytes
+) -> None:
     assert await connections(sender, answer) == ([(200, b"ok")] * 3, 3)
 
 
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.0 200 OK\r\n\r\n"])
-async def test_a_response_without_a_length_ends_with_the_connection(sender: Sender, head: bytes) -> None:
+async def test_response_without_a_length_ends_when_the_connection_closes(sender: Sender, head: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(head + b"fine")
@@ -105,7 +107,7 @@ async def test_a_response_without_a_length_ends_with_the_connection(sender: Send
     assert len(receiver.connections) == 2
 
 
-async def test_a_trailer_is_not_a_header(sender: Sender) -> None:
+async def test_trailers_are_not_included_in_the_response_headers(sender: Sender) -> None:
     answer = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
     async with raw_receiver(repeating(answer)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
@@ -124,7 +126,7 @@ def endless(start: bytes, again: bytes) -> Handler:
 
 
 @pytest.mark.parametrize("again", [b"X: y\r\n", b"x" * 6], ids=["trailers", "one trailer"])
-async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: bytes) -> None:
+async def test_response_with_endless_trailers_is_still_returned(sender: Sender, again: bytes) -> None:
     start = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: "
     async with raw_receiver(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
@@ -141,14 +143,14 @@ async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: 
     ],
     ids=["interim responses", "headers", "one header"],
 )
-async def test_endless_headers_are_a_protocol_fault(sender: Sender, start: bytes, again: bytes) -> None:
+async def test_endless_headers_are_a_protocol_error(sender: Sender, start: bytes, again: bytes) -> None:
     async with raw_receiver(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
     assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.PROTOCOL
 
 
-async def test_a_complete_body_over_the_limit_keeps_the_connection(sender: Sender) -> None:
+async def test_complete_body_over_4096_bytes_is_truncated_and_keeps_the_connection_open(sender: Sender) -> None:
     page = b"x" * 6000
     async with raw_receiver(repeating(b"HTTP/1.1 500 X\r\nContent-Length: 6000\r\n\r\n" + page)) as receiver:
         for _ in range(3):

@@ -1,4 +1,4 @@
-"""New TLS connections take turns, and the time that they wait is held against no receiver."""
+"""TLS handshakes are queued fairly, and time spent in the queue does not count against the receiver."""
 
 import asyncio
 import gc
@@ -30,7 +30,8 @@ from tests.support.waiting import eventually
 
 T = TypeVar("T")
 
-# The tests skip `WAIT_S`, which leaves a stall about 15 s until a request reaches either its deadline or `MAX_WAIT_S`.
+# The tests advance the clock by `WAIT_S`. A real stall can then last about 15 s before a request reaches its deadline
+# or `MAX_WAIT_S`.
 DEADLINE_S, WAIT_S = 15.0, 16.0
 NEVER_S = 1e6
 
@@ -38,7 +39,7 @@ skip_time = clock.skip_time
 
 
 class TlsReceiver:
-    """A receiver with TLS whose `handler` may be replaced."""
+    """A TLS receiver whose `handler` a test can replace."""
 
     def __init__(self, authority: CertificateAuthority) -> None:
         self.tls = Tls(ca_file=authority.file)
@@ -51,7 +52,7 @@ class TlsReceiver:
 
 @pytest.fixture
 def _never_late() -> None:
-    """These tests are about late handshakes."""
+    """Overrides the fixture in conftest.py, so that late handshake detection stays enabled in this file."""
 
 
 @pytest.fixture
@@ -71,7 +72,7 @@ async def site(tmp_path: Path) -> AsyncIterator[TlsReceiver]:
 
 @pytest.fixture
 def slow(monkeypatch: pytest.MonkeyPatch, site: TlsReceiver) -> Callable:
-    """Makes a sender that admits a connection every `cost_s` seconds, and has just admitted all that it may at once."""
+    """Returns a factory for senders that admit one connection every `cost_s` seconds and have used up their burst."""
 
     async def make(cost_s: float) -> Sender:
         monkeypatch.setattr(handshake_rate, "_INITIAL_COST_S", cost_s)
@@ -88,14 +89,14 @@ def post(sender: Sender, destination: Destination) -> asyncio.Task[RequestResult
     return asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}"))
 
 
-async def in_line(sender: Sender, requests: int) -> None:
+async def until_queued(sender: Sender, requests: int) -> None:
     await eventually(lambda: sender.handshakes.waiting >= requests, within_s=30, every_s=0)
 
 
 async def after_a_wait(sender: Sender, request: Awaitable[T], skip_time: Callable) -> T:
-    """Returns the result of a request that has been in line for `WAIT_S`."""
+    """Waits until the request is queued, advances the clock by `WAIT_S`, and returns the request's result."""
     waiting = asyncio.ensure_future(request)
-    await in_line(sender, 1)
+    await until_queued(sender, 1)
     skip_time(WAIT_S)
     return await waiting
 
@@ -106,7 +107,7 @@ def is_under_way(wait: CpuWait) -> bool:
 
 
 def occupy(sender: Sender, owner: str, seconds: float) -> None:
-    """Puts steps in line that keep the CPU busy for so long."""
+    """Queues handshake steps that keep the CPU busy for a total of `seconds`."""
 
     def compute() -> None:
         until_s = time.monotonic() + 0.01
@@ -114,12 +115,12 @@ def occupy(sender: Sender, owner: str, seconds: float) -> None:
             pass
 
     for _ in range(round(seconds / 0.01)):
-        sender.handshakes.run(owner, lambda: compute())  # noqa: PLW0108 - each needs a place of its own
+        sender.handshakes.run(owner, lambda: compute())  # noqa: PLW0108 - the queue needs distinct callables
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("_unlimited_wait")
-async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: TlsReceiver) -> None:
+async def test_event_loop_iteration_completes_a_limited_number_of_handshakes(sender: Sender, site: TlsReceiver) -> None:
     requests, counts = asyncio.gather(*(post(sender, site.destination()) for _ in range(100))), [0]
     while not requests.done():
         counts.append(sender.handshakes.full + sender.handshakes.resumed)
@@ -131,9 +132,11 @@ async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sende
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("_unlimited_wait")
-async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: TlsReceiver) -> None:
+async def test_single_handshake_of_one_tenant_overtakes_the_backlog_of_another_tenant(
+    sender: Sender, site: TlsReceiver
+) -> None:
     busy = [post(sender, site.destination(f"ep.{n}", endpoint_context=EndpointContext("busy", 1))) for n in range(100)]
-    await in_line(sender, 90)
+    await until_queued(sender, 90)
     assert isinstance(
         await post(sender, site.destination("ep.quiet", endpoint_context=EndpointContext("quiet", 1))), Response
     )
@@ -141,16 +144,16 @@ async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Send
     await asyncio.gather(*busy)
 
 
-async def test_a_request_in_line_has_no_socket(slow: Callable, site: TlsReceiver) -> None:
+async def test_request_queued_for_a_handshake_opens_no_connection(slow: Callable, site: TlsReceiver) -> None:
     async with await slow(NEVER_S) as sender:
         request = post(sender, site.destination())
-        await in_line(sender, 1)
+        await until_queued(sender, 1)
         request.cancel()
         await asyncio.wait([request])
         assert (site.receiver.connections, sender.handshakes.waiting, sender.pool.busy) == ([], 0, 0)
 
 
-async def test_the_wait_for_admission_counts_towards_no_time_limit(
+async def test_wait_for_handshake_admission_does_not_count_toward_timeouts(
     slow: Callable, site: TlsReceiver, skip_time
 ) -> None:
     async with await slow(WAIT_S) as sender:
@@ -158,7 +161,9 @@ async def test_the_wait_for_admission_counts_towards_no_time_limit(
         assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Response)
 
 
-async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: TlsReceiver, skip_time) -> None:
+async def test_wait_between_handshake_steps_does_not_count_toward_timeouts(
+    sender: Sender, site: TlsReceiver, skip_time
+) -> None:
     destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
     wait = CpuWait(destination)
     request = asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}", wait=wait))
@@ -171,7 +176,7 @@ async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, s
     assert wait.spent_s > DEADLINE_S
 
 
-async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
+async def test_handshake_wait_of_an_oauth2_token_request_does_not_count_toward_the_deadline(
     slow: Callable, site: TlsReceiver, skip_time
 ):
     async with await slow(WAIT_S) as sender, raw_receiver(keep_responding) as plain:
@@ -180,7 +185,7 @@ async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
         assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Response)
 
 
-async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
+async def test_connect_timeout_still_applies_after_a_wait_for_handshake_admission(
     slow: Callable, site: TlsReceiver
 ) -> None:
     async with await slow(0.6) as sender, raw_receiver(Connection.until_lost) as silent:
@@ -189,7 +194,7 @@ async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
     assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
 
 
-async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
+async def test_reset_during_a_locally_delayed_handshake_raises_a_shortage_error(
     sender: Sender, site: TlsReceiver
 ) -> None:
     async def give_up(connection: Connection) -> None:
@@ -201,7 +206,7 @@ async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
             await post(sender, site.destination(url=f"https://127.0.0.1:{impatient.port}/"))
 
 
-async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(
+async def test_hung_receiver_is_a_connect_error_even_if_the_handshake_was_locally_delayed(
     sender: Sender, site: TlsReceiver
 ) -> None:
     async with raw_receiver(Connection.until_lost) as silent:
@@ -211,7 +216,7 @@ async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(
     assert result.error_class is ErrorClass.CONNECT
 
 
-async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
+async def test_peer_that_floods_a_queued_handshake_is_disconnected(
     sender: Sender, site: TlsReceiver, monkeypatch
 ) -> None:
     monkeypatch.setattr("relay.http.transport.LATE_HANDSHAKE_S", NEVER_S)
@@ -227,7 +232,9 @@ async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
     assert result.detail.endswith("failed: the peer has sent far more than a handshake needs")
 
 
-async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sender: Sender, site: TlsReceiver) -> None:
+async def test_connect_timeout_applies_to_a_handshake_sent_one_byte_at_a_time(
+    sender: Sender, site: TlsReceiver
+) -> None:
     record = b"\x16\x03\x03\x40\x00" + bytes(0x4000)
 
     async def drip(connection: Connection) -> None:
@@ -241,7 +248,9 @@ async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sende
     assert {each.detail for each in results} == {"timed out after 0.1 s while connecting (DNS, TCP, TLS)"}
 
 
-async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: TlsReceiver) -> None:
+async def test_job_is_released_before_its_handshake_wait_would_outlast_its_lease(
+    slow: Callable, site: TlsReceiver
+) -> None:
     destination, claimed = site.destination(), traced_job(1, None)
     async with await slow(NEVER_S) as sender:
         deliverer = new_deliverer(sender.send, remaining_s=lambda _job: destination.deadline_s + 4.1)
@@ -250,7 +259,7 @@ async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: C
     assert site.receiver.connections == []
 
 
-async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(
+async def test_handshake_wait_is_excluded_from_the_attempt_duration_and_sets_linger_s(
     slow, site: TlsReceiver, skip_time
 ):
     async with await slow(WAIT_S) as sender:
@@ -261,10 +270,12 @@ async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_
     assert (settlement.status, settlement.linger_s) == ("done", 0.05)
 
 
-async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Callable, site: TlsReceiver) -> None:
+async def test_stopping_the_handshake_queue_fails_queued_and_new_requests_as_unsent(
+    slow: Callable, site: TlsReceiver
+) -> None:
     async with await slow(NEVER_S) as sender:
         early = post(sender, site.destination())
-        await in_line(sender, 1)
+        await until_queued(sender, 1)
         sender.handshakes.stop()
         for request in (early, post(sender, site.destination())):
             with pytest.raises(UnsentError):
@@ -272,7 +283,7 @@ async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Cal
         assert sender.handshakes.waiting == 0
 
 
-async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_connection(
+async def test_request_over_the_maximum_cpu_wait_is_not_sent_after_the_handshake(
     sender: Sender, site: TlsReceiver
 ) -> None:
     wait, site.handler = CpuWait(site.destination()), Connection.until_lost
@@ -282,7 +293,7 @@ async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_conn
     assert (sender.handshakes.full, sender.pool.busy, len(sender.pool.idle)) == (1, 0, 0)
 
 
-async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sender, site: TlsReceiver) -> None:
+async def test_job_that_expires_during_the_handshake_is_not_sent(sender: Sender, site: TlsReceiver) -> None:
     expires_s = time.monotonic() + 0.1
     occupy(sender, "shop", 0.2)
     with pytest.raises(ExpiredError):
@@ -291,7 +302,9 @@ async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sende
 
 
 @pytest.mark.usefixtures("_unlimited_wait")
-async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: TlsReceiver) -> None:
+async def test_requests_queued_for_a_handshake_reuse_connections_that_become_idle(
+    monkeypatch, site: TlsReceiver
+) -> None:
     monkeypatch.setattr(handshake_rate, "_INITIAL_COST_S", NEVER_S)
     monkeypatch.setattr(handshake_rate, "_WEIGHT", 0.0)
     site.handler = keep_responding
@@ -301,7 +314,7 @@ async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatc
     assert len(site.receiver.connections) <= MAX_PER_ITERATION
 
 
-async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: TlsReceiver) -> None:
+async def test_closed_tls_connection_is_freed_without_the_garbage_collector(sender: Sender, site: TlsReceiver) -> None:
     site.handler = keep_responding
     await post(sender, site.destination())
     [connection] = sender.pool.idle

@@ -16,7 +16,7 @@ async def send(sender: Sender, receiver: Receiver) -> RequestResult:
 
 
 class Rounds:
-    """A handler that responds only when `size` requests have arrived."""
+    """A handler that responds only after `size` requests have arrived."""
 
     def __init__(self, size: int) -> None:
         self.barrier = asyncio.Barrier(size)
@@ -30,7 +30,7 @@ class Rounds:
             await connection.write(OK)
 
 
-async def test_there_are_as_many_connections_as_concurrent_requests(sender: Sender) -> None:
+async def test_pool_opens_one_connection_per_concurrent_request(sender: Sender) -> None:
     async with raw_receiver(Rounds(20)) as receiver:
         for _ in range(5):
             results = await asyncio.gather(*(send(sender, receiver) for _ in range(20)))
@@ -38,7 +38,7 @@ async def test_there_are_as_many_connections_as_concurrent_requests(sender: Send
     assert len(receiver.connections) == 20
 
 
-async def test_the_most_recently_used_connection_is_reused_first(sender: Sender) -> None:
+async def test_most_recently_used_connection_is_reused_first(sender: Sender) -> None:
     rounds = Rounds(5)
     async with raw_receiver(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(5)))
@@ -49,7 +49,7 @@ async def test_the_most_recently_used_connection_is_reused_first(sender: Sender)
     assert len(set(rounds.served)) == 1
 
 
-async def test_only_idle_connections_are_closed_after_a_while(
+async def test_idle_timeout_closes_idle_connections_but_not_busy_connections(
     sender: Sender, start_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(transport, "IDLE_TIMEOUT_S", 0.05)
@@ -69,7 +69,7 @@ async def test_only_idle_connections_are_closed_after_a_while(
     assert len(receiver.connections) == 2
 
 
-async def test_a_busy_connection_is_replaced_when_it_is_old(sender: Sender) -> None:
+async def test_constantly_used_connection_is_replaced_after_connection_max_age_s(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         destination = receiver.destination(connection_max_age_s=0.05)
         while len(receiver.connections) < 4:
@@ -79,7 +79,7 @@ async def test_a_busy_connection_is_replaced_when_it_is_old(sender: Sender) -> N
             await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
 
 
-async def test_a_request_may_outlast_the_age_of_its_connection(sender: Sender) -> None:
+async def test_connection_max_age_s_does_not_abort_a_request_in_flight(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await asyncio.sleep(0.1)
@@ -104,7 +104,7 @@ async def test_connections_opened_together_expire_at_different_times(sender: Sen
     assert ends_s[-1] - ends_s[0] > 50
 
 
-async def test_a_connection_closed_by_the_receiver_is_not_reused(sender: Sender) -> None:
+async def test_connection_closed_by_the_receiver_is_not_reused(sender: Sender) -> None:
     requests = 0
 
     async def handler(connection: Connection) -> None:
@@ -143,7 +143,7 @@ async def test_unsolicited_data_closes_an_idle_connection(sender: Sender, unsoli
     assert (result.status, len(receiver.connections)) == (200, 2)
 
 
-async def test_connections_are_shared_by_path_but_not_by_host(sender: Sender) -> None:
+async def test_connections_are_shared_across_paths_but_not_across_hosts(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as receiver:
         for url in ("127.0.0.1:{}/a", "127.0.0.1:{}/b?c", "localhost:{}/a"):
             destination = receiver.destination(url="http://" + url.format(receiver.port))

@@ -15,7 +15,7 @@ from tests.support.receiver import HEADERS, OK, Connection, keep_responding, raw
 CREDENTIALS = base64.b64encode(b"user:hunter2")
 
 
-async def test_a_proxy_receives_the_whole_url_and_its_credentials(sender: Sender) -> None:
+async def test_proxy_receives_the_absolute_url_and_the_proxy_credentials(sender: Sender) -> None:
     heads: list[bytes] = []
 
     async def handler(connection: Connection) -> None:
@@ -35,7 +35,7 @@ async def test_a_proxy_receives_the_whole_url_and_its_credentials(sender: Sender
         assert b"\r\nProxy-Authorization: Basic " + CREDENTIALS + b"\r\n" in head
 
 
-async def test_tls_through_a_proxy_ends_at_the_receiver(sender: Sender, tmp_path: Path) -> None:
+async def test_https_request_through_a_proxy_uses_end_to_end_tls(sender: Sender, tmp_path: Path) -> None:
     ca = trustme.CA()
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -59,7 +59,7 @@ async def test_tls_through_a_proxy_ends_at_the_receiver(sender: Sender, tmp_path
     assert len(proxy.connections) == 1
 
 
-async def test_a_proxy_that_refuses_a_tunnel_is_a_connect_fault(sender: Sender) -> None:
+async def test_tunnel_rejected_by_the_proxy_is_a_connect_error(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         await connection.write(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")
@@ -72,7 +72,7 @@ async def test_a_proxy_that_refuses_a_tunnel_is_a_connect_fault(sender: Sender) 
     assert result == RequestError(ErrorClass.CONNECT, "the proxy refused CONNECT with status 407")
 
 
-async def test_a_dead_proxy_is_named_without_its_password(sender: Sender) -> None:
+async def test_unreachable_proxy_error_includes_the_address_but_not_the_password(sender: Sender) -> None:
     async with raw_receiver(respond_with()) as proxy:
         destination = proxy.destination(proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}")
     assert await sender.send(destination, HEADERS, b"{}") == RequestError(
@@ -80,7 +80,7 @@ async def test_a_dead_proxy_is_named_without_its_password(sender: Sender) -> Non
     )
 
 
-async def test_the_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
+async def test_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
     async with raw_receiver(keep_responding) as proxy:
         destination = proxy.destination(proxy=f"http://127.0.0.1:{proxy.port}", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
@@ -89,7 +89,7 @@ async def test_the_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
     assert proxy.connections == []
 
 
-async def test_proxy_variables_are_ignored(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_proxy_environment_variables_are_ignored(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
     async with raw_receiver(keep_responding) as proxy, raw_receiver(keep_responding) as receiver:
         for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{proxy.port}")
@@ -97,7 +97,7 @@ async def test_proxy_variables_are_ignored(sender: Sender, monkeypatch: pytest.M
     assert proxy.connections == []
 
 
-async def test_an_https_proxy_tunnels_tls_inside_tls(sender: Sender, tmp_path: Path) -> None:
+async def test_https_proxy_tunnels_tls_inside_tls(sender: Sender, tmp_path: Path) -> None:
     ca = trustme.CA()
     ca.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     outer, inner = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -150,7 +150,7 @@ async def test_proxy_credentials_are_not_sent_through_the_tunnel(sender: Sender,
 
 
 @pytest.mark.parametrize("answer", [b"", b"220 mail.example ESMTP\r\n\r\n", b"HTTP/1.1 " + b"x" * 20_000])
-async def test_an_invalid_response_to_connect_is_a_connect_fault(sender: Sender, answer: bytes) -> None:
+async def test_invalid_proxy_response_to_connect_is_a_connect_error(sender: Sender, answer: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         await connection.write(answer)
@@ -163,7 +163,7 @@ async def test_an_invalid_response_to_connect_is_a_connect_fault(sender: Sender,
     assert result == RequestError(ErrorClass.CONNECT, "the proxy sent no HTTP response to CONNECT")
 
 
-async def test_a_tls_fault_in_a_tunnel_names_the_receiver(sender: Sender) -> None:
+async def test_tls_error_inside_a_tunnel_reports_the_receivers_address(sender: Sender) -> None:
     async def tunnel(connection: Connection) -> None:
         await connection.head()
         await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")

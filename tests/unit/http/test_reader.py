@@ -1,4 +1,4 @@
-"""A response does not depend on the segments in which it arrives, and only the beginning of a long one is kept."""
+"""`ResponseReader` parses the same response however its bytes are split, and truncates long bodies."""
 
 import contextlib
 import gzip
@@ -49,7 +49,7 @@ MALFORMED = [
 
 
 def read(reader: ResponseReader, segments: list[bytes]) -> Response | None:
-    """Returns the response in these segments, or None if it is incomplete."""
+    """Feeds the segments to the reader, and returns the response, or None if the response is incomplete."""
     reader.reset()
     for segment in segments:
         if reader.feed(segment):
@@ -63,7 +63,7 @@ def cut(text: bytes, places: list[int]) -> list[bytes]:
 
 
 @given(st.sampled_from(ANSWERS), st.lists(st.integers(0, 2**16)))
-def test_a_response_is_the_same_in_any_segments(answer: bytes, places: list[int]) -> None:
+def test_response_is_parsed_identically_however_it_is_split_into_segments(answer: bytes, places: list[int]) -> None:
     whole, pieces = ResponseReader(), ResponseReader()
     expected = read(whole, [answer])
     assert expected is not None
@@ -73,19 +73,19 @@ def test_a_response_is_the_same_in_any_segments(answer: bytes, places: list[int]
 
 
 @given(st.sampled_from(MALFORMED), st.lists(st.integers(0, 2**16), max_size=20))
-def test_a_malformed_response_is_refused_in_any_segments(text: bytes, places: list[int]) -> None:
+def test_malformed_response_is_rejected_however_it_is_split_into_segments(text: bytes, places: list[int]) -> None:
     with pytest.raises(MalformedResponseError):
         read(ResponseReader(), cut(text, places))
 
 
 @pytest.mark.parametrize("start", [line[:13] for line in NO_STATUS_LINES if line not in {b"HTTP/1.1", b"HTTP/1.1 "}])
-def test_an_invalid_status_line_is_refused_before_its_end(start: bytes) -> None:
+def test_invalid_status_line_is_rejected_before_the_line_is_complete(start: bytes) -> None:
     with pytest.raises(MalformedResponseError, match="does not begin with HTTP/1"):
         read(ResponseReader(), [start])
 
 
 @pytest.mark.parametrize("number", [1, MAX_INTERIM_RESPONSES])
-def test_a_few_interim_responses_are_skipped(number: int) -> None:
+def test_interim_responses_are_skipped_up_to_the_limit(number: int) -> None:
     answer = read(ResponseReader(), [INTERIM * number + b"HTTP/1.1 200 OK" + REST])
     assert answer == Response(200, {"content-length": "0"}, b"")
 
@@ -102,7 +102,7 @@ BROKEN_BODIES = [
 
 
 @given(st.sampled_from([200, 410, 429, 500]), st.sampled_from(BROKEN_BODIES), st.lists(st.integers(0, 2**16)))
-def test_a_malformed_body_keeps_status_and_headers(status: int, rest: bytes, places: list[int]) -> None:
+def test_status_and_headers_are_kept_if_the_body_is_malformed(status: int, rest: bytes, places: list[int]) -> None:
     reader = ResponseReader()
     answer = read(reader, cut(b"HTTP/1.1 %d X\r\nRetry-After: 7\r\n%s" % (status, rest), places))
     assert answer is not None
@@ -115,7 +115,7 @@ def test_spaces_around_a_header_value_are_removed() -> None:
     assert answer == Response(200, {"x": "a b", "content-length": "0"}, b"")
 
 
-def test_the_values_of_a_repeated_header_are_joined() -> None:
+def test_values_of_a_repeated_header_are_joined() -> None:
     answer = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 0\r\nx: b\r\nX:\r\n\r\n"])
     assert answer == Response(200, {"x": "a, b, ", "content-length": "0"}, b"")
 
@@ -132,13 +132,13 @@ def test_headers_of_interim_responses_are_dropped() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_response_or_malformed(noise: bytes) -> None:
+def test_arbitrary_bytes_raise_no_error_other_than_malformed_response_error(noise: bytes) -> None:
     for start in (b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"):
         with contextlib.suppress(MalformedResponseError):
             read(ResponseReader(), [start + noise])
 
 
-def test_a_long_body_ends_the_response_at_the_limit() -> None:
+def test_long_body_is_truncated_at_max_body_bytes() -> None:
     reader = ResponseReader()
     answer = read(reader, [b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n", b"x" * 300_000])
     assert answer is not None
@@ -146,7 +146,7 @@ def test_a_long_body_ends_the_response_at_the_limit() -> None:
     assert not reader.keep_alive
 
 
-def test_endless_framing_ends_the_response_at_the_limit() -> None:
+def test_reading_an_endless_trailer_stops_at_max_read_bytes() -> None:
     reader = ResponseReader()
     reader.reset()
     assert not reader.feed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: ")
@@ -157,7 +157,7 @@ def test_endless_framing_ends_the_response_at_the_limit() -> None:
     assert (reader.response().body, reader.keep_alive) == (b"ok", False)
 
 
-def test_a_body_in_an_unknown_encoding_is_kept_as_it_came() -> None:
+def test_body_with_an_unsupported_content_encoding_is_kept_undecoded() -> None:
     body = gzip.compress(b"no")
     head = b"HTTP/1.1 400 X\r\nContent-Encoding: br\r\nContent-Length: %d\r\n\r\n" % len(body)
     assert read(ResponseReader(), [head + body]).body == body

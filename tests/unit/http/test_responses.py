@@ -1,4 +1,4 @@
-"""The sender returns what the receiver responds, up to its limits."""
+"""The sender returns the receiver's response unchanged, within its size and time limits."""
 
 import asyncio
 import gzip
@@ -20,7 +20,7 @@ async def answer(sender: Sender, *segments: bytes) -> Response:
 
 
 @pytest.mark.parametrize("status", [200, 202, 204, 304, 404, 410, 429, 503, 599])
-async def test_any_status_is_a_response(sender: Sender, status: int) -> None:
+async def test_any_final_status_code_is_returned_as_a_response(sender: Sender, status: int) -> None:
     assert (await answer(sender, b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)).status == status
 
 
@@ -34,7 +34,7 @@ async def test_invalid_utf_8_in_a_header_is_accepted(sender: Sender) -> None:
     assert result.headers["x"].encode("utf-8")
 
 
-async def test_a_redirect_is_returned_and_not_followed(sender: Sender) -> None:
+async def test_redirect_is_returned_and_not_followed(sender: Sender) -> None:
     async with (
         raw_receiver(respond_with(OK)) as target,
         raw_receiver(
@@ -66,12 +66,12 @@ async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
-async def test_an_http_1_0_body_ends_when_the_connection_closes(sender: Sender) -> None:
+async def test_http_1_0_body_ends_when_the_connection_closes(sender: Sender) -> None:
     assert (await answer(sender, b"HTTP/1.0 200 OK\r\n\r\nfine", b", thanks")).body == b"fine, thanks"
 
 
 @pytest.mark.parametrize("rest", [b"", b"too large"])
-async def test_an_early_response_closes_the_connection(sender: Sender, rest: bytes) -> None:
+async def test_response_that_arrives_during_the_upload_closes_the_connection(sender: Sender, rest: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
         await connection.write(b"HTTP/1.1 413 X\r\nContent-Length: %d\r\n\r\n" % len(rest))
@@ -90,7 +90,7 @@ async def test_an_early_response_closes_the_connection(sender: Sender, rest: byt
     assert receiver.connections[0].read < OVERSIZED_BYTES, "the rest of the body was sent although nobody reads it"
 
 
-async def test_a_huge_body_is_not_read(sender: Sender) -> None:
+async def test_huge_response_body_is_truncated_without_being_read_to_the_end(sender: Sender) -> None:
     written = 0
 
     async def handler(connection: Connection) -> None:
@@ -120,7 +120,7 @@ async def test_gzip_is_decoded(sender: Sender, name: bytes) -> None:
     assert result.body == b"no such order"
 
 
-async def test_a_gzip_bomb_is_decompressed_only_up_to_the_limit(sender: Sender) -> None:
+async def test_gzip_bomb_is_decompressed_only_up_to_the_limit(sender: Sender) -> None:
     bomb = gzip.compress(bytes(2**22))
     assert len(bomb) > 4096, "the sender must see only a part of it"
     result = await answer(sender, b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + bomb)
@@ -136,7 +136,7 @@ async def test_invalid_gzip_is_kept_as_received(sender: Sender) -> None:
     "head", [b"Content-Length: 100\r\n\r\n", b"Transfer-Encoding: chunked\r\n\r\n64\r\n"], ids=["length", "chunks"]
 )
 @pytest.mark.parametrize("how", ["closed", "reset"])
-async def test_a_truncated_body_does_not_change_the_status(sender: Sender, head: bytes, how: str) -> None:
+async def test_truncated_body_does_not_change_the_status(sender: Sender, head: bytes, how: str) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(b"HTTP/1.1 200 OK\r\n" + head + b"hal")
@@ -152,14 +152,14 @@ async def test_a_truncated_body_does_not_change_the_status(sender: Sender, head:
 
 @pytest.mark.parametrize("status", [200, 410, 429, 500])
 @pytest.mark.parametrize("segments", [1, 2])
-async def test_a_malformed_body_does_not_change_the_status(sender: Sender, segments: int, status: int) -> None:
+async def test_malformed_body_does_not_change_the_status(sender: Sender, segments: int, status: int) -> None:
     head = b"HTTP/1.1 %d X\r\nTransfer-Encoding: chunked\r\n\r\n" % status
     parts = [head + b"5\r\nhello\r\n", b"nonsense\r\n"]
     result = await answer(sender, *(parts if segments == 2 else [b"".join(parts)]))
     assert (result.status, result.body) == (status, b"hello")
 
 
-async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_clock) -> None:
+async def test_response_with_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_clock) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhal")
@@ -174,7 +174,7 @@ async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_
 
 
 @pytest.mark.parametrize("size", [0, 1, 2**20])
-async def test_the_request_body_is_sent_byte_for_byte(sender: Sender, size: int) -> None:
+async def test_request_body_is_sent_byte_for_byte(sender: Sender, size: int) -> None:
     body = os.urandom(size)
     arrived: list[bytes] = []
 

@@ -1,4 +1,4 @@
-"""Owners take turns in a line, and new connections are admitted at the pace of their cost."""
+"""The round-robin queue for TLS handshakes, and the rate limiter that admits handshakes by their CPU cost."""
 
 import random
 
@@ -8,22 +8,22 @@ from relay.http.tls.handshake_rate import MAX_PER_ITERATION, HandshakeRateLimite
 from relay.http.tls.round_robin import PRIORITY_TURNS, RoundRobinQueue
 
 
-def line_of(*places: str) -> RoundRobinQueue[str]:
-    """The first letter of a place is its owner."""
+def queue_of(*places: str) -> RoundRobinQueue[str]:
+    """Builds a queue from the given entries. The first letter of each entry is its owner."""
     line: RoundRobinQueue[str] = RoundRobinQueue()
     for place in places:
         line.add(place[0], place)
     return line
 
 
-def test_owners_with_backlogs_get_equal_turns_however_many_places_each_has() -> None:
-    line = line_of(*(f"a{n}" for n in range(500)), *(f"b{n}" for n in range(100)))
+def test_owners_alternate_regardless_of_how_many_entries_each_has_queued() -> None:
+    line = queue_of(*(f"a{n}" for n in range(500)), *(f"b{n}" for n in range(100)))
     served = [line.pop() for _ in range(100)]
     assert [each[0] for each in served[-6:]] in (list("ababab"), list("bababa"))
     assert [each for each in served if each[0] == "b"][:3] == ["b0", "b1", "b2"]
 
 
-def test_a_few_newer_jobs_pass_an_event_for_thousands_that_is_still_arriving() -> None:
+def test_newer_jobs_overtake_a_large_fan_out_for_a_limited_number_of_turns() -> None:
     line: RoundRobinQueue[str] = RoundRobinQueue()
     for number in range(5_000):
         line.add(f"tenant-{number}", f"news-{number}", due_s=1.0)
@@ -35,8 +35,8 @@ def test_a_few_newer_jobs_pass_an_event_for_thousands_that_is_still_arriving() -
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_newcomers_at_most_double_the_wait_of_those_in_line(seed: int) -> None:
-    rng, line, served = random.Random(seed), line_of(*"abcdefgh"), set()
+def test_new_owners_at_most_double_the_wait_of_owners_already_queued(seed: int) -> None:
+    rng, line, served = random.Random(seed), queue_of(*"abcdefgh"), set()
     for turn in range(16):
         for number in range(rng.randrange(4)):
             line.add(f"new-{turn}-{number}", f"new-{turn}-{number}", due_s=turn + 1)
@@ -45,14 +45,14 @@ def test_newcomers_at_most_double_the_wait_of_those_in_line(seed: int) -> None:
     assert served >= set("abcdefgh")
 
 
-def test_a_discarded_place_is_not_served() -> None:
-    line = line_of("a1", "b1", "b2")
+def test_discarded_entry_is_never_popped() -> None:
+    line = queue_of("a1", "b1", "b2")
     for place in ("a1", "a1", "b1", "c1"):
         line.discard(place[0], place)
     assert (len(line), line.pop(), len(line)) == (1, "b2", 0)
 
 
-def paced(cost_s: float) -> HandshakeRateLimiter:
+def limiter_with_cost(cost_s: float) -> HandshakeRateLimiter:
     pace = HandshakeRateLimiter()
     for _ in range(100):
         pace.record(cost_s)
@@ -72,12 +72,14 @@ def admitted_in_ten_seconds(pace: HandshakeRateLimiter, steps_waiting: int) -> i
     ("cost_s", "steps_waiting", "admitted"),
     [(0.001, 0, 10_000), (0.005, 0, 2_000), (0.005, 4, 1_000), (0.005, 5_000, 250), (60.0, 0, 200)],
 )
-def test_the_pace_follows_the_cost_and_the_steps_that_wait(cost_s: float, steps_waiting: int, admitted: int) -> None:
-    assert admitted_in_ten_seconds(paced(cost_s), steps_waiting) == pytest.approx(admitted, abs=2)
+def test_admission_rate_falls_with_handshake_cost_and_the_number_of_queued_steps(
+    cost_s: float, steps_waiting: int, admitted: int
+) -> None:
+    assert admitted_in_ten_seconds(limiter_with_cost(cost_s), steps_waiting) == pytest.approx(admitted, abs=2)
 
 
-def test_a_turn_serves_more_handshakes_the_longer_other_work_has_made_it() -> None:
-    assert [paced(0.001).iteration_quota(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [
+def test_handshake_quota_per_iteration_grows_with_the_time_spent_on_other_work() -> None:
+    assert [limiter_with_cost(0.001).iteration_quota(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [
         1,
         1,
         3,
@@ -85,7 +87,7 @@ def test_a_turn_serves_more_handshakes_the_longer_other_work_has_made_it() -> No
     ]
 
 
-def test_an_owner_in_line_gets_the_early_turn_when_it_adds_the_newest_job() -> None:
-    line = line_of("a1", "b1", "c1", "d1")
+def test_queued_owner_gets_the_priority_turn_when_it_adds_the_newest_job() -> None:
+    line = queue_of("a1", "b1", "c1", "d1")
     line.add("c", "c2", due_s=1.0)
     assert [line.pop(), line.pop()] == ["a1", "c1"]

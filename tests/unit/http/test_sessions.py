@@ -1,4 +1,4 @@
-"""A TLS session is resumed only with its own origin and settings, and only while its certificates are valid."""
+"""A TLS session is resumed only for the same origin and settings, and only while its certificates are valid."""
 
 import datetime as dt
 import ssl
@@ -26,7 +26,7 @@ skip_time = clock.skip_time
 
 @pytest.fixture(autouse=True)
 def supported(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The leak of an older Python does no harm in a test."""
+    """Enables resumption on every Python version. The session leak in older versions is harmless in a test."""
     monkeypatch.setattr(sessions, "RESUMPTION_SUPPORTED", True)
 
 
@@ -37,12 +37,12 @@ def authority(tmp_path: Path) -> CertificateAuthority:
 
 @pytest.fixture
 def later(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    """Sets the clock of the sessions ahead by so many seconds."""
+    """Returns a function that sets the session cache's clock ahead by the given number of seconds."""
     return lambda ahead_s: monkeypatch.setattr(sessions, "time", SimpleNamespace(time=lambda: time.time() + ahead_s))
 
 
 async def resumes(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> bool:
-    """Sends a request on a new connection; whether its handshake has resumed a session."""
+    """Sends a request on a new connection, and returns whether the handshake resumed a session."""
     before = sender.handshakes.resumed
     assert isinstance(await send(sender, receiver, tls, host), Response)
     return sender.handshakes.resumed > before
@@ -62,7 +62,7 @@ async def test_later_connections_resume_the_session(sender: Sender, authority: C
     assert seen == counted == [False, True, True]
 
 
-async def test_a_python_that_leaks_sessions_keeps_none(
+async def test_sessions_are_not_resumed_on_python_versions_that_leak_them(
     sender: Sender, authority: CertificateAuthority, monkeypatch
 ) -> None:
     monkeypatch.setattr(sessions, "RESUMPTION_SUPPORTED", False)
@@ -70,7 +70,9 @@ async def test_a_python_that_leaks_sessions_keeps_none(
         assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(2)] == [False, False]
 
 
-async def test_another_name_of_the_same_server_is_verified(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_session_does_not_skip_verification_for_another_host_name_of_the_server(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         await resumes(sender, receiver, Tls(ca_file=authority.file))
         result = await send(sender, receiver, Tls(ca_file=authority.file), "127.0.0.1")
@@ -78,13 +80,15 @@ async def test_another_name_of_the_same_server_is_verified(sender: Sender, autho
     assert "mismatch" in result.detail
 
 
-async def test_another_port_of_the_same_server_gets_no_session(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_session_is_not_resumed_on_another_port_of_the_same_server(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
     async with raw_receiver(respond_and_close, tls=server) as one, raw_receiver(respond_and_close, tls=server) as two:
         assert [await resumes(sender, each, tls) for each in (one, two, one)] == [False, False, True]
 
 
-async def test_other_authorities_verify_the_same_origin(
+async def test_session_does_not_skip_verification_with_a_different_ca_file(
     sender: Sender, authority: CertificateAuthority, tmp_path: Path
 ) -> None:
     async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
@@ -94,14 +98,18 @@ async def test_other_authorities_verify_the_same_origin(
     assert "not trusted" in result.detail
 
 
-async def test_a_session_does_not_lend_its_client_certificate(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_session_with_a_client_certificate_is_not_shared_with_other_tls_settings(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     certificate, key = authority.client()
     async with raw_receiver(respond_and_close, tls=mtls_context(authority, ssl.TLSVersion.TLSv1_3)) as receiver:
         await resumes(sender, receiver, Tls(authority.file, certificate, key))
         assert isinstance(await send(sender, receiver, Tls(authority.file)), RequestError)
 
 
-async def test_resuming_does_not_prolong_a_verification(sender: Sender, authority: CertificateAuthority, later) -> None:
+async def test_resuming_a_session_does_not_extend_its_one_hour_lifetime(
+    sender: Sender, authority: CertificateAuthority, later
+) -> None:
     async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         found = []
         for ahead_s in (0, 3_000, 3_700, 3_800):
@@ -111,7 +119,7 @@ async def test_resuming_does_not_prolong_a_verification(sender: Sender, authorit
 
 
 def expiring(authority: CertificateAuthority, link: str, at: dt.datetime) -> ssl.SSLContext:
-    """A server whose `leaf` or `intermediate` certificate expires then."""
+    """Returns a server context whose `leaf` or `intermediate` certificate expires at `at`."""
     child = authority.ca.create_child_ca()
     leaf = child.issue_cert("localhost", not_after=at if link == "leaf" else None)
     issuer = x509.load_pem_x509_certificate(child.cert_pem.bytes())
@@ -130,7 +138,7 @@ def expiring(authority: CertificateAuthority, link: str, at: dt.datetime) -> ssl
 
 
 @pytest.mark.parametrize("link", ["leaf", "intermediate"])
-async def test_a_session_ends_with_the_first_certificate_of_its_chain(sender, authority, later, link: str) -> None:
+async def test_session_expires_with_the_earliest_certificate_in_its_chain(sender, authority, later, link: str) -> None:
     server = expiring(authority, link, dt.datetime.now(dt.UTC) + dt.timedelta(seconds=600))
     async with raw_receiver(respond_and_close, tls=server) as receiver:
         found = []
@@ -140,7 +148,7 @@ async def test_a_session_ends_with_the_first_certificate_of_its_chain(sender, au
     assert found == [False, True, False]
 
 
-async def test_a_server_that_fails_on_a_session_costs_no_attempt(
+async def test_request_falls_back_to_a_full_handshake_if_resumption_fails(
     sender: Sender, authority: CertificateAuthority
 ) -> None:
     server, hellos = authority.server("localhost"), []
@@ -155,7 +163,7 @@ async def test_a_server_that_fails_on_a_session_costs_no_attempt(
     assert len(hellos) == 4
 
 
-async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(
+async def test_request_is_resent_if_the_server_closes_a_resumed_connection(
     sender: Sender, authority: CertificateAuthority
 ) -> None:
     async def handler(connection: Connection) -> None:
@@ -168,7 +176,7 @@ async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(
     assert len(receiver.connections) == 4
 
 
-async def test_a_server_that_hangs_on_a_session_costs_no_attempt(
+async def test_request_succeeds_on_a_new_connection_if_resumption_hangs(
     sender: Sender, authority: CertificateAuthority, skip_time
 ):
     async def handler(connection: Connection) -> None:
@@ -189,7 +197,7 @@ async def test_a_server_that_hangs_on_a_session_costs_no_attempt(
     assert len(receiver.connections) == 3
 
 
-async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(sender, authority) -> None:
+async def test_reload_drops_only_the_sessions_of_removed_tls_settings(sender, authority) -> None:
     kept, gone = Tls(ca_file=authority.file), Tls(ca_file=authority.file, minimum_version="1.3")
     async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         for tls in (kept, gone):
@@ -199,7 +207,7 @@ async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(send
         assert await resumes(sender, receiver, kept)
 
 
-async def test_only_as_many_sessions_are_kept_as_the_budget_has_connections(authority: CertificateAuthority) -> None:
+async def test_session_cache_size_is_limited_to_the_connection_budget(authority: CertificateAuthority) -> None:
     server, tls = authority.server("localhost", "127.0.0.1"), Tls(ca_file=authority.file)
     async with Sender(1) as sender, raw_receiver(respond_and_close, tls=server) as receiver:
         hosts = ("localhost", "localhost", "127.0.0.1", "localhost")

@@ -1,4 +1,4 @@
-"""The threads of name look-ups are reused, and end when they have no work."""
+"""The threads for DNS lookups are reused, and exit when they are idle."""
 
 import queue
 import threading
@@ -9,7 +9,7 @@ from relay.http.resources import threads
 from relay.http.resources.threads import DaemonThreadPool
 
 
-def test_calls_in_a_row_share_threads() -> None:
+def test_consecutive_calls_reuse_threads() -> None:
     workers, ran = DaemonThreadPool("test"), queue.SimpleQueue()
     seen = set()
     for _ in range(200):
@@ -18,7 +18,7 @@ def test_calls_in_a_row_share_threads() -> None:
     assert len(seen) < 100
 
 
-def test_no_call_is_lost_to_a_thread_that_is_ending(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_call_is_lost_while_an_idle_thread_is_exiting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(threads, "IDLE_TIMEOUT_S", 0.00005)
     workers, ran, seen = DaemonThreadPool("test"), queue.SimpleQueue(), set()
     for _ in range(500):

@@ -1,4 +1,4 @@
-"""TLS is verified with the settings of each destination, and faults have the reason."""
+"""TLS is verified with each destination's settings, and TLS errors include the reason."""
 
 import asyncio
 import contextlib
@@ -36,7 +36,7 @@ def authority(tmp_path: Path) -> CertificateAuthority:
     return CertificateAuthority(tmp_path)
 
 
-async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "localhost") -> str:
+async def tls_error_detail(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "localhost") -> str:
     async with raw_receiver(keep_responding, tls=server) as receiver:
         result = await send(sender, receiver, tls, host)
     assert isinstance(result, RequestError), result
@@ -45,7 +45,7 @@ async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "l
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
-async def test_a_certificate_from_the_configured_authority_is_trusted(
+async def test_certificate_from_the_configured_authority_is_trusted(
     sender: Sender, authority: CertificateAuthority, host: str
 ) -> None:
     async with raw_receiver(keep_responding, tls=authority.server(host)) as receiver:
@@ -54,7 +54,7 @@ async def test_a_certificate_from_the_configured_authority_is_trusted(
     assert len(receiver.connections) == 1
 
 
-async def test_the_host_name_is_sent_as_sni(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_host_name_is_sent_as_sni(sender: Sender, authority: CertificateAuthority) -> None:
     names: list[str | None] = []
     server = authority.server("localhost")
     server.sni_callback = lambda _socket, name, _context: names.append(name)
@@ -63,31 +63,31 @@ async def test_the_host_name_is_sent_as_sni(sender: Sender, authority: Certifica
     assert names == ["localhost"]
 
 
-async def test_an_unknown_authority_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
-    detail = await fault(sender, authority.server("localhost"), Tls())
+async def test_unknown_authority_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
+    detail = await tls_error_detail(sender, authority.server("localhost"), Tls())
     assert "unable to get local issuer certificate" in detail
 
 
-async def test_a_self_signed_certificate_is_not_trusted(sender: Sender, tmp_path: Path) -> None:
+async def test_self_signed_certificate_is_not_trusted(sender: Sender, tmp_path: Path) -> None:
     authority = CertificateAuthority(tmp_path)
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.ca.private_key_pem.write_to_path(tmp_path / "key.pem")
     server.load_cert_chain(authority.file, tmp_path / "key.pem")
-    assert "self-signed certificate" in await fault(sender, server, Tls())
+    assert "self-signed certificate" in await tls_error_detail(sender, server, Tls())
 
 
-async def test_a_certificate_for_another_host_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
-    detail = await fault(sender, authority.server("other.example"), Tls(ca_file=authority.file))
+async def test_certificate_for_another_host_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
+    detail = await tls_error_detail(sender, authority.server("other.example"), Tls(ca_file=authority.file))
     assert "localhost" in detail
     assert "Hostname mismatch" in detail
 
 
-async def test_an_expired_certificate_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
-    detail = await fault(sender, authority.server("localhost", expired=True), Tls(ca_file=authority.file))
+async def test_expired_certificate_is_not_trusted(sender: Sender, authority: CertificateAuthority) -> None:
+    detail = await tls_error_detail(sender, authority.server("localhost", expired=True), Tls(ca_file=authority.file))
     assert "certificate has expired" in detail
 
 
-async def test_a_receiver_without_tls_is_a_tls_fault(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_receiver_without_tls_is_a_tls_error(sender: Sender, authority: CertificateAuthority) -> None:
     async def handler(connection: Connection) -> None:
         await connection.reader.read(1)
         await connection.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -100,7 +100,7 @@ async def test_a_receiver_without_tls_is_a_tls_fault(sender: Sender, authority: 
     assert "probably speaks no TLS" in result.detail
 
 
-async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_reset_during_the_handshake_is_a_tls_error(sender: Sender, authority: CertificateAuthority) -> None:
     async def handler(connection: Connection) -> None:
         await connection.reader.read(1)
         connection.reset()
@@ -114,7 +114,7 @@ async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, autho
 
 @contextlib.asynccontextmanager
 async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
-    """A server whose handshake fails and that sends the reason. Asyncio's servers reset the connection instead."""
+    """Runs a server that sends a TLS alert when its handshake fails. An asyncio server would send a reset instead."""
     ended = threading.Event()
 
     def shake_hands(connection: socket.socket) -> None:
@@ -122,7 +122,7 @@ async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
             with contextlib.suppress(ssl.SSLError):
                 secure.do_handshake()
             with contextlib.suppress(OSError):
-                secure.recv(1)  # closing a socket with unread data resets the connection, and the reason is lost
+                secure.recv(1)  # closing with unread data would reset the connection and lose the alert
             while socket.socket.recv(secure, 4096):
                 pass
         ended.set()
@@ -141,7 +141,7 @@ async def refused(sender: Sender, server: ssl.SSLContext, tls: Tls) -> str:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_required_client_certificate_is_presented(
+async def test_required_client_certificate_is_presented(
     sender: Sender, authority: CertificateAuthority, version: ssl.TLSVersion
 ) -> None:
     certificate, key = authority.client()
@@ -150,10 +150,10 @@ async def test_a_required_client_certificate_is_presented(
         assert isinstance(await send(sender, receiver, tls), Response)
 
 
-async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_request(
+async def test_client_certificate_is_presented_for_post_handshake_authentication(
     sender: Sender, authority: CertificateAuthority
 ) -> None:
-    """Apache does so with TLS 1.3, if only some paths need one."""
+    """With TLS 1.3, Apache asks for the certificate after the request if only some paths require one."""
     server, presented = mtls_context(authority, ssl.TLSVersion.TLSv1_3), []
     server.post_handshake_auth = True
 
@@ -162,13 +162,13 @@ async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_
         connection.recv(65_536)
         presented.append(bool(connection.getpeercert()))
         connection.verify_client_post_handshake()
-        # The request for the certificate leaves with the next write, and the certificate arrives with a read.
+        # The next write sends the certificate request, and a later read receives the certificate.
         connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
         connection.setblocking(False)  # noqa: FBT003
         while not presented[-1] and select.select([connection], [], [], 30)[0]:
             with contextlib.suppress(ssl.SSLWantReadError):
                 connection.recv(1)
-            with contextlib.suppress(ValueError):  # the exchange is not complete
+            with contextlib.suppress(ValueError):  # the certificate exchange is not complete yet
                 presented.append(bool(connection.getpeercert()))
         connection.sendall(OK)
 
@@ -180,13 +180,13 @@ async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_missing_client_certificate_is_a_tls_fault(
+async def test_missing_client_certificate_is_a_tls_error(
     sender: Sender, authority: CertificateAuthority, version: ssl.TLSVersion
 ) -> None:
     assert await refused(sender, mtls_context(authority, version), Tls(ca_file=authority.file))
 
 
-async def test_tls_before_1_2_is_refused(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_tls_versions_before_1_2_are_rejected(sender: Sender, authority: CertificateAuthority) -> None:
     server = authority.server("localhost")
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
@@ -196,35 +196,41 @@ async def test_tls_before_1_2_is_refused(sender: Sender, authority: CertificateA
     assert "VERSION; the server's TLS is too old" in await refused(sender, server, Tls(ca_file=authority.file))
 
 
-async def test_the_configured_minimum_version_is_enforced(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_configured_minimum_version_is_enforced(sender: Sender, authority: CertificateAuthority) -> None:
     server = authority.server("localhost")
     server.maximum_version = ssl.TLSVersion.TLSv1_2
     detail = await refused(sender, server, Tls(ca_file=authority.file, minimum_version="1.3"))
     assert "VERSION" in detail
 
 
-async def test_a_refused_handshake_names_the_ciphers(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_handshake_failure_suggests_that_the_server_has_only_old_ciphers(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     server = authority.server("localhost")
     server.maximum_version = ssl.TLSVersion.TLSv1_2
-    server.set_ciphers("ECDHE-ECDSA-CAMELLIA128-SHA256")  # Debian's Python offers the more usual old ones
+    server.set_ciphers("ECDHE-ECDSA-CAMELLIA128-SHA256")  # Debian's Python still offers the more common old ciphers
     detail = await refused(sender, server, Tls(ca_file=authority.file))
     assert "HANDSHAKE_FAILURE; the server probably has only older ciphers" in detail
 
 
 @pytest.mark.parametrize(("openssl", "slow"), [((1, 1), False), ((3, 0), True), ((3, 1), True), ((3, 2), False)])
-def test_only_the_first_versions_of_openssl_3_are_called_slow(openssl: tuple[int, int], *, slow: bool) -> None:
+def test_slow_tls_warning_mentions_openssl_only_for_versions_3_0_and_3_1(
+    openssl: tuple[int, int], *, slow: bool
+) -> None:
     assert ("OpenSSL" in (slow_tls_warning(openssl, resumes=True) or "")) is slow
     assert "resumes no TLS session" in slow_tls_warning(openssl, resumes=False)
 
 
-def test_two_causes_of_slow_connections_stay_apart() -> None:
+def test_slow_tls_warning_lists_both_openssl_and_missing_session_resumption() -> None:
     assert slow_tls_warning((3, 0), resumes=False) == (
         "OpenSSL 3.0 is slow at reading certificates (3.2 and newer are not), "
         "and this Python resumes no TLS session (3.12.7, 3.13.1 and newer do)"
     )
 
 
-async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authority: CertificateAuthority) -> None:
+async def test_missing_ca_file_is_a_tls_error_until_the_file_is_created(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
     late = authority.folder / "late.pem"
     async with raw_receiver(keep_responding, tls=authority.server("localhost")) as receiver:
         result = await send(sender, receiver, Tls(ca_file=str(late)))
@@ -234,7 +240,7 @@ async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authori
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-async def test_a_body_that_fills_all_buffers_arrives_whole(
+async def test_body_larger_than_the_socket_buffers_arrives_intact(
     sender: Sender, authority: CertificateAuthority, scheme: str
 ) -> None:
     body, arrived = random.Random(1).randbytes(OVERSIZED_BYTES), []

@@ -1,4 +1,4 @@
-"""A wake request that no replica accepts returns the reason, and raises nothing."""
+"""`WakeClient` returns the reason, instead of raising an exception, if no replica accepts a wake request."""
 
 import contextlib
 
@@ -15,13 +15,13 @@ async def wake(url: str) -> WakeFailure | None:
 
 
 @pytest.mark.long
-async def test_a_silent_address_is_given_up() -> None:
+async def test_wake_request_to_an_unresponsive_replica_times_out_after_2_s() -> None:
     async with raw_receiver(Connection.until_lost) as replica:
         url = replica.url("")
         assert await wake(url) == WakeFailure(f"{url} did not accept the request within 2 s")
 
 
-async def test_an_address_that_hangs_up_is_named() -> None:
+async def test_wake_failure_includes_the_url_if_the_replica_disconnects() -> None:
     async with raw_receiver(respond_with()) as replica:
         found = await wake(replica.url(""))
     assert found is not None
@@ -29,7 +29,7 @@ async def test_an_address_that_hangs_up_is_named() -> None:
     assert not found.is_unknown_database
 
 
-async def test_a_firewall_challenge_with_status_202_is_not_a_success() -> None:
+async def test_firewall_challenge_with_status_202_is_not_a_success() -> None:
     async with Receiver(status(202, x_amzn_waf_action="challenge")) as firewall:
         found = await wake(firewall.url(""))
     assert found is not None

@@ -1,4 +1,4 @@
-"""Requests over TLS, and a server that demands a client certificate."""
+"""Helpers for sending requests over TLS, and for servers that require a client certificate."""
 
 import ssl
 

@@ -1,4 +1,4 @@
-"""The commands that travel in a NOTIFY."""
+"""The commands that are sent as NOTIFY payloads."""
 
 import pytest
 from pydantic import TypeAdapter, ValidationError
@@ -7,11 +7,11 @@ from relay.config.value_types import Name
 from relay.model.notification import NotifyCommand
 
 
-def test_the_commands_keep_the_payloads_that_released_replicas_know() -> None:
+def test_notify_command_payloads_stay_compatible_with_earlier_releases() -> None:
     assert (NotifyCommand.POLL, NotifyCommand.RESUME, NotifyCommand.REPLAY) == ("", "resume now", "replay now")
 
 
 @pytest.mark.parametrize("command", NotifyCommand)
-def test_no_destination_can_have_a_command_as_its_name(command: NotifyCommand) -> None:
+def test_notify_command_payload_is_not_a_valid_destination_name(command: NotifyCommand) -> None:
     with pytest.raises(ValidationError):
         TypeAdapter(Name).validate_python(command.value)

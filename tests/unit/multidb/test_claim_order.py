@@ -1,4 +1,4 @@
-"""The line in which databases with a backlog wait for their claims."""
+"""`ClaimOrder`, the queue in which databases with a backlog take turns to claim jobs."""
 
 from relay.multidb.claim_order import ClaimOrder
 
@@ -10,7 +10,7 @@ def lined_up(*databases):
     return order
 
 
-def test_turns_go_round():
+def test_databases_get_turns_in_round_robin_order():
     order, turns = lined_up("a", "b", "c"), []
     for _ in range(7):
         turns.append(order.next_turn(0.0))
@@ -18,18 +18,18 @@ def test_turns_go_round():
     assert turns == list("abcabca")
 
 
-def test_nobody_gets_a_turn_while_one_is_running():
+def test_no_database_gets_a_turn_while_another_turn_is_in_progress():
     order = lined_up("a", "b")
     assert [order.next_turn(0.0), order.next_turn(0.09)] == ["a", None]
 
 
-def test_a_turn_lapses_and_its_database_is_out_of_the_line():
+def test_database_is_removed_from_the_queue_when_its_turn_times_out():
     order = lined_up("silent", "b")
     assert [order.next_turn(0.0), order.next_turn(0.1)] == ["silent", "b"]
     assert "silent" not in order
 
 
-def test_the_late_end_of_a_lapsed_turn_does_not_end_the_next_one():
+def test_database_that_finishes_after_its_timeout_does_not_end_the_next_turn():
     order = lined_up("slow", "b")
     order.next_turn(0.0)
     order.next_turn(0.1)
@@ -37,17 +37,17 @@ def test_the_late_end_of_a_lapsed_turn_does_not_end_the_next_one():
     assert (order.has_turn("b"), order.next_turn(0.15)) == (True, None)
 
 
-def test_a_database_without_capacity_in_its_turn_keeps_the_first_place():
+def test_database_that_is_put_back_stays_first_in_the_queue():
     order = lined_up("a", "b")
     order.put_back(order.next_turn(0.0))
     assert order.next_turn(0.0) == "a"
 
 
-def test_joining_again_gains_and_loses_no_place():
+def test_joining_twice_does_not_change_a_databases_position():
     assert lined_up("a", "b", "a").next_turn(0.0) == "a"
 
 
-def test_a_database_that_leaves_passes_its_turn_on_at_once():
+def test_next_turn_starts_immediately_when_the_current_database_leaves():
     order = lined_up("a", "b")
     order.leave(order.next_turn(0.0))
     assert order.next_turn(0.0) == "b"

@@ -1,23 +1,23 @@
-"""Which of a database's names stands for it."""
+"""Which name is used when several configured names refer to the same database."""
 
 from relay.multidb.duplicates import Identities
 
 
-def noted(**identities):
+def recorded(**identities):
     found = Identities(["first", "second", "third"])
     for name, identity in identities.items():
         found.record(name, identity)
     return found
 
 
-def test_the_first_name_in_the_list_stands_for_a_database_whichever_answers_first():
-    identities = noted(third="1 7", second="1 8", first="1 7")
+def test_first_listed_name_is_used_regardless_of_which_name_connects_first():
+    identities = recorded(third="1 7", second="1 8", first="1 7")
 
     assert [identities.duplicate_of(name) for name in ("first", "second", "third")] == [None, None, "first"]
 
 
-def test_a_later_name_that_is_working_keeps_the_database_until_it_lets_go():
-    identities = noted(second="1 7")
+def test_later_name_in_use_blocks_the_first_listed_name_until_it_is_released():
+    identities = recorded(second="1 7")
     identities.acquire("second")
     identities.record("first", "1 7")
     assert (identities.duplicate_of("first"), identities.duplicate_of("second")) == ("second", "first")
@@ -27,15 +27,15 @@ def test_a_later_name_that_is_working_keeps_the_database_until_it_lets_go():
     assert identities.duplicate_of("first") is None
 
 
-def test_a_name_that_has_moved_is_no_duplicate():
-    identities = noted(first="1 7", second="1 7")
+def test_name_that_moves_to_another_server_is_no_longer_a_duplicate():
+    identities = recorded(first="1 7", second="1 7")
     identities.record("second", "2 7")
 
     assert identities.duplicate_of("second") is None
 
 
-def test_the_databases_in_use_are_counted_for_each_server_through_its_restart():
-    identities = noted(first="1 7", second="1 8", third="2 7")
+def test_count_of_databases_in_use_per_server_survives_a_server_restart():
+    identities = recorded(first="1 7", second="1 8", third="2 7")
     assert [identities.acquire(name) for name in ("first", "second", "third")] == [1, 2, 1]
 
     identities.record("first", "3 7")

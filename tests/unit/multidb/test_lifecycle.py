@@ -1,6 +1,6 @@
-"""The state machine of a database, driven together with the real rules for places, flow control and the waitlist.
+"""Tests `DatabaseLifecycle` together with the real permits, flow control and waitlist.
 
-A database is only a list of the jobs that are due. A question sees those that were there when it began.
+A simulated database is only a list of due jobs. A work check sees the jobs that existed when the check began.
 """
 
 import math
@@ -20,7 +20,7 @@ from tests.support.repository import ROOT
 STEP_S = IDLE_POLL_S
 NEVER_S = 1e9
 VISITS, RETRIES, SLOTS = 2, 1, 2
-#: How a receiver holds its jobs back: the signal and the Retry-After of an attempt, its duration, and the rate limit.
+#: Ways in which a receiver delays jobs. Each is an attempt's (health signal, Retry-After, duration, rate limit).
 TROUBLES = {
     "breaker": ("no_response", None, STEP_S, None),
     "retry-after": ("no_response", 8.0, STEP_S, None),
@@ -48,7 +48,7 @@ class Job:
 
 
 class Database:
-    """Does for its machine what `DatabaseRunner` does, with a random delay for each step."""
+    """Drives the state machine as `DatabaseRunner` does, with a random delay for each work check."""
 
     def __init__(self, world, name, sleep_after_s):
         self.world, self.name = world, name
@@ -145,7 +145,7 @@ class Database:
 
 
 class World:
-    """A replica with a healthy receiver and a troubled one. No regular visit comes. Each step checks the limits."""
+    """A replica with one healthy and one impaired receiver, and no periodic visits. Each step checks the limits."""
 
     def __init__(self, seed, trouble, *, count=12, max_awake=3, sleep_after_s=1.0):
         self.rng, self.now_s, self.failures, self.max_awake = random.Random(seed), 0.0, 0.0, max_awake
@@ -198,7 +198,7 @@ class World:
 @pytest.mark.parametrize("sleep_after_s", [0.2, 30.0, math.inf])
 @pytest.mark.parametrize("trouble", TROUBLES)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_request_is_forgotten_whatever_fails_meanwhile(seed, trouble, sleep_after_s):
+def test_no_wake_request_is_lost_despite_database_and_receiver_failures(seed, trouble, sleep_after_s):
     world = World(seed, trouble, count=6, max_awake=1 + seed % 3, sleep_after_s=sleep_after_s)
     world.failures = 0.2
     for _ in range(40):
@@ -217,7 +217,7 @@ def test_no_request_is_forgotten_whatever_fails_meanwhile(seed, trouble, sleep_a
 
 @pytest.mark.parametrize("trouble", TROUBLES)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_healthy_job_does_not_wait_for_the_turns_of_databases_that_are_held_back(seed, trouble):
+def test_job_for_a_healthy_receiver_does_not_wait_behind_blocked_databases(seed, trouble):
     world = World(seed, trouble)
     first, *others = world.databases.values()
     for database in others * 10:
@@ -226,7 +226,7 @@ def test_a_healthy_job_does_not_wait_for_the_turns_of_databases_that_are_held_ba
 
     for _ in range(4):
         job = world.insert(first, world.healthy)
-        # Half a second until a holder yields, its last request, and the questions on both sides.
+        # Allow 0.5 s until another database gives up its permit, plus its last request and both work checks.
         world.run(1.5 + world.troubled.behaviour[2])
         assert job.done_s < math.inf
         world.run(world.rng.uniform(1, 3))
@@ -235,7 +235,7 @@ def test_a_healthy_job_does_not_wait_for_the_turns_of_databases_that_are_held_ba
 
 @pytest.mark.parametrize("trouble", ["breaker", "retry-after"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_an_outage_wakes_one_database_for_each_probe(seed, trouble):
+def test_receiver_outage_wakes_only_one_database_per_probe(seed, trouble):
     world = World(seed, trouble)
     for database in world.databases.values():
         world.insert(database, world.troubled)
@@ -251,7 +251,7 @@ def test_an_outage_wakes_one_database_for_each_probe(seed, trouble):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_stop_ends_every_state_and_knows_of_every_unfinished_job(seed):
+def test_stop_ends_every_database_and_flags_those_with_unfinished_jobs(seed):
     world = World(seed, "breaker")
     for database in world.databases.values():
         world.insert(database, world.rng.choice(world.receivers))
@@ -267,7 +267,7 @@ def test_a_stop_ends_every_state_and_knows_of_every_unfinished_job(seed):
     assert all(each.machine.may_have_work for each in unfinished)
 
 
-def test_the_design_page_has_a_row_for_each_state():
+def test_design_doc_lists_every_lifecycle_state():
     page = (ROOT / "docs/design/databases.md").read_text()
     table = page.partition("## Database states")[2].partition("\n## ")[0]
 

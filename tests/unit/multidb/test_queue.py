@@ -1,4 +1,4 @@
-"""What the queue of a configured destination logs about its circuit breaker, and about single databases."""
+"""The circuit breaker events that a shared destination queue logs, overall and for individual databases."""
 
 import logging
 import time
@@ -17,7 +17,7 @@ SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
 
 
 def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list[str]:
-    """The events of attempts, each with its database and its signal."""
+    """Runs the given (database, health signal) attempts, and returns the logged events."""
     caplog.set_level(logging.INFO)
     queue = SharedQueue(SHOP)
     for database, signal in attempts:
@@ -27,16 +27,16 @@ def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list
     return [each.getMessage() for each in relay_records(caplog)]
 
 
-def test_a_database_whose_jobs_fail_beside_a_healthy_one_is_logged_until_its_first_success(caplog) -> None:
+def test_database_breaker_events_are_logged_if_only_one_databases_jobs_fail(caplog) -> None:
     events = logged(caplog, *[("a", "server_error"), ("b", "healthy")] * 20, ("a", "healthy"))
     assert events == ["database_breaker_opened", "database_breaker_closed"]
 
 
-def test_no_database_is_blamed_while_none_has_a_success(caplog) -> None:
+def test_only_the_destination_breaker_is_logged_if_all_databases_jobs_fail(caplog) -> None:
     assert logged(caplog, *[("a", "server_error"), ("b", "server_error")] * 20) == ["breaker_opened"]
 
 
-def test_a_breaker_that_opens_and_closes_in_turn_is_logged_once(caplog) -> None:
+def test_flapping_breaker_is_logged_only_once(caplog) -> None:
     assert logged(caplog, *([("", "server_error")] * 10 + [("", "healthy")]) * 5) == [
         "breaker_opened",
         "breaker_closed",

@@ -1,4 +1,4 @@
-"""The lines for the places at a server."""
+"""The queues in which databases wait for a permit to connect to their server."""
 
 import random
 
@@ -7,8 +7,8 @@ import pytest
 from relay.multidb.server_limits import MAX_STARVATION_S, Permits, WakeReason
 
 
-class Line:
-    """Places that the test holds while others line up."""
+class PermitQueue:
+    """A `Permits` instance whose permits are all held initially, so that every new request has to wait."""
 
     def __init__(self, rng=None, holders=("test",)):
         self.admitted = list(holders)
@@ -19,39 +19,39 @@ class Line:
         assert not any(self.permits.request(name, need, now_s) for name in names)
 
     def serve(self, count, now_s=0):
-        """Lets so many leave in turn, and returns those who got the place."""
+        """Releases the most recently granted permit `count` times, and returns the names that received it, in order."""
         for _ in range(count):
             self.permits.release(self.admitted[-1], now_s)
         return "".join(self.admitted[-count:])
 
 
-def test_those_with_a_wake_request_and_others_alternate():
-    line = Line()
+def test_permits_alternate_between_wake_requests_and_databases_with_due_jobs():
+    line = PermitQueue()
     line.join("abc")
     line.join("XY", WakeReason.REQUESTED)
 
     assert line.serve(5) == "XaYbc"
 
 
-def test_the_third_line_waits_for_the_others_but_not_for_ever():
-    line = Line()
+def test_background_waiters_have_the_lowest_priority_but_do_not_starve():
+    line = PermitQueue()
     line.join("st", WakeReason.BACKGROUND)
     line.join("abcd")
 
     assert (line.serve(2), line.serve(4, now_s=MAX_STARVATION_S)) == ("ab", "scdt")
 
 
-def test_the_third_line_wants_a_place_but_does_not_press():
-    line = Line()
+def test_background_waiter_is_not_an_urgent_waiter():
+    line = PermitQueue()
     line.join("s", WakeReason.BACKGROUND)
 
     assert (line.permits.has_waiters(0), line.permits.has_urgent_waiters(0)) == (True, False)
 
 
-def test_replicas_take_the_same_line_in_different_orders():
+def test_replicas_grant_permits_to_the_same_waiters_in_different_orders():
     orders = []
     for seed in (1, 2):
-        line = Line(random.Random(seed))
+        line = PermitQueue(random.Random(seed))
         line.join("abcdefgh")
         orders.append(line.serve(8))
 
@@ -59,8 +59,8 @@ def test_replicas_take_the_same_line_in_different_orders():
     assert sorted(orders[0]) == sorted(orders[1]) == list("abcdefgh")
 
 
-def test_none_that_comes_during_a_round_overtakes_those_of_the_round():
-    line = Line(random.Random(1))
+def test_new_waiter_does_not_overtake_the_waiters_of_the_current_round():
+    line = PermitQueue(random.Random(1))
     line.join("abcdefghijklmnopqrst")
     line.serve(1)
     line.join("Z")
@@ -68,8 +68,8 @@ def test_none_that_comes_during_a_round_overtakes_those_of_the_round():
     assert line.serve(20)[-1] == "Z"
 
 
-def test_one_that_waits_changes_lines_only_for_a_more_urgent_need():
-    line = Line()
+def test_waiter_changes_queues_only_for_a_more_urgent_wake_reason():
+    line = PermitQueue()
     line.join("abc")
     line.join("c", WakeReason.REQUESTED)
     line.join("a", WakeReason.BACKGROUND)
@@ -77,16 +77,16 @@ def test_one_that_waits_changes_lines_only_for_a_more_urgent_need():
     assert line.serve(3) == "cab"
 
 
-def test_one_that_leaves_the_line_gets_no_place_and_frees_none():
-    line = Line()
+def test_waiter_that_withdraws_neither_gets_nor_frees_a_permit():
+    line = PermitQueue()
     line.join("ab")
     line.permits.release("a", 0)
 
     assert (line.admitted[1:], line.serve(1)) == ([], "b")
 
 
-def test_only_one_holder_has_to_leave_for_each_that_waits():
-    line = Line()
+def test_waiter_is_not_counted_once_a_holder_is_about_to_release_its_permit():
+    line = PermitQueue()
     assert not line.permits.has_waiters(0)
     line.join("a")
     assert line.permits.has_waiters(0)
@@ -96,8 +96,8 @@ def test_only_one_holder_has_to_leave_for_each_that_waits():
     assert line.serve(1) == "a"
 
 
-def test_the_line_does_not_count_on_a_holder_that_is_slow_to_leave():
-    line = Line()
+def test_waiter_is_counted_again_if_the_holder_is_slow_to_release_its_permit():
+    line = PermitQueue()
     line.join("a")
     line.permits.mark_leaving("test", 0)
 
@@ -108,9 +108,9 @@ def test_the_line_does_not_count_on_a_holder_that_is_slow_to_leave():
     ("stalled_s", "respite_s", "over"),
     [(0.5, 0, []), (1, 0, ["first"]), (2, 0, ["first", "second"]), (60, 60, []), (61, 60, ["first"])],
 )
-def test_turns_end_one_after_another_while_the_line_stands_still(stalled_s, respite_s, over):
+def test_permit_holders_are_preempted_one_at_a_time_while_the_queue_is_stalled(stalled_s, respite_s, over):
     names = ("first", "second")
-    line = Line(holders=names)
+    line = PermitQueue(holders=names)
     line.join("a", now_s=10)
 
     assert [name for name in names if line.permits.should_preempt(name, 10 + stalled_s, extension_s=respite_s)] == over

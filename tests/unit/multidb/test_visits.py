@@ -1,4 +1,4 @@
-"""When sleeping databases are visited."""
+"""When sleeping databases are visited (checked for work), and when awake databases count as idle."""
 
 import math
 from collections import Counter
@@ -12,14 +12,14 @@ from relay.multidb.visit_schedule import Activity, maintenance_interval_s, needs
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])
-def test_the_visit_after_a_visit_comes_one_interval_later(epoch_s):
+def test_consecutive_visits_are_one_interval_apart(epoch_s):
     first_s = next_visit_in_s("acme", epoch_s, every_s=60, lag=0.5)
 
     assert 0 < first_s <= 60
     assert next_visit_in_s("acme", epoch_s + first_s + 1, every_s=60, lag=0.5) == pytest.approx(59)
 
 
-def test_a_visit_whose_timer_was_early_is_not_repeated_at_once():
+def test_visit_is_not_repeated_if_its_timer_fires_slightly_early():
     due_s = next_visit_in_s("acme", 0, every_s=60, lag=0.5)
 
     assert next_visit_in_s("acme", due_s - 0.001, every_s=60, lag=0.5) == 60
@@ -31,16 +31,16 @@ def visits_by_tenth(names):
 
 
 @pytest.mark.parametrize("pattern", ["{}", "db{}", "tenant-{}", "customer_{:05}", "eu1-{}-live", "shop{}-v2"])
-def test_the_visits_of_numbered_databases_are_spread_evenly(pattern):
+def test_visits_of_numbered_databases_are_spread_evenly_over_the_interval(pattern):
     assert visits_by_tenth(map(pattern.format, range(1_000))) == pytest.approx([100] * 10, abs=5)
 
 
 @pytest.mark.parametrize("characters", ["abcdefghij", "01234abcde"])
-def test_the_visits_of_other_databases_are_spread_over_the_interval(characters):
+def test_visits_of_arbitrarily_named_databases_are_spread_over_the_interval(characters):
     assert visits_by_tenth(map("".join, product(characters, repeat=3))) == pytest.approx([100] * 10, abs=35)
 
 
-def test_names_with_the_same_numbers_in_another_order_have_other_times():
+def test_names_with_the_same_numbers_in_a_different_order_get_different_visit_times():
     names = [f"region{region}-shard{shard}" for region, shard in product(range(10), repeat=2)]
 
     assert len({next_visit_in_s(name, 0, every_s=3_600, lag=0) for name in names}) == len(names)
@@ -53,7 +53,7 @@ def test_replicas_visit_a_database_within_seconds_of_each_other():
 
 
 @pytest.mark.parametrize(("ages_s", "expected_s"), [([86_400, None], 3_600), ([0, 600, 30], 30)])
-def test_maintenance_runs_at_the_shortest_age_and_at_least_hourly(ages_s, expected_s):
+def test_maintenance_interval_is_the_shortest_retention_age_and_at_most_an_hour(ages_s, expected_s):
     assert maintenance_interval_s(ages_s) == expected_s
 
 
@@ -64,24 +64,24 @@ def active_at(*times_s, sleep_after_s=30):
     return activity
 
 
-def test_a_database_keeps_a_place_that_nobody_wants_for_sleep_after_s():
+def test_database_is_idle_after_sleep_after_s_if_no_other_database_is_waiting():
     assert [active_at(0).is_idle(now_s, has_waiters=False) for now_s in (29, 30)] == [False, True]
 
 
-def test_a_database_that_had_one_job_soon_yields_its_place():
+def test_database_with_one_job_is_idle_after_500_ms_if_others_are_waiting():
     assert [active_at(0).is_idle(now_s, has_waiters=True) for now_s in (0.4, 0.5)] == [False, True]
 
 
-def test_a_database_with_steady_work_keeps_its_place_through_a_short_pause():
+def test_database_with_steady_work_is_not_idle_during_a_short_pause():
     assert [active_at(*range(11)).is_idle(now_s, has_waiters=True) for now_s in (12, 13)] == [False, True]
 
 
-def test_work_before_a_long_pause_does_not_count_as_steady():
+def test_activity_before_a_long_pause_does_not_extend_the_idle_timeout():
     assert active_at(*range(11), 20).is_idle(20.5, has_waiters=True)
 
 
 @pytest.mark.parametrize(("generation", "lacks"), [(1, False), (2, False), (3, True)])
-def test_a_database_lacks_a_sync_only_if_the_configuration_has_a_later_generation(generation, lacks):
+def test_database_needs_a_sync_only_if_the_configuration_has_a_later_generation(generation, lacks):
     found = VisitRow(*[None] * len(VisitRow._fields))._replace(generation=2, subscribed=True)
     destinations = [Destination("shop", "http://127.0.0.1/")]
     assert needs_sync(found, destinations, endpoints=False, generation=generation) is lacks

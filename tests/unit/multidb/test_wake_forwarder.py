@@ -1,4 +1,4 @@
-"""Wake requests that are sent in the background, to a real server."""
+"""`WakeForwarder` sends wake requests in the background. The tests use a real HTTP server."""
 
 import asyncio
 
@@ -14,11 +14,11 @@ TOKEN = "the-token-that-only-wakes"
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No request times out because the machine is slow."""
+    """Extends the wake request deadline, so that no request times out on a slow machine."""
     monkeypatch.setattr("relay.multidb.wake_client._DEADLINE_S", 60.0)
 
 
-def handover_to(url: str) -> WakeForwarder:
+def forwarder_to(url: str) -> WakeForwarder:
     variables = {"RELAY_DATABASE_DSN": "dbname=unused", "RELAY_WEB_WAKE_TOKEN": TOKEN, "RELAY_WEB_WAKE_URL": url}
     return WakeForwarder(load(environ=variables))
 
@@ -31,16 +31,16 @@ async def silent(_arrival):
     await asyncio.Event().wait()
 
 
-async def test_without_an_address_nothing_is_started() -> None:
-    handover, before = handover_to(""), asyncio.all_tasks()
+async def test_forwarder_without_a_wake_url_starts_no_task() -> None:
+    handover, before = forwarder_to(""), asyncio.all_tasks()
     handover.forward("north")
     assert asyncio.all_tasks() == before
     await handover.close()
 
 
-async def test_calls_merge_until_their_request_begins() -> None:
+async def test_wakes_for_the_same_database_are_coalesced_until_the_request_starts() -> None:
     async with Receiver(status(202)) as replica:
-        handover = handover_to(replica.url(""))
+        handover = forwarder_to(replica.url(""))
         for name in ("north", "", "north"):
             handover.forward(name)
         await replica.wait_arrived(2)
@@ -51,7 +51,7 @@ async def test_calls_merge_until_their_request_begins() -> None:
     assert {each.headers["Authorization"] for each in replica.arrivals} == {f"Bearer {TOKEN}"}
 
 
-async def test_a_refused_request_is_repeated_on_a_new_connection() -> None:
+async def test_wake_request_rejected_with_503_is_retried_on_a_new_connection() -> None:
     accepted = asyncio.Event()
 
     async def balance(connection):
@@ -61,15 +61,15 @@ async def test_a_refused_request_is_repeated_on_a_new_connection() -> None:
             await connection.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % (202 if accepted.is_set() else 503))
 
     async with raw_receiver(balance) as balancer, asyncio.timeout(30):
-        handover = handover_to(balancer.url(""))
+        handover = forwarder_to(balancer.url(""))
         handover.forward("north")
         await accepted.wait()
         await handover.close()
 
 
-async def test_closing_gives_up_the_requests_to_a_silent_address(caplog: pytest.LogCaptureFixture) -> None:
+async def test_close_cancels_unanswered_wake_requests_and_logs_their_count(caplog: pytest.LogCaptureFixture) -> None:
     async with Receiver(silent) as replica:
-        handover = handover_to(replica.url(""))
+        handover = forwarder_to(replica.url(""))
         for number in range(100):
             handover.forward(f"db{number}")
         await handover.close()
@@ -79,9 +79,9 @@ async def test_closing_gives_up_the_requests_to_a_silent_address(caplog: pytest.
     ]
 
 
-async def test_many_failures_are_one_warning(caplog: pytest.LogCaptureFixture) -> None:
+async def test_repeated_wake_failures_are_logged_as_one_warning(caplog: pytest.LogCaptureFixture) -> None:
     async with Receiver(status(401)) as replica:
-        handover = handover_to(replica.url(""))
+        handover = forwarder_to(replica.url(""))
         for number in range(2 * MAX_CONCURRENT_WAKES):
             handover.forward(f"db{number}")
         await replica.wait_for(2 * MAX_CONCURRENT_WAKES)

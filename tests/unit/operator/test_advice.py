@@ -1,4 +1,4 @@
-"""The explanation of a test delivery."""
+"""The explanations and advice that `relay ping` gives for the result of a test delivery."""
 
 import pytest
 
@@ -36,7 +36,9 @@ def answer(status: int, **headers: str) -> Response:
         (RequestError(ErrorClass.CONNECT, ""), "This machine cannot connect", "would be retried later."),
     ],
 )
-def test_a_result_is_explained_with_its_consequence(result: RequestResult, start: str, end: str) -> None:
+def test_ping_result_is_explained_with_its_cause_and_its_effect_on_a_job(
+    result: RequestResult, start: str, end: str
+) -> None:
     sentence = advised(result)
     assert sentence.startswith(start)
     assert sentence.endswith(end)
@@ -45,22 +47,22 @@ def test_a_result_is_explained_with_its_consequence(result: RequestResult, start
 @pytest.mark.parametrize(
     "error_class", sorted(set(ErrorClass) - {ErrorClass.STATUS, ErrorClass.LEASE_EXPIRED, ErrorClass.PATH})
 )
-def test_every_fault_that_a_receiver_can_cause_is_explained(error_class: ErrorClass) -> None:
+def test_every_error_class_that_a_receiver_can_cause_has_an_explanation(error_class: ErrorClass) -> None:
     explained = not advised(RequestError(error_class, "")).startswith("A job")
     assert explained == (error_class is not ErrorClass.INTERNAL)
 
 
 @pytest.mark.parametrize("detail", ["401 Unauthorized", "403 Forbidden"])
-def test_a_stored_refusal_points_to_the_secret(detail: str) -> None:
+def test_advice_for_401_and_403_is_to_check_the_secret(detail: str) -> None:
     assert suggest_remedy(detail).startswith("check that the receiver has this destination's secret")
 
 
-def test_a_403_may_also_be_a_rate_limit() -> None:
+def test_advice_mentions_throttling_for_403_but_not_for_401() -> None:
     assert ["throttles" in suggest_remedy(detail) for detail in ("401 Unauthorized", "403 Forbidden")] == [False, True]
 
 
 def redirected(url: str, location: str) -> list[str]:
-    """What `ping`, its OPTIONS request and a finding advise."""
+    """Returns the advice for a redirect from `relay ping`, from its OPTIONS request, and from a finding."""
     result = answer(302, location=location)
     outcome = classify(result, frozenset(), 0.0, url=url)
     assert isinstance(outcome, Retryable)
@@ -77,7 +79,7 @@ def redirected(url: str, location: str) -> list[str]:
         ("https://a.test/hook/?a=1", "/hook?a=1"),
     ],
 )
-def test_a_redirect_that_keeps_host_and_path_is_advised(url: str, location: str) -> None:
+def test_advice_is_to_update_the_url_if_a_redirect_only_normalizes_it(url: str, location: str) -> None:
     assert all("to match the new URL" in each for each in redirected(url, location))
 
 
@@ -94,7 +96,7 @@ def test_a_redirect_that_keeps_host_and_path_is_advised(url: str, location: str)
         "https://www.a.test/login",
     ],
 )
-def test_no_other_redirect_is_advised(location: str) -> None:
+def test_advice_is_to_keep_the_url_if_a_redirect_changes_the_target(location: str) -> None:
     assert all("keep `url`" in each for each in redirected("https://a.test/hook?token=a", location))
 
 
@@ -110,5 +112,5 @@ def test_no_other_redirect_is_advised(location: str) -> None:
         (b'<?xml version="1.0"?><Response/>', False),
     ],
 )
-def test_a_success_that_is_a_web_page_gets_a_warning(body: bytes, *, warned: bool) -> None:
+def test_successful_response_with_an_html_page_gets_a_warning(body: bytes, *, warned: bool) -> None:
     assert ("is a web page" in advised(Response(200, {"content-type": "text/html"}, body))) == warned

@@ -1,4 +1,4 @@
-"""The explanation for each state of a job."""
+"""The text that explains each state of a job to an operator."""
 
 import dataclasses
 from datetime import UTC, datetime
@@ -36,7 +36,7 @@ def explain(*, budget: int | None = 12, replicas: int = 1, holder: Holder | None
 
 
 def behind(*, budget: int | None = 12, replicas: int = 1, **changes: object) -> str:
-    """Returns what `why` says about job 41, which holds the lane of a blocked job. `changes` are fields of job 41."""
+    """Returns what a blocked job's explanation says about its lane holder, job 41. `changes` modify the holder."""
     holder = dataclasses.replace(HOLDER, **changes)  # type: ignore[arg-type]
     text = explain(budget=budget, replicas=replicas, status="blocked", entity_key="order-1", holder=holder)
     start = "waiting for job 41 of the same entity, which "
@@ -44,61 +44,61 @@ def behind(*, budget: int | None = 12, replicas: int = 1, **changes: object) -> 
     return text.removeprefix(start)
 
 
-def test_behind_a_job_that_waits_for_a_retry() -> None:
+def test_blocked_job_shows_the_holders_next_retry_and_last_error() -> None:
     assert behind() == "will be retried in 12 s; last error: 503 Service Unavailable"
 
 
-def test_behind_a_job_with_a_budget_of_its_own() -> None:
+def test_blocked_job_shows_the_holders_own_max_attempts() -> None:
     assert behind(status="running", max_attempts=5).endswith("attempt 3 of 5")
 
 
-def test_behind_a_job_whose_budget_is_not_known_here() -> None:
+def test_blocked_job_omits_the_holders_max_attempts_if_unknown() -> None:
     assert behind(status="running", budget=None).endswith("attempt 3")
 
 
-def test_behind_a_due_job_without_a_replica() -> None:
+def test_blocked_job_with_a_due_holder_reports_that_no_replica_is_connected() -> None:
     assert behind(attempts=0, due_in_s=-1.0, replicas=0) == "is due; no replica is connected"
 
 
-def test_behind_a_scheduled_job() -> None:
+def test_blocked_job_shows_when_a_scheduled_holder_is_due() -> None:
     assert behind(attempts=0, due_in_s=7200.0) == "is due in 2 h"
 
 
-def test_behind_a_running_job() -> None:
+def test_blocked_job_shows_the_replica_and_attempt_of_a_running_holder() -> None:
     assert behind(status="running", locked_by="r1") == "is running on replica r1, attempt 3 of 12"
 
 
-def test_behind_a_dead_job() -> None:
+def test_blocked_job_suggests_redriving_or_discarding_a_dead_holder() -> None:
     expected = "became a dead letter at 2026-01-02 03:04:05Z: 503 Service Unavailable; redrive or discard that job"
     assert behind(status="dead", finished_at=AT) == expected
 
 
-def test_due() -> None:
+def test_due_job_is_reported_as_waiting_for_a_free_slot() -> None:
     assert explain() == "due for 3 s; waiting for a free slot at billing"
 
 
-def test_due_behind_other_jobs() -> None:
+def test_due_job_shows_how_many_due_jobs_are_ahead_of_it() -> None:
     assert (
         explain(ahead=2) == "due for 3 s; waiting for a free slot at billing, behind 2 due jobs with the same priority"
     )
 
 
-def test_due_without_a_replica() -> None:
+def test_due_job_reports_that_no_replica_is_connected() -> None:
     assert explain(replicas=0) == "due for 3 s; no replica is connected"
 
 
-def test_due_at_a_destination_that_is_not_configured() -> None:
+def test_due_job_reports_that_no_replica_has_its_destination_configured() -> None:
     text = explain_job(PLAIN, max_attempts=None, condition=Condition(), replicas=1)
     assert text == "due for 3 s; no connected replica has this destination configured"
 
 
-def test_due_at_a_destination_that_some_replicas_lack() -> None:
+def test_due_job_reports_that_only_some_replicas_have_its_destination_configured() -> None:
     text = explain_job(PLAIN, max_attempts=12, condition=Condition(2), replicas=3)
     assert text == "due for 3 s; waiting for a free slot at billing; configured on only 2 of 3 replicas"
 
 
 @pytest.mark.parametrize("affected", [1, 2])
-def test_due_while_the_circuit_is_open_at_some_or_all_replicas(affected: int) -> None:
+def test_due_job_reports_an_open_circuit_only_if_it_is_open_on_all_replicas(affected: int) -> None:
     text = explain_job(PLAIN, max_attempts=12, condition=Condition(2, "open", affected, 12.0), replicas=2)
     waits = (
         "circuit open on 2 of 2 replicas; next probe in 12 s" if affected == 2 else "waiting for a free slot at billing"
@@ -106,36 +106,36 @@ def test_due_while_the_circuit_is_open_at_some_or_all_replicas(affected: int) ->
     assert text == f"due for 3 s; {waits}"
 
 
-def test_due_at_a_destination_that_does_not_exist() -> None:
+def test_due_job_reports_that_its_destination_does_not_exist() -> None:
     assert "destination billing is neither registered nor in this configuration" in explain(
         budget=None, registered=False, replicas=0
     )
 
 
-def test_paused() -> None:
+def test_job_of_a_paused_destination_shows_the_pause_reason() -> None:
     assert explain(paused_why="maintenance") == "destination billing is paused: maintenance; due for 3 s"
 
 
-def test_waiting_for_a_retry() -> None:
+def test_retrying_job_shows_its_next_retry_and_last_error() -> None:
     text = explain(attempts=3, due_in_s=80.0, failures=(FAILURE,))
     assert text == "next retry in 1 min 20 s; last error: 503 Service Unavailable"
 
 
-def test_scheduled() -> None:
+def test_scheduled_job_shows_when_it_is_due() -> None:
     assert explain(due_in_s=90_000.0) == "scheduled for 2026-01-02 03:04:05Z, in 1 d 1 h"
 
 
-def test_running() -> None:
+def test_running_job_shows_its_replica_attempt_and_lease_expiry() -> None:
     text = explain(status="running", attempts=1, locked_by="r1", lease_left_s=45.0)
     assert text == "running on replica r1, attempt 1 of 12; its lease expires in 45 s"
 
 
-def test_running_with_an_expired_lease() -> None:
+def test_running_job_with_an_expired_lease_reports_that_it_will_be_reclaimed() -> None:
     text = explain(status="running", attempts=1, locked_by="r1", lease_left_s=-5.0)
     assert text.endswith("; its lease expired 5 s ago, and the next sweep will reclaim the job")
 
 
-def test_running_beyond_the_budget_after_an_expired_lease() -> None:
+def test_job_running_beyond_max_attempts_reports_its_expired_lease() -> None:
     text = explain(status="running", attempts=13, locked_by="r1", lease_left_s=45.0, failures=(EXPIRED,))
     assert text == (
         "running on replica r1, attempt 13, beyond its limit of 12; its lease expires in 45 s; 1 lease expired "
@@ -152,36 +152,36 @@ def test_expired_leases_are_counted_in_every_state(status: str) -> None:
     assert "expired without" not in explain(status=status, finished_at=AT, attempts=1, failures=(FAILURE,))
 
 
-def test_delivered() -> None:
+def test_delivered_job_shows_its_delivery_time() -> None:
     assert explain(status="done", finished_at=AT, attempts=2) == "delivered at 2026-01-02 03:04:05Z"
 
 
-def test_a_job_that_waits_for_its_replay_does_not_report_an_old_failure() -> None:
+def test_job_awaiting_a_replay_does_not_report_a_failure_from_before_its_delivery() -> None:
     story = Story([SentRequest(2, "delivered", AT, AT, 2, used_attempt=True)])
     assert explain(due_in_s=5.0, failures=(FAILURE,), story=story) == "scheduled for 2026-01-02 03:04:05Z, in 5 s"
 
 
-def test_dead_and_blocking_its_entity() -> None:
+def test_dead_job_reports_that_it_blocks_the_later_jobs_of_its_entity() -> None:
     text = explain(status="dead", finished_at=AT, failures=(FAILURE,), entity_key="order-1")
     start = "dead since 2026-01-02 03:04:05Z: 503 Service Unavailable; "
     assert text == start + "it blocks the later jobs of its entity; redrive or discard it"
 
 
 @pytest.mark.parametrize(("verb", "word"), [("cancel", "cancelled"), ("discard", "discarded")])
-def test_discarded_names_the_person(verb: str, word: str) -> None:
+def test_discarded_job_shows_the_operator_and_the_reason(verb: str, word: str) -> None:
     operation = LastOperation(AT, "ada@desk", verb, "withdrawn")
     text = explain(status="discarded", finished_at=AT, operation=operation)
     assert text == f"{word} at 2026-01-02 03:04:05Z by ada@desk: withdrawn"
 
 
-def test_unrouted() -> None:
+def test_unrouted_job_suggests_relay_route() -> None:
     assert explain(status="unrouted", destination=None) == (
         "no destination subscribed to topic order.paid when the job was inserted; "
         "`relay route` sends it to the current subscribers"
     )
 
 
-def test_a_due_job_of_an_endpoint_waits_for_a_visit_of_a_replica_that_serves_endpoints() -> None:
+def test_due_endpoint_job_distinguishes_a_sleeping_database_from_missing_replicas() -> None:
     endpoint = EndpointCondition(
         "active", AT, "tenant", None, sealed=True, fault=None, failing_since=None, failing_why=None, probing=False,
         probe_at=None, first_run_at=AT, blocking_job=None, now=AT,
@@ -194,7 +194,7 @@ def test_a_due_job_of_an_endpoint_waits_for_a_visit_of_a_replica_that_serves_end
     ]
 
 
-def test_a_blocked_holder_waits_for_the_sweep() -> None:
+def test_blocked_job_reports_that_a_blocked_holder_waits_for_the_next_sweep() -> None:
     assert behind(status="blocked") == "is blocked until the next sweep"
 
 
@@ -208,11 +208,11 @@ def test_a_blocked_holder_waits_for_the_sweep() -> None:
         ),
     ],
 )
-def test_a_job_that_its_endpoint_may_not_get_is_explained_without_an_offer_to_redrive_it(reason, said) -> None:
+def test_job_discarded_for_a_deleted_or_forbidden_endpoint_suggests_no_redrive(reason, said) -> None:
     text = explain(destination="ep.1", status="discarded", finished_at=AT, discard_reason=reason)
     assert text == f"discarded at 2026-01-02 03:04:05Z{said}"
 
 
-def test_an_expired_job_of_an_endpoint_names_the_setting_for_endpoints() -> None:
+def test_expired_endpoint_job_mentions_endpoints_discard_after_s() -> None:
     text = explain(destination="ep.1", status="discarded", finished_at=AT, discard_reason="expired")
     assert "because it was older than endpoints.discard_after_s" in text

@@ -56,17 +56,17 @@ def describe(scan):
 
 
 @pytest.mark.parametrize(("query", "facts", "expected"), PLANS)
-def test_a_query_has_the_expected_plan(query, facts, expected):
+def test_job_query_uses_the_expected_index_scans(query, facts, expected):
     assert "; ".join(f"{describe(scan)} by {scan.name}" for scan in plan(query, facts)) == expected
 
 
-def test_a_cursor_resumes_its_own_scan():
+def test_cursor_resumes_the_scan_that_created_it():
     cursor = parse_cursor(Cursor(Position(7, "shop"), "claim:unordered").encode())
     [scan] = resume(plan(JobQuery(ANY, "waiting"), PLAIN), cursor)
     assert (scan.statement, scan.start) == ("scan_due", Position(7, "shop"))
 
 
 @pytest.mark.parametrize("name", ["newest", "lane", "claim:unordered"])
-def test_a_cursor_from_another_scan_is_rejected(name):
+def test_cursor_from_another_scan_is_rejected(name):
     with pytest.raises(CursorMismatchError):
         resume(plan(JobQuery(ANY, "pending"), PLAIN), Cursor(Position(7), name))

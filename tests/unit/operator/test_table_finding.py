@@ -1,4 +1,4 @@
-"""The states of the job table that take hours, or another server, to bring about."""
+"""Findings about vacuum on the job table, for states that would take hours or another server to reproduce."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -29,29 +29,29 @@ def sentence(old_changes=0, **changed):
     return found.message if found else ""
 
 
-def test_vacuum_is_late_once_the_old_changes_exceed_what_any_usual_setting_allows():
+def test_vacuum_is_reported_overdue_once_old_changes_reach_the_threshold():
     assert sentence(old_changes=249_999) == ""
     assert "has not been vacuumed since 2026-01-31" in sentence(old_changes=250_000)
 
 
-def test_changes_whose_rows_are_gone_make_no_vacuum_late():
+def test_vacuum_is_not_reported_overdue_if_few_dead_rows_remain():
     assert sentence(old_changes=250_000, dead_rows=60_000) == ""
 
 
-def test_a_server_without_autovacuum_is_told_to_switch_it_on():
+def test_finding_advises_enabling_autovacuum_if_it_is_off():
     assert sentence(server_vacuums=False).endswith("then set `autovacuum = on` for the server")
 
 
-def test_a_schedule_of_vacuums_replaces_autovacuum_until_it_is_late():
+def test_manual_vacuums_suppress_the_autovacuum_finding_until_vacuum_is_overdue():
     assert sentence(server_vacuums=False, manual_vacuums=10) == ""
     assert "has not been vacuumed" in sentence(old_changes=250_000, server_vacuums=False, manual_vacuums=10)
 
 
-def test_a_small_table_may_have_empty_indexes_and_no_vacuum():
+def test_small_table_gets_no_finding_for_index_bloat_or_disabled_autovacuum():
     assert sentence(live_rows=0, dead_rows=49_999, index_bytes=9_999_999, server_vacuums=False) == ""
 
 
 @pytest.mark.parametrize(("freeze_age", "limit"), [(1_200_000_000, 1_400_000_000), (2_000_000_000, 1_600_000_000)])
-def test_a_server_that_freezes_late_has_time_to_do_so_until_the_failsafe(freeze_age, limit):
+def test_freeze_finding_allows_for_a_high_freeze_age_up_to_the_failsafe_age(freeze_age, limit):
     assert sentence(freeze_age=freeze_age, age=limit - 1) == ""
     assert "FREEZE" in sentence(freeze_age=freeze_age, age=limit)

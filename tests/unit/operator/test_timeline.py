@@ -1,4 +1,4 @@
-"""The requests and waits that follow from a job's rows, where these could mislead."""
+"""Reconstruction of a job's timeline (its requests and waits) from stored rows, especially in ambiguous cases."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -18,7 +18,7 @@ def at(seconds):
 
 
 def failed(*attempts, error="500"):
-    """One failure every ten seconds, from the first on."""
+    """Returns one failed request per attempt number, 10 s apart, starting at time 0."""
     return [StoredRequest(n + 1, each, 500, error, at(10 * n), at(10 * n + 1)) for n, each in enumerate(attempts)]
 
 
@@ -58,22 +58,22 @@ def reasons(job, earlier=None, pauses=()):
         ),
     ],
 )
-def test_the_requests_that_used_an_attempt_are_known(job, used):
+def test_timeline_identifies_which_requests_counted_as_attempts(job, used):
     assert [each.used_attempt for each in number_requests(job)] == used
 
 
-def test_a_claim_that_was_returned_unsent_is_no_forgotten_request():
+def test_claim_released_without_a_request_is_not_counted_as_a_pruned_request():
     job = replace(DONE, claims=4)
     assert count_pruned_requests(job, number_requests(job)) == 0
 
 
 @pytest.mark.parametrize(("stored", "attempts", "claims", "missing"), [([], 3, 3, 2), (failed(*[1] * 50), 1, 60, 9)])
-def test_requests_that_were_deleted_are_counted(stored, attempts, claims, missing):
+def test_pruned_requests_are_counted(stored, attempts, claims, missing):
     job = replace(DONE, attempts=attempts, claims=claims, stored=stored)
     assert count_pruned_requests(job, number_requests(job)) == missing
 
 
-def test_equal_failures_fold_and_say_which_used_an_attempt():
+def test_identical_failures_are_grouped_with_the_attempts_they_used():
     job = replace(DONE, attempts=3, claims=5, stored=failed(1, 2, 3, 3))
     assert [
         (wording.request_range(each), wording.attempts_used(each))
@@ -84,7 +84,7 @@ def test_equal_failures_fold_and_say_which_used_an_attempt():
     ]
 
 
-def test_a_wait_is_divided_among_its_reasons():
+def test_wait_is_split_into_consecutive_periods_by_reason():
     job, earlier = (
         replace(DONE, scheduled_at=at(10)),
         replace(DONE, id=1, created_at=at(-1), run_at=at(69), finished_at=at(70)),
@@ -94,7 +94,7 @@ def test_a_wait_is_divided_among_its_reasons():
     ]  # fmt: skip
 
 
-def test_what_outlasts_a_request_did_not_hold_it_back():
+def test_pause_or_earlier_job_that_outlasts_a_request_is_not_blamed_for_its_wait():
     late_commit = replace(DONE, id=1, run_at=at(200), finished_at=at(201))
     assert reasons(DONE, late_commit, [Pause(at(0), None, "why")]) == [("unknown", 100)]
 
@@ -103,39 +103,39 @@ def test_what_outlasts_a_request_did_not_hold_it_back():
     ("skips", "expected"),
     [(False, [("earlier_job", 90), ("unknown", 10)]), (True, [("earlier_job", 11), ("unknown", 89)])],
 )
-def test_a_dead_letter_that_was_discarded_held_its_lane_unless_the_destination_skips(skips, expected):
+def test_discarded_dead_letter_blocked_its_lane_unless_on_dead_is_skip(skips, expected):
     discard = JobOperation(at(90), "ada", "discard", {"was": "dead"})
     earlier = replace(DONE, id=1, status="discarded", claims=2, stored=failed(1, 2), finished_at=at(90))
     assert reasons(DONE, replace(earlier, operations=[discard], skips_dead=skips)) == expected
 
 
 @pytest.mark.parametrize(("error_class", "held_s"), [("body", 1), ("status", 90)])
-def test_a_discarded_relay_event_did_not_hold_its_lane_if_it_could_not_be_built(error_class, held_s):
+def test_discarded_relay_event_did_not_block_its_lane_if_it_was_unbuildable(error_class, held_s):
     discard = JobOperation(at(90), "ada", "discard", {"was": "dead"})
     stored = [each._replace(error_class=error_class) for each in failed(1)]
     event = replace(DONE, id=1, topic="relay.job.delayed", status="discarded", stored=stored, finished_at=at(90))
     assert reasons(DONE, replace(event, operations=[discard]))[0] == ("earlier_job", held_s)
 
 
-def test_a_replayed_job_did_not_hold_its_lane_while_it_was_delivered():
+def test_replayed_job_did_not_block_its_lane_between_its_delivery_and_the_replay():
     first = StoredRequest(None, 1, 204, None, at(0), at(0.1))
     earlier = replace(DONE, id=1, stored=[first], scheduled_at=at(80), run_at=at(80), finished_at=at(81), revived=True)
     assert reasons(DONE, earlier) == [("unknown", pytest.approx(79.9)), ("earlier_job", 1), ("unknown", 19)]
 
 
-def test_a_retry_that_is_overdue_no_longer_waits_for_its_failure():
+def test_wait_after_a_retry_becomes_due_is_not_attributed_to_failures():
     job = replace(PENDING, stored=failed(1), run_at=at(6))
     assert reasons(job) == [("failures", 6), ("unknown", 994)]
 
 
-def test_an_operators_retry_does_not_divide_a_run_of_failures():
+def test_manual_retry_does_not_split_a_period_of_failures():
     job = replace(
         DONE, attempts=3, stored=failed(1, 2), claims=3, operations=[JobOperation(at(9.9), "ada", "retry", {})]
     )
     assert reasons(job) == [("failures", 100)]
 
 
-def test_20_ms_keep_their_room_beside_two_days():
+def test_time_axis_keeps_a_20_ms_interval_visible_next_to_a_two_day_interval():
     places = Axis([at(0), at(0.02), at(172_800)], now=at(172_800)).positions
     assert 3 < places[at(0.02)] - places[at(0)] < places[at(172_800)] - places[at(0.02)]
 
@@ -149,20 +149,20 @@ def redriven(**detail):
     return replace(DONE, revived=True, operations=[JobOperation(at(100), "ada", "redrive", detail)])
 
 
-def test_a_job_that_expired_during_a_pause_waited_for_the_pause_until_it_was_discarded():
+def test_wait_of_a_job_that_expired_during_a_pause_is_split_at_the_discard_time():
     job, pauses = redriven(was="discarded", discarded_at=at(60).isoformat()), [Pause(at(0), at(80), None)]
     assert reasons(job, pauses=pauses) == [("paused", 60), ("redrive", 40)]
     assert totals(job, pauses) == "1 job: 1 delivered late"
 
 
 @pytest.mark.parametrize("was", ["discarded", "dead"])
-def test_no_reason_is_given_if_the_time_at_which_a_redriven_job_ended_is_not_recorded(was):
+def test_wait_reason_is_unknown_if_a_redriven_job_has_no_recorded_end_time(was):
     assert reasons(redriven(was=was), pauses=[Pause(at(0), at(80), None)]) == [("unknown", 100)]
     assert reasons(replace(DONE, id=3, created_at=at(1)), redriven(was=was)) == [("unknown", 99)]
     assert totals(redriven(was=was)) == "1 job: 1 delivered late"
 
 
-def test_a_redrive_ends_the_wait_for_the_scheduled_time():
+def test_wait_for_the_scheduled_time_does_not_continue_after_a_redrive():
     job = replace(redriven(was="discarded", discarded_at=at(60).isoformat()), scheduled_at=at(900))
     assert reasons(replace(job, run_at=at(110), finished_at=at(111))) == [
         ("scheduled", 60),
@@ -171,12 +171,12 @@ def test_a_redrive_ends_the_wait_for_the_scheduled_time():
     ]
 
 
-def test_a_job_waits_behind_one_of_its_own_transaction_only_after_the_first_request():
+def test_earlier_job_of_the_same_transaction_blocks_only_from_its_first_request():
     earlier = replace(DONE, id=1, run_at=at(90), finished_at=at(100))
     assert reasons(DONE, earlier) == [("unknown", 90), ("earlier_job", 10)]
 
 
-def test_a_scheduled_job_delays_the_later_jobs_of_its_own_transaction():
+def test_scheduled_job_delays_the_later_jobs_of_the_same_transaction():
     earlier = replace(DONE, id=1, scheduled_at=at(90), run_at=at(90.1), finished_at=at(100))
     assert reasons(DONE, earlier) == [("earlier_job", 100)]
 
@@ -186,7 +186,7 @@ def test_a_scheduled_job_delays_the_later_jobs_of_its_own_transaction():
     [(0, [], "delivered on time"), (20, failed(1), "delivered late"), (20, [], "delivered and replayed")],
     ids=["punctual", "failed first", "may have been scheduled"],
 )
-def test_a_replayed_job_is_judged_by_its_first_delivery(first_s, failures, verdict):
+def test_replayed_job_is_classified_as_late_or_on_time_by_its_first_delivery(first_s, failures, verdict):
     first = StoredRequest(None, 1, 204, None, at(first_s), at(first_s + 0.1))
     assert totals(replace(DONE, stored=[*failures, first], scheduled_at=at(80), revived=True)) == f"1 job: 1 {verdict}"
 
@@ -204,7 +204,7 @@ def test_redriving_a_delivered_job_does_not_make_it_late():
         (900, "waited for job 2 (order.paid), now waiting for job 3 (order.paid)"),
     ],
 )
-def test_a_blocked_job_is_not_described_as_waiting_for_a_delivered_job(delivered_s, text):
+def test_blocked_job_is_not_described_as_waiting_for_a_delivered_job(delivered_s, text):
     earlier = [replace(DONE, finished_at=at(delivered_s)), replace(PENDING, id=3)]
     spans = [span for job in earlier for span in lane_spans(job, number_requests(job))]
     blocked = replace(PENDING, id=4, status="blocked", created_at=at(1))

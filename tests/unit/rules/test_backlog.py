@@ -1,4 +1,4 @@
-"""The trend and the end of a backlog follow from two counts."""
+"""Estimates of a backlog's trend and drain time, computed from two counts of its jobs."""
 
 from dataclasses import replace
 
@@ -37,11 +37,11 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
         (BUSY, "in about 20 min; limited by 2 busy entities, so more replicas would not help"),
     ],
 )
-def test_the_end_of_a_backlog_is_honest(count: JobCounts, sentence: str) -> None:
+def test_drain_estimate_gives_a_time_or_the_reason_why_there_is_none(count: JobCounts, sentence: str) -> None:
     assert estimate_drain(build_outlook(count, count.due, is_sending=True), 100.0, has_dead=True).text == sentence
 
 
-def test_no_end_lies_before_a_planned_retry_or_the_end_of_a_hold() -> None:
+def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_hold() -> None:
     assert build_outlook(replace(DRAINS, retrying=1, retry_in_s=3_480.0), 60_000, is_sending=True).ends_in_s == 3_480
     assert (
         estimate_drain(build_outlook(DRAINS, 60_000, is_sending=False), 100.0, has_dead=False, wait_s=900.0).in_s == 900
@@ -49,7 +49,7 @@ def test_no_end_lies_before_a_planned_retry_or_the_end_of_a_hold() -> None:
 
 
 @pytest.mark.parametrize(("jobs", "text"), [(493, "no estimate: growing by 3/min"), (3, "not before a retry in 5 s")])
-def test_a_hold_hides_no_growth_but_a_few_failures_are_no_trend(jobs: int, text: str) -> None:
+def test_growth_is_reported_during_a_hold_unless_the_backlog_is_tiny(jobs: int, text: str) -> None:
     found = build_outlook(JobCounts(due=jobs, sendable=jobs, change_per_s=0.05), jobs, is_sending=False)
     assert estimate_drain(found, 0.0, has_dead=False, wait_s=5.0).text == text
 
@@ -57,36 +57,38 @@ def test_a_hold_hides_no_growth_but_a_few_failures_are_no_trend(jobs: int, text:
 @pytest.mark.parametrize(
     ("has_due", "wait_s", "when"), [(False, 44, "within 5 min"), (True, 44, "within 44 s"), (True, 0, "due now")]
 )
-def test_the_next_try_needs_a_due_job_and_the_end_of_a_wait(wait_s: float, when: str, *, has_due: bool) -> None:
+def test_next_try_is_at_the_end_of_the_wait_if_a_job_is_due_or_else_at_the_next_retry(
+    wait_s: float, when: str, *, has_due: bool
+) -> None:
     found = build_outlook(JobCounts(retrying=2, next_retry_in_s=290.0, retry_in_s=9_000.0), 2, is_sending=False)
     assert describe_next_try(found, has_due=has_due, wait_s=wait_s) == f"next try {when}"
 
 
-def test_a_busy_entity_is_expected_to_speed_up_when_the_other_jobs_are_gone() -> None:
+def test_drain_estimate_assumes_a_busy_entity_speeds_up_after_the_other_jobs_drain() -> None:
     starved = replace(DRAINS, longest=10_000, busy=[10_000], longest_change_per_s=-0.01)
     assert build_outlook(starved, 60_000, is_sending=True, attempt_s=0.1).ends_in_s == 500 + 1_000
 
 
-def test_a_busy_entity_that_is_alone_keeps_its_pace() -> None:
+def test_drain_estimate_uses_the_observed_rate_if_one_entity_is_the_whole_backlog() -> None:
     alone = replace(DRAINS, longest=60_000, busy=[60_000], change_per_s=-2.0, longest_change_per_s=-2.0)
     assert build_outlook(alone, 60_000, is_sending=True, attempt_s=0.1).ends_in_s == 30_000
 
 
-def test_entities_do_not_decide_the_end_of_a_destination_that_is_held_back() -> None:
+def test_busy_entities_are_not_reported_while_the_destination_is_not_sending() -> None:
     assert build_outlook(BUSY, 60_000, is_sending=False).busy_entities == 0
 
 
-def test_many_busy_entities_are_not_a_few() -> None:
+def test_busy_lanes_count_as_the_bottleneck_only_if_there_are_few() -> None:
     assert (len(limiting_lanes([500] * 5)), len(limiting_lanes([500] * 64))) == (5, 0)
 
 
 @pytest.mark.parametrize(("now_s", "since_s"), [(101, 50), (125, 100), (300, 100), (51, None)])
-def test_the_change_is_measured_over_about_a_minute(now_s: float, since_s: float | None) -> None:
+def test_backlog_trend_is_measured_over_about_a_minute(now_s: float, since_s: float | None) -> None:
     found = baseline([TrendPoint(50, {}), TrendPoint(100, {})], now_s)
     assert (found and found.at_s) == since_s
 
 
-def test_frequent_counts_keep_few_points() -> None:
+def test_number_of_trend_points_stays_bounded_with_frequent_counts() -> None:
     points: list[TrendPoint] = []
     for tenths in range(3_000):
         points = append_point(points, TrendPoint(tenths / 10, {}))

@@ -1,3 +1,5 @@
+"""Retry delays, with their jitter, caps and Retry-After, and the general exponential backoff."""
+
 import math
 
 from hypothesis import given
@@ -19,7 +21,7 @@ policies = st.builds(
 )
 
 
-def test_the_default_delays_grow_from_5_s_to_6_h() -> None:
+def test_default_delays_grow_from_5_s_to_6_h() -> None:
     waits = [retry_delay_s(RetryPolicy(), attempt, 0.0) for attempt in range(1, 12)]
     assert waits[:7] == [5, 20, 80, 320, 1280, 5120, 20480]
     assert set(waits[7:]) == {21600}
@@ -27,7 +29,7 @@ def test_the_default_delays_grow_from_5_s_to_6_h() -> None:
 
 
 @given(policies, attempts, rngs, retry_afters)
-def test_a_delay_is_finite_and_within_the_larger_cap(
+def test_retry_delay_is_finite_and_within_the_larger_cap(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None
 ) -> None:
     wait = retry_delay_s(policy, attempt, rng, retry_after_s)
@@ -51,14 +53,14 @@ def test_jitter_only_lengthens_a_delay(
 
 
 @given(policies, attempts, rngs, st.floats(0, 1e300))
-def test_a_delay_is_never_below_the_capped_retry_after(
+def test_delay_is_never_below_the_capped_retry_after(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float
 ) -> None:
     assert retry_delay_s(policy, attempt, rng, retry_after_s) >= min(retry_after_s, policy.retry_after_cap_s)
 
 
 @given(policies, attempts, rngs, retry_afters)
-def test_a_retry_after_never_shortens_the_delay(
+def test_retry_after_never_shortens_the_delay(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None
 ) -> None:
     assert retry_delay_s(policy, attempt, rng, retry_after_s) >= retry_delay_s(policy, attempt, rng)
@@ -69,13 +71,13 @@ def test_jitter_separates_jobs_that_failed_together() -> None:
     assert retry_delay_s(RetryPolicy(), 1, 0.5) == 5.625
 
 
-def test_the_billionth_delay_is_the_cap() -> None:
+def test_retry_delay_of_the_billionth_attempt_equals_the_cap() -> None:
     assert retry_delay_s(RetryPolicy(), 10**9, 0.0) == 21_600
 
 
-def test_a_pause_begins_with_the_first_and_doubles_up_to_the_longest() -> None:
+def test_backoff_starts_at_the_minimum_and_doubles_up_to_the_maximum() -> None:
     assert [next_backoff_s(last_s, 1, 5) for last_s in (0, 1, 2, 4, 5)] == [1, 2, 4, 5, 5]
 
 
-def test_no_pause_is_longer_than_the_longest_even_if_the_first_is() -> None:
+def test_backoff_is_capped_even_if_the_minimum_exceeds_the_maximum() -> None:
     assert next_backoff_s(0, 1, 0.5) == 0.5

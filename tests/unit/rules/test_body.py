@@ -1,4 +1,4 @@
-"""The body that an entry of `requests` makes of a job."""
+"""Rendering a job's request body from the `body` template of a `requests` entry."""
 
 import hashlib
 import json
@@ -25,12 +25,12 @@ def work(written, payload=PAYLOAD, suffix="", **columns):
     return render_body(job, RequestTemplate("*", body=parse_body(written)), suffix)
 
 
-def made(*arguments, **columns):
+def rendered(*arguments, **columns):
     return run_blocking(work(*arguments, **columns)).body.decode()
 
 
-def exactly(text):
-    """Parses JSON, and keeps the digits of each number and the order of keys."""
+def parse_exactly(text):
+    """Parses JSON, preserving the exact digits of each number and the order of keys."""
 
     def number(digits):
         return ("number", digits)
@@ -59,11 +59,11 @@ def sha256(text):
         ("", '""'),
     ],
 )
-def test_a_body_is_its_json_with_the_values_of_the_job(written, sent):
-    assert made(written) == sent
+def test_body_template_renders_as_json_with_the_jobs_values_substituted(written, sent):
+    assert rendered(written) == sent
 
 
-def test_every_other_field_is_text():
+def test_job_metadata_and_payload_text_fields_render_as_strings():
     key = f"{JOB.idempotency_key}-north"
     expected = {
         "topic": "order.paid",
@@ -78,27 +78,27 @@ def test_every_other_field_is_text():
         "payload_text": "not\0json",
     }
     written = {name: f"{{{name}}}" for name in expected}
-    sent = made(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", database_name="north")
+    sent = rendered(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", database_name="north")
     assert json.loads(sent) == expected
 
 
 @pytest.mark.parametrize("number", ["1e400", "-0", "0.10", "1E+2", "9" * 5_000, "0." + "1" * 50], ids=len)
-def test_a_number_keeps_all_its_digits(number):
-    assert made(["{$[0]}", "={$[0]}", "{$}"], f"[{number}]") == f'[{number},"={number}",[{number}]]'
+def test_number_from_the_payload_keeps_all_its_digits(number):
+    assert rendered(["{$[0]}", "={$[0]}", "{$}"], f"[{number}]") == f'[{number},"={number}",[{number}]]'
 
 
-def test_the_last_of_equal_keys_counts_as_in_a_filter():
-    assert made(["{$.a.x|0}", "{$.a.y}"], r'{"a": {"x": 1}, "\u0061": {"y": 2}}') == "[0,2]"
+def test_last_duplicate_key_in_the_payload_wins():
+    assert rendered(["{$.a.x|0}", "{$.a.y}"], r'{"a": {"x": 1}, "\u0061": {"y": 2}}') == "[0,2]"
 
 
-def test_a_secret_is_sent_but_not_shown():
+def test_body_secret_is_sent_but_redacted_in_previews_and_repr():
     form = RequestTemplate("*", body=parse_body({"key": BodySecret('hunter2"{topic}')}))
     assert json.loads(run_blocking(render_body(JOB, form, "")).body) == {"key": 'hunter2"{topic}'}
     assert run_blocking(render_body(JOB, form, "", with_secrets=False)).body == b'{"key":"[withheld]"}'
     assert "hunter2" not in repr(form)
 
 
-def test_an_entry_can_send_no_body_or_only_another_content_type():
+def test_template_can_omit_the_body_or_override_only_the_content_type():
     assert run_blocking(render_body(JOB, RequestTemplate("*", body=NO_BODY), "")).body == b""
     assert run_blocking(render_body(JOB, RequestTemplate("*", content_type="a/b"), "")) == replace(
         JOB, content_type="a/b"
@@ -127,34 +127,34 @@ def test_an_entry_can_send_no_body_or_only_another_content_type():
     ],
     ids=lambda each: str(each)[:20],
 )
-def test_a_job_without_a_usable_value_has_no_body_and_the_field_is_named(written, payload, why):
+def test_unusable_value_raises_an_error_that_identifies_the_template_field(written, payload, why):
     with pytest.raises(UnusableBodyError) as caught:
-        made(written, payload, entity_key=None)
+        rendered(written, payload, entity_key=None)
     assert why in str(caught.value)
 
 
-def test_the_largest_json_payload_fits_as_text_even_if_all_of_it_needs_escapes():
+def test_largest_payload_fits_in_payload_text_even_if_fully_escaped():
     payload = '"' + "\\" * (MIB - 2) + '"'
-    sent = made({"a": "{payload_text}"}, payload)
+    sent = rendered({"a": "{payload_text}"}, payload)
     assert (json.loads(sent), 2 * MIB < len(sent) < MAX_BODY_BYTES) == ({"a": payload}, True)
 
 
-def test_the_size_of_a_value_adds_no_python_calls():
+def test_python_call_count_does_not_grow_with_the_size_of_a_value():
     small, large = (json.dumps({"row": [{"a": [1.5, "x"]}] * count, "id": 1}) for count in (1, 20_000))
     written = ["{$.id}", "{$.row}", "in {$.row}", "{payload_text}"]
-    assert count_calls(lambda: made(written, small)) == count_calls(lambda: made(written, large))
+    assert count_calls(lambda: rendered(written, small)) == count_calls(lambda: rendered(written, large))
 
 
-def test_the_rest_of_a_long_array_is_skipped_at_once():
+def test_python_call_count_does_not_grow_with_array_elements_after_the_index():
     short, long = (json.dumps([1] * count) for count in (1_000, 100_000))
-    assert count_calls(lambda: made("{$[3]}", short)) == count_calls(lambda: made("{$[3]}", long))
+    assert count_calls(lambda: rendered("{$[3]}", short)) == count_calls(lambda: rendered("{$[3]}", long))
 
 
 @pytest.mark.parametrize(("written", "wide"), [("{$.k9999}", "object"), ("{$[-1]}", "array"), ("{$[9999]}", "array")])
-def test_other_work_can_run_while_a_wide_value_is_searched(written, wide):
+def test_searching_a_large_object_or_array_yields_to_other_work(written, wide):
     payload = json.dumps({f"k{n}": n for n in range(10_000)} if wide == "object" else list(range(10_000)))
     assert sum(1 for _ in work(written, payload)) >= 10_000 / 200
-    assert made(written, payload) == "9999"
+    assert rendered(written, payload) == "9999"
 
 
 TEXTS = st.lists(st.sampled_from([*'"\\{}[],:\n\0é😀\u2028', "{$.a}", '","x":"', "\\u"]), max_size=4).map("".join)
@@ -192,32 +192,32 @@ def _field(path):
 @seed(1)
 @settings(max_examples=300, deadline=None, database=None)
 @given(PAYLOADS, PATHS, PATHS, TEXTS)
-def test_any_payload_gives_the_same_json_with_the_written_structure_and_its_exact_values(payload, one, other, tenant):
+def test_any_payload_renders_deterministically_with_its_exact_values(payload, one, other, tenant):
     written = {"one": [_field(one)], "other": f"<{_field(other)}>", "tenant": "{tenant}", "all": "{payload_text}"}
-    sent = made(written, payload, tenant=tenant)
-    assert sent == made(written, payload, tenant=tenant, attempts=2, claims=5, redrive=True)
-    found, inner = exactly(sent), _at(other, exactly(payload))
+    sent = rendered(written, payload, tenant=tenant)
+    assert sent == rendered(written, payload, tenant=tenant, attempts=2, claims=5, redrive=True)
+    found, inner = parse_exactly(sent), _at(other, parse_exactly(payload))
     text = found.pop("other")
-    assert found == {"one": [_at(one, exactly(payload))], "tenant": tenant, "all": payload}
-    assert text == f"<{inner}>" if isinstance(inner, str) else exactly(text[1:-1]) == inner
+    assert found == {"one": [_at(one, parse_exactly(payload))], "tenant": tenant, "all": payload}
+    assert text == f"<{inner}>" if isinstance(inner, str) else parse_exactly(text[1:-1]) == inner
 
 
 @pytest.mark.slow
 @seed(1)
 @settings(max_examples=300, deadline=None, database=None)
 @given(PAYLOADS, PATHS, st.integers(0, 60), st.sampled_from(["", *'"\\,:]}[{1 ']))
-def test_a_damaged_payload_is_refused_if_and_only_if_it_is_not_json(payload, path, position, character):
+def test_corrupted_payload_is_rejected_if_and_only_if_it_is_not_json(payload, path, position, character):
     position %= len(payload)
     damaged = payload[:position] + character + payload[position + 1 :]
     try:
-        expected = _at(path, exactly(damaged))
+        expected = _at(path, parse_exactly(damaged))
     except ValueError:
         with pytest.raises(UnusableBodyError):
-            made(_field(path), damaged)
+            rendered(_field(path), damaged)
     else:
-        assert exactly(made(_field(path), damaged)) == expected
+        assert parse_exactly(rendered(_field(path), damaged)) == expected
 
 
-def test_a_body_with_half_of_a_surrogate_pair_is_refused():
+def test_body_template_with_a_lone_surrogate_is_rejected():
     with pytest.raises(BodySyntaxError, match="has half of a surrogate pair"):
         parse_body({"text": "\ud83d"})

@@ -1,4 +1,4 @@
-"""`success_when` accepts a successful response in any charset, and never a failure that it cannot read."""
+"""`success_when` decodes responses in any charset, and never treats an undecodable error response as a success."""
 
 import codecs
 import gzip
@@ -16,7 +16,7 @@ PROLOG = '<?xml version="1.0" encoding="%s"?>'
 WIDE = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 
 
-def fault(check, body, charset=""):
+def check_error(check, body, charset=""):
     answer = Response(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
     return check_body(answer, Destination("shop", "", success_when=parse_response_check(check)), DEFAULT_TEMPLATE)
 
@@ -44,23 +44,23 @@ def fault(check, body, charset=""):
         *(("\ufeff", "受付", codec, "ISO-8859-1") for codec in ("utf-8", *WIDE)),
     ],
 )
-def test_text_is_found_in_any_charset(start, word, codec, charset):
+def test_contains_finds_text_in_any_charset(start, word, codec, charset):
     body = f"{start}<status>accepted: {word}</status>".encode(codec)
     for text in ("accepted", word):
-        assert fault({"contains": text}, body, charset) is None
-        assert fault({"not": {"contains": text}}, body, charset) is BodyCheckError.MISMATCH
+        assert check_error({"contains": text}, body, charset) is None
+        assert check_error({"not": {"contains": text}}, body, charset) is BodyCheckError.MISMATCH
     for text in ("error", "échec"):
-        assert fault({"not": {"contains": text}}, body, charset) is None
-        assert fault({"contains": text}, body, charset) is BodyCheckError.MISMATCH
+        assert check_error({"not": {"contains": text}}, body, charset) is None
+        assert check_error({"contains": text}, body, charset) is BodyCheckError.MISMATCH
 
 
-def test_a_nul_terminator_is_ignored():
-    assert fault({"path": "$.ok", "eq": True}, b'{"ok": true}\0') is None
+def test_trailing_nul_byte_after_json_is_ignored():
+    assert check_error({"path": "$.ok", "eq": True}, b'{"ok": true}\0') is None
 
 
 @pytest.mark.parametrize("charset", ["", "utf-16le"])
-def test_the_last_byte_of_utf_16_is_not_a_terminator(charset):
-    assert fault({"not": {"contains": "ошибка"}}, "ошибка!".encode("utf-16-le"), charset) is not None
+def test_final_zero_byte_of_utf_16_is_not_stripped_as_a_nul_terminator(charset):
+    assert check_error({"not": {"contains": "ошибка"}}, "ошибка!".encode("utf-16-le"), charset) is not None
 
 
 JSON = '{"ok": true, "état": "reçu", "note": "?"}'
@@ -76,10 +76,10 @@ JSON = '{"ok": true, "état": "reçu", "note": "?"}'
         (JSON.replace("?", "\ud83d").encode("utf-16", "surrogatepass"), ""),
     ],
 )
-def test_a_few_invalid_bytes_do_not_fail_json(body, charset):
+def test_json_with_a_few_invalid_bytes_can_still_be_checked(body, charset):
     parts = [{"path": "$.ok", "eq": True}, {"path": "$['état']", "eq": "reçu"}, {"path": "$.error", "exists": False}]
-    assert fault({"all": parts}, body, charset) is None
-    assert fault({"path": "$.ok", "eq": False}, body, charset) is BodyCheckError.MISMATCH
+    assert check_error({"all": parts}, body, charset) is None
+    assert check_error({"path": "$.ok", "eq": False}, body, charset) is BodyCheckError.MISMATCH
 
 
 @pytest.mark.parametrize(
@@ -95,8 +95,8 @@ def test_a_few_invalid_bytes_do_not_fail_json(body, charset):
         ({"any": [{"contains": "status"}, {"contains": "ошибка"}]}, None),
     ],
 )
-def test_a_check_cannot_rely_on_characters_in_an_unknown_charset(check, expected):
-    assert fault(check, '{"status": "ошибка", "код": 1}'.encode("cp1251")) is expected
+def test_check_that_depends_on_non_ascii_text_fails_if_the_charset_is_unknown(check, expected):
+    assert check_error(check, '{"status": "ошибка", "код": 1}'.encode("cp1251")) is expected
 
 
 @pytest.mark.parametrize(
@@ -117,16 +117,16 @@ def test_a_check_cannot_rely_on_characters_in_an_unknown_charset(check, expected
         ("error".encode("utf-16-be"), "utf-16le"),
     ],
 )
-def test_an_unreadable_or_mislabeled_error_does_not_pass_a_negated_check(body, charset):
-    assert fault({"not": {"contains": "error"}}, body, charset) is not None
+def test_unreadable_or_mislabeled_error_does_not_pass_a_negated_check(body, charset):
+    assert check_error({"not": {"contains": "error"}}, body, charset) is not None
 
 
 @pytest.mark.parametrize("text", ["ошибка", "错误", "错误 一"])
 @pytest.mark.parametrize("charset", ["utf-16le", "utf-16be"])
-def test_declared_utf16_needs_no_ascii_characters(text, charset):
-    assert fault({"contains": text}, text.encode(charset), charset) is None
-    assert fault({"not": {"contains": "成功"}}, text.encode(charset), charset) is None
+def test_body_declared_as_utf_16_is_decoded_even_without_ascii_characters(text, charset):
+    assert check_error({"contains": text}, text.encode(charset), charset) is None
+    assert check_error({"not": {"contains": "成功"}}, text.encode(charset), charset) is None
 
 
-def test_a_short_substring_is_not_found_in_binary_data():
-    assert fault({"contains": "OK"}, b"\x9b\x02OK\xf3") is BodyCheckError.NOT_TEXT
+def test_short_substring_is_not_found_in_binary_data():
+    assert check_error({"contains": "OK"}, b"\x9b\x02OK\xf3") is BodyCheckError.NOT_TEXT

@@ -1,3 +1,5 @@
+"""Classification of responses and request errors as delivery outcomes, including the parsing of Retry-After."""
+
 import math
 from datetime import UTC, datetime
 from email.utils import format_datetime
@@ -34,14 +36,14 @@ def test_2xx_is_delivered(status: int) -> None:
 
 
 @pytest.mark.parametrize("status", [101, 304, 400, 401, 404, 408, 409, 418, 422, 425, 429, 500, 502, 503, 504, 599])
-def test_any_other_status_is_failed(status: int) -> None:
+def test_non_2xx_status_is_retryable_by_default(status: int) -> None:
     result = outcome(status)
     assert isinstance(result, Retryable)
     assert result.error_class is ErrorClass.STATUS
     assert str(status) in result.detail
 
 
-def test_a_permanent_status_is_refused() -> None:
+def test_permanent_status_is_not_retryable() -> None:
     assert outcome(400, frozenset({400})) == NonRetryable(ErrorClass.STATUS, "400 Bad Request")
 
 
@@ -49,7 +51,7 @@ def test_410_is_gone() -> None:
     assert outcome(410) == Gone("410 Gone")
 
 
-def test_410_is_refused_if_listed_as_permanent() -> None:
+def test_410_is_not_retryable_if_listed_as_permanent() -> None:
     assert isinstance(outcome(410, frozenset({410})), NonRetryable)
 
 
@@ -60,11 +62,11 @@ def test_2xx_is_delivered_even_if_listed_as_permanent() -> None:
 @pytest.mark.parametrize(
     "error_class", [each for each in ErrorClass if each not in {ErrorClass.TOKEN, ErrorClass.PATH, ErrorClass.BODY}]
 )
-def test_a_fault_keeps_its_error_class(error_class: ErrorClass) -> None:
+def test_request_error_is_retryable_and_keeps_its_error_class(error_class: ErrorClass) -> None:
     assert classify(RequestError(error_class, "why"), NONE, NOW) == Retryable(error_class, "why")
 
 
-def test_without_an_access_token_the_attempt_did_not_fail() -> None:
+def test_token_error_is_classified_as_token_unavailable() -> None:
     assert classify(RequestError(ErrorClass.TOKEN, "why\n"), NONE, NOW) == TokenUnavailable("why ")
 
 
@@ -80,7 +82,7 @@ def test_without_an_access_token_the_attempt_did_not_fail() -> None:
         ("http://e\x1bvil secret/", "a Location whose host is not a name"),
     ],
 )
-def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) -> None:
+def test_redirect_detail_reveals_only_the_host_of_the_location(location: str, text: str) -> None:
     result = outcome(307, location=location)
     assert result == Retryable(ErrorClass.STATUS, f"307 Temporary Redirect, redirect to {text} not followed")
 
@@ -102,7 +104,7 @@ def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) ->
         ("https://a.test/secret", "https://a.test:secret/", "redirect to host a.test not followed"),
     ],
 )
-def test_a_redirect_on_the_same_host_says_what_differs_and_quotes_no_path(url: str, location: str, end: str) -> None:
+def test_same_host_redirect_detail_describes_the_difference_without_the_path(url: str, location: str, end: str) -> None:
     result = classify(Response(308, {"location": location}, b""), NONE, NOW, url=url)
     assert isinstance(result, Retryable)
     assert result.detail.endswith(end)
@@ -113,7 +115,7 @@ def test_a_redirect_on_the_same_host_says_what_differs_and_quotes_no_path(url: s
     st.integers(-10, 10**6).filter(lambda status: not 200 <= status <= 299),
     st.dictionaries(st.sampled_from(["location", "retry-after", "date"]), st.text()),
 )
-def test_no_response_puts_control_characters_into_the_detail(status: int, headers: dict[str, str]) -> None:
+def test_detail_of_any_response_is_short_and_printable(status: int, headers: dict[str, str]) -> None:
     result = classify(Response(status, headers, b""), NONE, NOW, url="https://a.test/hook")
     assert isinstance(result, Retryable | Gone)
     assert result.detail.isprintable()
@@ -121,7 +123,7 @@ def test_no_response_puts_control_characters_into_the_detail(status: int, header
 
 
 @given(st.text())
-def test_no_fault_puts_control_characters_into_the_detail(text: str) -> None:
+def test_detail_of_any_request_error_is_short_and_printable(text: str) -> None:
     result = classify(RequestError(ErrorClass.READ, text), NONE, NOW)
     assert isinstance(result, Retryable)
     assert result.detail.isprintable()
@@ -129,7 +131,7 @@ def test_no_fault_puts_control_characters_into_the_detail(text: str) -> None:
 
 
 @pytest.mark.parametrize("status", [429, 503])
-def test_429_and_503_have_the_requested_wait(status: int) -> None:
+def test_429_and_503_honor_retry_after(status: int) -> None:
     result = outcome(status, retry_after="120")
     assert isinstance(result, Retryable)
     assert result.retry_after_s == 120
@@ -148,7 +150,7 @@ def test_429_and_503_have_the_requested_wait(status: int) -> None:
         ("Sun Mar  1 12:02:00 2026, 7", 120),
     ],
 )
-def test_the_longest_of_several_retry_after_values_counts(values: str, wait_s: float) -> None:
+def test_longest_of_several_retry_after_values_is_used(values: str, wait_s: float) -> None:
     assert requested_wait_s(Response(503, {"retry-after": values}, b""), NOW) == wait_s
 
 
@@ -167,7 +169,7 @@ def test_the_longest_of_several_retry_after_values_counts(values: str, wait_s: f
         ("Bearer abc.def-0123456789", "25 characters"),
     ],
 )
-def test_an_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str) -> None:
+def test_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str) -> None:
     result = outcome(429, retry_after=values)
     assert isinstance(result, Retryable)
     expected = f"429 Too Many Requests; Retry-After is neither seconds nor a date: {quoted}"
@@ -175,29 +177,29 @@ def test_an_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str
 
 
 @pytest.mark.parametrize("value", ["0", "1.5", "Sun, 01 Mar 2020 12:00:00 GMT", "1, 2"])
-def test_a_valid_retry_after_is_not_quoted(value: str) -> None:
+def test_valid_retry_after_is_not_quoted(value: str) -> None:
     result = outcome(429, retry_after=value)
     assert isinstance(result, Retryable)
     assert result.detail == "429 Too Many Requests"
 
 
 @pytest.mark.parametrize("status", [301, 408, 409, 425, 500, 502])
-def test_retry_after_with_another_status_is_ignored(status: int) -> None:
+def test_retry_after_is_ignored_for_statuses_that_do_not_signal_throttling(status: int) -> None:
     result = outcome(status, retry_after="120")
     assert isinstance(result, Retryable)
     assert result.retry_after_s is None
 
 
-def test_a_fault_requests_no_wait() -> None:
+def test_request_error_has_no_retry_after() -> None:
     assert requested_wait_s(RequestError(ErrorClass.CONNECT, "refused"), NOW) is None
 
 
-def test_a_date_is_compared_with_the_date_of_the_response() -> None:
+def test_retry_after_date_is_relative_to_the_responses_date_header() -> None:
     wrong_clock = {"date": "Fri, 01 Jan 1999 00:00:00 GMT", "retry-after": "Fri, 01 Jan 1999 00:01:30 GMT"}
     assert requested_wait_s(Response(503, wrong_clock, b""), NOW) == 90
 
 
-def test_a_date_is_compared_with_the_clock_without_a_valid_date() -> None:
+def test_retry_after_date_is_relative_to_the_local_clock_if_the_date_header_is_invalid() -> None:
     headers = {"date": "yesterday", "retry-after": "Sun, 01 Mar 2026 12:01:30 GMT"}
     assert requested_wait_s(Response(503, headers, b""), NOW) == 90
 
@@ -226,14 +228,14 @@ def test_retry_after_is_seconds_a_unix_time_or_a_date_in_three_formats(value: st
     assert parse_retry_after(value, NOW) == wait_s
 
 
-def test_a_date_may_be_50_years_ahead() -> None:
+def test_retry_after_date_can_be_50_years_ahead() -> None:
     wait = parse_retry_after("Sun, 01 Mar 2076 12:00:00 GMT", NOW)
     assert wait is not None
     assert wait / (365.25 * 86_400) == pytest.approx(50, rel=0.001)
 
 
 @pytest.mark.parametrize(("year", "ahead"), [("76", 50), ("60", 34), ("27", 1), ("77", None), ("99", None)])
-def test_a_two_digit_year_is_at_most_50_years_ahead(year: str, ahead: int | None) -> None:
+def test_two_digit_year_in_retry_after_is_at_most_50_years_ahead(year: str, ahead: int | None) -> None:
     wait = parse_retry_after(f"Sunday, 01-Mar-{year} 12:00:00 GMT", NOW)
     assert wait is not None
     assert round(wait / (365.25 * 86_400)) == (ahead or 0)
@@ -271,7 +273,7 @@ def test_a_two_digit_year_is_at_most_50_years_ahead(year: str, ahead: int | None
         "120\n",
     ],
 )
-def test_an_invalid_retry_after_has_no_value(value: str) -> None:
+def test_invalid_retry_after_parses_as_none(value: str) -> None:
     assert parse_retry_after(value, NOW) is None
 
 
@@ -282,6 +284,6 @@ def test_any_retry_after_is_invalid_or_a_finite_wait(value: str, now: float) -> 
 
 
 @given(st.datetimes(datetime(1970, 1, 1), datetime(9999, 1, 1)))  # noqa: DTZ001 - hypothesis wants naive bounds
-def test_every_date_from_the_standard_library_is_valid(moment: datetime) -> None:
+def test_retry_after_accepts_every_http_date_that_the_standard_library_formats(moment: datetime) -> None:
     exact = moment.replace(microsecond=0, tzinfo=UTC)
     assert parse_retry_after(format_datetime(exact, usegmt=True), 0.0) == exact.timestamp()

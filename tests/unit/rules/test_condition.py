@@ -1,4 +1,4 @@
-"""What all replicas know of a destination, in one sentence."""
+"""Summarizes the states that all replicas report for a destination in one sentence."""
 
 import pytest
 
@@ -36,11 +36,13 @@ FULL = {"learned": {"at_once": 4, "per_s": 40.3}}
         (0, [], "no connected replica has this destination configured"),
     ],
 )  # fmt: skip
-def test_the_worst_state_is_the_obstacle(replicas: int, states: list[dict[str, object]], sentence: str | None) -> None:
+def test_blocker_description_reports_the_worst_state_among_the_replicas(
+    replicas: int, states: list[dict[str, object]], sentence: str | None
+) -> None:
     assert describe_blocker(summarize(replicas, states, NOW_S)) == sentence
 
 
-def test_a_state_is_stored_under_the_keys_that_earlier_releases_read() -> None:
+def test_destination_state_keeps_the_json_keys_that_earlier_releases_read() -> None:
     stored = {
         **FULL, "breaker": "held", "until": 9.0, "since": 1.0, "server": "a", "failures": 2, "excused": True,
         "sifts": True, "limited": True, "limit": "rate", "short_of": "connections", "error": {**ERROR, "job": 7},
@@ -50,14 +52,14 @@ def test_a_state_is_stored_under_the_keys_that_earlier_releases_read() -> None:
     assert DestinationState().to_json() == {}
 
 
-def test_the_newest_error_of_all_replicas_counts() -> None:
+def test_summary_uses_the_newest_error_among_the_replicas() -> None:
     older = {"error": {**ERROR, "at": 900.0, "detail": "older"}}
     error = summarize(2, [older, {"error": ERROR}], NOW_S).error
     assert error is not None
     assert (error.detail, error.at.timestamp()) == ("503 Service Unavailable", 990.0)
 
 
-def test_without_a_replica_there_is_no_condition() -> None:
+def test_missing_condition_is_described_as_no_replica_connected() -> None:
     assert describe_blocker(None) == "no replica is connected"
     assert Condition().replicas == 0
 
@@ -70,5 +72,5 @@ def test_without_a_replica_there_is_no_condition() -> None:
         ("total", "limited: concurrency has reached max_in_flight_total"),
     ],
 )
-def test_a_limit_that_delays_due_jobs_is_named(limit: str, sentence: str) -> None:
+def test_blocker_description_identifies_the_limit_that_delays_due_jobs(limit: str, sentence: str) -> None:
     assert describe_blocker(summarize(2, [{"limit": limit}], NOW_S)) == sentence

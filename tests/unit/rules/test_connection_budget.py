@@ -1,4 +1,4 @@
-"""How large a replica's connection budget is."""
+"""The size of a replica's connection budget, and the warnings about settings that exceed it."""
 
 import pytest
 
@@ -21,20 +21,20 @@ MIB = 1 << 20
         (10, 40, 512, 10, "setting"),
     ],
 )
-def test_the_budget_is_the_least_that_setting_memory_and_files_allow(
+def test_budget_is_the_setting_or_a_memory_based_default_capped_by_the_file_limit(
     setting: int | None, files: int | None, memory_mib: int, size: int, bound: str
 ) -> None:
     budget = connection_budget(setting, files=files, memory_bytes=memory_mib * MIB, pool_size=4)
     assert (budget.size, budget.limited_by) == (size, bound)
 
 
-def test_the_sockets_of_a_budget_leave_files_for_the_database_and_the_rest() -> None:
+def test_budget_leaves_file_descriptors_for_the_database_pool_and_other_files() -> None:
     for files in range(256, 20_000, 7):
         size = connection_budget(None, files=files, memory_bytes=1 << 40, pool_size=20).size
         assert size + extra_sockets(size) + 20 + 64 <= files
 
 
-def test_with_endpoints_a_destination_is_compared_with_half_of_the_budget() -> None:
+def test_destination_max_in_flight_is_checked_against_half_the_budget_with_endpoints() -> None:
     budget = connection_budget(160, files=None, memory_bytes=1 << 40, pool_size=4, endpoints=True)
     assert budget.warnings(160, [Destination("mail", "", max_in_flight=70)]) == []
     [wide] = budget.warnings(160, [Destination("mail", "", max_in_flight=71)])
@@ -42,14 +42,14 @@ def test_with_endpoints_a_destination_is_compared_with_half_of_the_budget() -> N
     assert wide.endswith("; destinations and endpoints have 80 each")
 
 
-def test_an_endpoint_is_compared_with_the_other_half() -> None:
+def test_endpoints_max_in_flight_is_checked_against_half_the_budget() -> None:
     budget = connection_budget(160, files=None, memory_bytes=1 << 40, pool_size=4, endpoints=True)
     assert budget.warnings(160, [], endpoint_in_flight=70) == []
     [wide] = budget.warnings(160, [], endpoint_in_flight=71)
     assert wide.startswith("endpoints.max_in_flight is 71, but one endpoint gets at most 70 of a budget of 160")
 
 
-def test_the_limit_that_a_warning_advises_is_enough() -> None:
+def test_file_limit_recommended_by_the_warning_resolves_the_warning() -> None:
     budget = connection_budget(2_000, files=1_024, memory_bytes=1 << 40, pool_size=4)
     setting, wide = budget.warnings(2_000, [Destination("shop", ""), Destination("mail", "", max_in_flight=800)])
     assert "replica.connection_budget is 2000, but there is only a budget of 899" in setting

@@ -1,4 +1,4 @@
-"""A secret is withheld in whichever form the request had it, also when the receiver repeats the request in base64."""
+"""A secret is redacted however the request escaped it, even if the receiver echoes it in base64 or hex."""
 
 import base64
 import json
@@ -22,7 +22,7 @@ WRITTEN: dict[str, Callable[[str], str]] = {
 @pytest.mark.parametrize("encode", [base64.b64encode, base64.b16encode])
 @pytest.mark.parametrize("before", ["", "k", "k="])
 @pytest.mark.parametrize("form", WRITTEN)
-def test_an_encoded_echo_is_withheld(form: str, before: str, encode: Callable[[bytes], bytes]) -> None:
+def test_secret_echoed_in_base64_or_hex_is_redacted(form: str, before: str, encode: Callable[[bytes], bytes]) -> None:
     echo = encode((before + WRITTEN[form](SECRET)).encode())
     kept = redact(echo, [SECRET]).replace(b"[withheld]", b"")
-    assert len(kept) <= 2 * len(before) + 2  # at most what stood before it, and the padding
+    assert len(kept) <= 2 * len(before) + 2  # only the encoded prefix and the padding may remain

@@ -1,3 +1,5 @@
+"""Egress policies, which limit the IP addresses that the relay may connect to, and the validation of host names."""
+
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 import pytest
@@ -71,7 +73,7 @@ LOCAL_PREFIXES = ["64:ff9b:1::/48", "64:ff9b:1::/56", "64:ff9b:1::/64", "64:ff9b
 
 
 def translated(prefix: str, address: str, suffix: int = 0) -> str:
-    """Returns the address below a NAT64 prefix (RFC 6052, section 2.2), with `suffix` in each byte that is left."""
+    """Embeds an IPv4 address in a NAT64 prefix (RFC 6052, section 2.2), filling the remaining bytes with `suffix`."""
     network = ip_network(prefix)
     packed = bytearray(network.network_address.packed)
     places = [place for place in range(network.prefixlen // 8, 16) if place != 8]
@@ -81,7 +83,7 @@ def translated(prefix: str, address: str, suffix: int = 0) -> str:
 
 
 def embeddings(address: str) -> list[str]:
-    """Returns every IPv6 address that embeds an IPv4 address and that networks route to it."""
+    """Returns the IPv6 addresses that embed this IPv4 address and that networks may route to it."""
     number = int(IPv4Address(address))
     return [
         str(IPv6Address(number)),
@@ -97,46 +99,50 @@ def embeddings(address: str) -> list[str]:
 
 @pytest.mark.parametrize("address", NEVER_IPV4 + NEVER_IPV6)
 @pytest.mark.parametrize("policy", ["any", "public", EVERYTHING])
-def test_every_policy_refuses_addresses_that_cannot_be_webhooks(address: str, policy: str | tuple[str, ...]) -> None:
+def test_every_policy_rejects_metadata_link_local_multicast_and_unspecified_addresses(
+    address: str, policy: str | tuple[str, ...]
+) -> None:
     assert "no policy allows it" in str(address_error(address, policy))
 
 
 @pytest.mark.parametrize("address", NEVER_IPV4)
 @pytest.mark.parametrize("policy", ["any", EVERYTHING])
-def test_they_are_refused_when_embedded_in_ipv6(address: str, policy: str | tuple[str, ...]) -> None:
+def test_always_forbidden_ipv4_addresses_are_rejected_when_embedded_in_ipv6(
+    address: str, policy: str | tuple[str, ...]
+) -> None:
     for notation in embeddings(address):
         assert "no policy allows it" in str(address_error(notation, policy)), notation
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1", "10.0.0.1", "192.168.1.1", "fd12::1", "8.8.8.8", "2600::1"])
-def test_any_allows_loopback_private_and_public_addresses(address: str) -> None:
+def test_any_policy_allows_loopback_private_and_public_addresses(address: str) -> None:
     assert address_error(address, "any") is None
 
 
 @pytest.mark.parametrize("address", ["8.8.8.8", "2600::1", "2a00:1450:4001:81b::200e"])
-def test_public_allows_internet_addresses(address: str) -> None:
+def test_public_policy_allows_internet_addresses(address: str) -> None:
     assert address_error(address, "public") is None
 
 
 @pytest.mark.parametrize(
     "address", ["127.0.0.1", "127.8.9.1", "10.1.2.3", "172.16.0.1", "192.168.0.1", "100.64.0.1", "192.0.2.1"]
 )
-def test_public_refuses_other_addresses_also_embedded_in_ipv6(address: str) -> None:
+def test_public_policy_rejects_non_public_ipv4_addresses_even_when_embedded_in_ipv6(address: str) -> None:
     for notation in [address, *embeddings(address)]:
         assert "egress policy (public)" in str(address_error(notation, "public")), notation
 
 
 @pytest.mark.parametrize("address", ["::1", "fd12::1", "fc00::1", "2001:db8::1", "fec0::1"])
-def test_public_refuses_ipv6_addresses_that_are_not_routed(address: str) -> None:
+def test_public_policy_rejects_non_routable_ipv6_addresses(address: str) -> None:
     assert "egress policy (public)" in str(address_error(address, "public"))
 
 
-def test_public_allows_a_public_address_behind_nat64() -> None:
+def test_public_policy_allows_a_public_address_behind_nat64() -> None:
     assert address_error("64:ff9b::808:808", "public") is None
 
 
 @pytest.mark.parametrize("block", REGISTERED)
-def test_public_refuses_every_block_of_the_registries(block: str) -> None:
+def test_public_policy_rejects_every_iana_special_purpose_block(block: str) -> None:
     network = ip_network(block)
     for address in (str(network[0]), str(network[-1])):
         for notation in [address, *(embeddings(address) if network.version == 4 else [])]:
@@ -146,18 +152,18 @@ def test_public_refuses_every_block_of_the_registries(block: str) -> None:
 @pytest.mark.parametrize(
     "address", ["100.128.0.0", "172.32.0.0", "192.0.1.0", "198.20.0.0", "223.255.255.255", "2001:200::", "3fff:1000::"]
 )
-def test_public_allows_the_neighbours_of_those_blocks(address: str) -> None:
+def test_public_policy_allows_addresses_adjacent_to_special_purpose_blocks(address: str) -> None:
     assert address_error(address, "public") is None
 
 
-def test_the_reason_names_the_address_behind_a_prefix_of_64_bits() -> None:
+def test_error_shows_the_ipv4_address_embedded_in_a_64_bit_nat64_prefix() -> None:
     assert address_error("64:ff9b:1:0:a:0:100:0", "public") == (
         "10.0.0.1 is outside the destination's egress policy (public) (embedded in 64:ff9b:1:0:a:0:100:0)"
     )
 
 
 @given(st.sampled_from([48, 56, 64, 96]), st.integers(0, 0xFFFF), st.integers(0, 255))
-def test_no_local_prefix_or_suffix_hides_a_refused_address(length: int, subnet: int, suffix: int) -> None:
+def test_local_nat64_prefix_cannot_hide_a_forbidden_address(length: int, subnet: int, suffix: int) -> None:
     prefix = str(ip_network(f"64:ff9b:1:{subnet:x}::/{length}", strict=False))
     assert address_error(translated(prefix, "10.0.0.1", suffix), "public") is not None
     assert address_error(translated(prefix, "10.0.0.1", suffix), ("1.0.0.0/8", "8.0.0.0/8")) is not None
@@ -165,17 +171,17 @@ def test_no_local_prefix_or_suffix_hides_a_refused_address(length: int, subnet: 
 
 
 @pytest.mark.parametrize("prefix", LOCAL_PREFIXES)
-def test_public_allows_a_public_address_behind_a_local_prefix(prefix: str) -> None:
+def test_public_policy_allows_a_public_address_behind_a_local_nat64_prefix(prefix: str) -> None:
     assert address_error(translated(prefix, "8.8.4.4"), "public") is None
 
 
 @pytest.mark.parametrize("length", [32, 40, 48, 56, 64, 96])
 @pytest.mark.parametrize("prefix", ["64:ff9b::", "fd00:64::"])
-def test_public_refuses_a_private_address_behind_other_prefixes_that_are_not_global(prefix: str, length: int) -> None:
+def test_public_policy_rejects_a_private_address_behind_a_non_global_nat64_prefix(prefix: str, length: int) -> None:
     assert address_error(translated(f"{prefix}/{length}", "10.0.0.1", suffix=8), "public") is not None
 
 
-def test_a_list_of_networks_allows_its_members_only() -> None:
+def test_network_list_policy_allows_only_addresses_in_those_networks() -> None:
     policy = ("10.0.0.0/8", "fd12::/16")
     assert address_error("10.1.2.3", policy) is None
     assert address_error("::ffff:10.1.2.3", policy) is None
@@ -189,29 +195,31 @@ def test_a_list_of_networks_allows_its_members_only() -> None:
     )
 
 
-def test_an_empty_list_allows_nothing() -> None:
+def test_empty_network_list_allows_no_address() -> None:
     assert address_error("8.8.8.8", ()) is not None
 
 
 @pytest.mark.parametrize("address", ["", "localhost", "1.2.3", "0x7f.1", "[::1]", "1.2.3.4\n"])
-def test_text_that_is_not_an_address_is_refused(address: str) -> None:
+def test_text_that_is_not_an_ip_address_is_rejected(address: str) -> None:
     assert "is not an IP address" in str(address_error(address, "any"))
 
 
-def test_an_unknown_policy_is_an_error() -> None:
+def test_unknown_egress_policy_is_an_error() -> None:
     with pytest.raises(ValueError, match="'everything'"):
         address_error("8.8.8.8", "everything")
 
 
 @given(st.ip_addresses(), st.sampled_from(["any", "public", EVERYTHING, ("10.0.0.0/8",)]))
-def test_any_allows_everything_that_another_policy_allows(
+def test_any_policy_allows_every_address_that_another_policy_allows(
     address: IPv4Address | IPv6Address, policy: str | tuple[str, ...]
 ) -> None:
     assert address_error(str(address), policy) is not None or address_error(str(address), "any") is None
 
 
 @given(st.ip_addresses(v=4), st.sampled_from(["any", "public", EVERYTHING, ("10.0.0.0/8",)]))
-def test_a_mapped_address_is_checked_as_its_ipv4_address(address: IPv4Address, policy: str | tuple[str, ...]) -> None:
+def test_ipv4_mapped_address_is_checked_as_its_ipv4_address(
+    address: IPv4Address, policy: str | tuple[str, ...]
+) -> None:
     mapped = address_error(f"::ffff:{address}", policy)
     assert (mapped is None) == (address_error(str(address), policy) is None)
 
@@ -234,7 +242,7 @@ def test_a_mapped_address_is_checked_as_its_ipv4_address(address: IPv4Address, p
         "①②⑦.0.0.1",
     ],
 )
-def test_every_notation_of_an_ipv4_address_is_the_same_host(notation: str) -> None:
+def test_every_notation_of_an_ipv4_address_has_the_same_canonical_host(notation: str) -> None:
     assert canonical_host(notation) == "127.0.0.1"
 
 
@@ -253,7 +261,7 @@ def test_every_notation_of_an_ipv4_address_is_the_same_host(notation: str) -> No
         ("4294967295", "255.255.255.255"),
     ],
 )
-def test_an_address_gets_its_usual_notation(host: str, canonical: str) -> None:
+def test_canonical_host_of_an_ip_address_is_its_standard_notation(host: str, canonical: str) -> None:
     assert canonical_host(host) == canonical
 
 
@@ -276,12 +284,12 @@ def test_an_address_gets_its_usual_notation(host: str, canonical: str) -> None:
         ("[nonsense]", "[nonsense]"),
     ],
 )
-def test_anything_else_is_a_name_in_lower_case(host: str, name: str) -> None:
+def test_canonical_host_of_a_non_address_is_the_lowercased_name(host: str, name: str) -> None:
     assert canonical_host(host) == name
 
 
 @given(st.text("0123456789abcdefx.:[]"))
-def test_a_canonical_host_is_unchanged(host: str) -> None:
+def test_canonical_host_is_idempotent(host: str) -> None:
     assert canonical_host(canonical_host(host)) == canonical_host(host)
 
 
@@ -311,7 +319,7 @@ def test_every_address_is_its_own_canonical_host(address: IPv4Address | IPv6Addr
         "a" * 63,
     ],
 )
-def test_a_valid_host_has_no_fault(host: str) -> None:
+def test_valid_host_is_accepted(host: str) -> None:
     assert host_error(host) is None
 
 
@@ -328,7 +336,7 @@ def test_a_valid_host_has_no_fault(host: str) -> None:
         "\uff11\uff12\uff17.0.0.1",
     ],
 )
-def test_an_unusual_notation_is_refused_with_the_usual_one(host: str) -> None:
+def test_unusual_ip_notation_is_rejected_with_the_standard_notation_as_advice(host: str) -> None:
     assert host_error(host) == f"{host} is an unusual notation of 127.0.0.1; write 127.0.0.1"
 
 
@@ -356,16 +364,16 @@ def test_an_unusual_notation_is_refused_with_the_usual_one(host: str) -> None:
         ("v1:a", "v1:a is not a host name (labels of letters, digits, - and _, separated by dots)"),
     ],
 )
-def test_an_invalid_host_is_refused_with_the_reason(host: str, fault: str) -> None:
+def test_invalid_host_is_rejected_with_the_reason(host: str, fault: str) -> None:
     assert host_error(host) == fault
 
 
 @given(st.text("0123456789abcdefx.:%", min_size=1))
-def test_every_valid_address_has_its_usual_notation(host: str) -> None:
+def test_accepted_host_is_never_an_ip_address_disguised_as_a_name(host: str) -> None:
     if host_error(host) is None:
         assert is_address(host) == is_address(canonical_host(host))
 
 
 @given(st.ip_addresses())
-def test_an_address_has_a_fault_only_if_every_policy_refuses_it(address: IPv4Address | IPv6Address) -> None:
+def test_ip_address_is_an_invalid_host_only_if_every_policy_rejects_it(address: IPv4Address | IPv6Address) -> None:
     assert host_error(str(address)) == address_error(str(address), "any")

@@ -1,4 +1,4 @@
-"""What a filter lets pass, and which filters are refused."""
+"""Which payloads a filter matches, and which filter definitions are rejected."""
 
 import json
 from functools import reduce
@@ -64,7 +64,7 @@ YES, NO = {"path": "$.paid", "eq": True}, {"path": "$.paid", "eq": False}
     ],
     ids=json.dumps,
 )
-def test_a_filter_decides_by_the_payload(written: object, *, passes: bool) -> None:
+def test_filter_operators_evaluate_against_the_payload(written: object, *, passes: bool) -> None:
     assert evaluate(parse_filter(written), ORDER) is passes
     assert rejects(parse_filter(written), ORDER) is not passes
 
@@ -74,7 +74,7 @@ def test_a_filter_decides_by_the_payload(written: object, *, passes: bool) -> No
     [b"", b"<a/>", b"\xff", b'{"paid": NaN}', b"{} {}", b"[" * 500_000 + b"]" * 500_000, b"1e" + b"9" * 30],
     ids=["empty", "XML", "not UTF-8", "NaN", "two values", "too deep", "too large"],
 )
-def test_a_payload_that_cannot_be_evaluated_is_sent_whatever_the_filter(body: bytes) -> None:
+def test_payload_that_cannot_be_evaluated_is_never_filtered_out(body: bytes) -> None:
     for written in (YES, {"not": YES}):
         assert evaluate(parse_filter(written), body) is None
         assert not rejects(parse_filter(written), body)
@@ -103,7 +103,9 @@ def test_a_payload_that_cannot_be_evaluated_is_sent_whatever_the_filter(body: by
         ({"path": "$.a", "exists": "yes"}, ("exists",), "expected true or false"),
     ],
 )
-def test_a_bad_filter_is_refused_with_its_place(written: object, place: tuple[object, ...], words: str) -> None:
+def test_invalid_filter_is_rejected_with_the_location_of_the_error(
+    written: object, place: tuple[object, ...], words: str
+) -> None:
     with pytest.raises(FilterError, match=words) as refused:
         parse_filter(written)
     assert refused.value.location == place
@@ -120,13 +122,13 @@ def test_a_bad_filter_is_refused_with_its_place(written: object, place: tuple[ob
     ],
     ids=["tests", "values", "levels", "text", "path"],
 )
-def test_the_author_of_a_filter_cannot_pass_its_limits(of_size, most: int) -> None:
+def test_filter_is_accepted_at_each_size_limit_and_rejected_above_it(of_size, most: int) -> None:
     parse_filter(of_size(most))
     with pytest.raises(FilterError, match=f"{most:,}"):
         parse_filter(of_size(most + 1))
 
 
-def test_filters_that_python_takes_for_equal_differ() -> None:
+def test_filters_for_1_and_true_are_not_equal() -> None:
     assert parse_filter({"path": "$.a", "eq": 1}) != parse_filter({"path": "$.a", "eq": True})
 
 
@@ -143,7 +145,7 @@ TESTS = st.builds(
 @seed(1)
 @settings(max_examples=150, deadline=None, database=None)
 @given(TESTS, VALUES)
-def test_any_test_is_refused_or_is_the_opposite_of_its_negation(written: object, payload: object) -> None:
+def test_any_valid_condition_evaluates_to_the_opposite_of_its_negation(written: object, payload: object) -> None:
     try:
         plain, negated = parse_filter(written), parse_filter({"not": written})
     except FilterError:

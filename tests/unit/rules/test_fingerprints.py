@@ -1,4 +1,4 @@
-"""What replicas compare of a destination, and when they disagree."""
+"""The fingerprints that replicas compare to detect differences in a destination's configuration."""
 
 import hashlib
 from dataclasses import replace
@@ -13,7 +13,10 @@ SHOP = Destination("shop", "https://shop.example/hook", secrets=(b"old", b"new")
 
 
 def published(*replicas):
-    """Replicas a, b, c …, each written as its URL and its secrets; each is 100 s younger than the one before."""
+    """Returns fingerprints for replicas a, b, c and so on, each given as "URL SECRET...".
+
+    Each replica is 100 s younger than the previous one.
+    """
     return [
         Fingerprint("abcd"[number], each.split()[0], frozenset(each.split()[1:]), 1000.0 - 100 * number)
         for number, each in enumerate(replicas)
@@ -23,7 +26,7 @@ def published(*replicas):
 @pytest.mark.parametrize(
     "replicas", [("u",), ("u", "u"), ("u old", "u old"), ("u old", "u old new"), ("u old new", "u new", "u new")]
 )
-def test_replicas_with_one_url_and_a_common_secret_agree(replicas):
+def test_replicas_with_the_same_url_and_a_common_secret_agree(replicas):
     assert find_disagreement(published(*replicas)) is None
 
 
@@ -36,7 +39,7 @@ def test_replicas_with_one_url_and_a_common_secret_agree(replicas):
         (("u old", "v new"), Disagreement(["url", "secrets"], [["a"], ["b"]], 900.0)),
     ],
 )
-def test_a_disagreement_names_its_subject_its_sides_and_its_age(replicas, expected):
+def test_disagreement_reports_the_settings_the_replica_groups_and_its_age(replicas, expected):
     assert find_disagreement(published(*replicas)) == expected
 
 
@@ -49,7 +52,7 @@ def test_a_disagreement_names_its_subject_its_sides_and_its_age(replicas, expect
         {"signatures": (Signature("X-Signature", b"other"),)},
     ],
 )
-def test_the_url_and_every_kind_of_signing_secret_are_compared(change):
+def test_url_and_every_kind_of_signing_secret_are_compared(change):
     assert fingerprint_input(replace(SHOP, **change)) != fingerprint_input(SHOP)
 
 
@@ -58,11 +61,11 @@ def test_tokens_limits_and_the_order_of_secrets_are_not_compared():
     assert fingerprint_input(replace(SHOP, secrets=(b"new", b"old"), max_in_flight=1, **own)) == fingerprint_input(SHOP)
 
 
-def test_a_guess_costs_a_scrypt_hash_for_each_database_and_destination():
+def test_fingerprints_are_scrypt_hashes_salted_per_database_and_destination():
     def slow(text, salt):
         return hashlib.scrypt(text, salt=salt, n=16_384, r=8, p=1, dklen=8).hex()
 
-    # Replicas of different versions compare these values.
+    # Replicas of different versions compare these values, so the algorithm must not change.
     assert compute_fingerprints("shop", fingerprint_input(replace(SHOP, secrets=(b"1",))), "17.5") == {
         "url": slow(b'"https://shop.example/hook"', b"17.5 shop url"),
         "secrets": [slow(b'"31"', b"17.5 shop secret")],

@@ -39,7 +39,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("minutes", "expected"), CASES.values(), ids=CASES)
-def test_events_follow_the_findings(minutes, expected):
+def test_delayed_and_recovered_events_are_emitted_only_for_lasting_changes(minutes, expected):
     assert events([SYMBOLS[each] for each in minutes]) == expected
 
 
@@ -56,24 +56,24 @@ BACKLOGS = {
 
 
 @pytest.mark.parametrize(("sizes", "expected"), BACKLOGS.values(), ids=BACKLOGS)
-def test_a_backlog_is_an_incident_unless_it_shrinks(sizes, expected):
+def test_overdue_backlog_opens_an_incident_unless_it_is_shrinking(sizes, expected):
     backlogs = [BacklogSample(jobs, minute, is_shrinking=False) for minute, jobs in enumerate(sizes)]
     assert events([Problem(OVERDUE.finding, each) for each in backlogs]) == expected
 
 
-def test_a_backlog_that_was_counted_only_once_opens_no_incident():
+def test_backlog_that_was_counted_only_once_opens_no_incident():
     assert events([Problem(OVERDUE.finding, BacklogSample(10**6, 1.0, is_shrinking=False))] * 10) == {}
 
 
-def test_a_backlog_that_has_begun_to_shrink_since_the_last_check_opens_no_incident():
+def test_backlog_that_has_begun_to_shrink_since_the_last_check_opens_no_incident():
     assert events([Problem(OVERDUE.finding, BacklogSample(10 + n, n, is_shrinking=n == 5)) for n in range(6)]) == {}
 
 
-def test_a_high_threshold_does_not_delay_the_recovery():
+def test_long_incident_threshold_does_not_delay_the_recovered_event():
     assert events([FAILING] * 61 + [None] * 6, after_s=3_600) == {60: "delayed", 66: "recovered"}
 
 
-def test_setting_the_clock_back_only_restarts_the_wait():
+def test_setting_the_clock_back_restarts_the_wait_before_an_incident_opens():
     incident, _ = decide(None, FAILING, now_s=2 * EPOCH_S, after_s=60)
     incident, _ = decide(incident, FAILING, now_s=EPOCH_S, after_s=60)
     assert next_check_s([incident], EPOCH_S) == EPOCH_S + 60

@@ -1,4 +1,4 @@
-"""Which of a replica's findings about itself a visit records."""
+"""Which of a replica's findings about itself are recorded when it visits a sleeping database."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from relay.rules.diagnosis.replica_findings import ReplicaFindings
 
 
 @pytest.mark.parametrize(("age_s", "further"), [(299, []), (300, ["database_list_faulty"])])
-def test_a_visit_records_a_fault_of_the_list_only_when_it_has_lasted(age_s, further):
+def test_visit_records_a_database_list_error_only_after_it_has_lasted_5_minutes(age_s, further):
     findings = ReplicaFindings()
     findings.record("configuration_refused", "invalid", 1_000)
     findings.record("database_list_faulty", "unreadable", 1_000)

@@ -1,3 +1,5 @@
+"""The HTTP headers of a delivery request, and the validation of custom headers and trace context."""
+
 import base64
 import re
 import time
@@ -42,14 +44,14 @@ SIGNED = replace(SHOP, secrets=(b"o" * 24, b"n" * 24))
 
 
 def sent(job: Job, destination: Destination = SHOP) -> dict[str, str]:
-    """Returns the headers by lower-case name, and checks that no name is sent twice."""
+    """Returns the request headers by lowercase name, and checks that no name is sent twice."""
     pairs = build_headers(job, destination, 1_700_000_000)
     named = {name.lower(): value for name, value in pairs}
     assert len(named) == len(pairs)
     return named
 
 
-def test_a_minimal_job_has_exactly_these_headers() -> None:
+def test_minimal_job_is_sent_with_only_the_standard_headers() -> None:
     assert build_headers(JOB, SHOP, 1_700_000_000) == [
         ("Content-Type", "application/json"),
         ("User-Agent", f"outbox-relay/{__version__}"),
@@ -61,72 +63,72 @@ def test_a_minimal_job_has_exactly_these_headers() -> None:
     ]
 
 
-def test_a_destination_or_a_job_may_replace_accept() -> None:
+def test_destination_or_job_can_override_the_accept_header() -> None:
     assert sent(JOB, replace(SHOP, headers=(("accept", "text/xml"),)))["accept"] == "text/xml"
     assert sent(replace(JOB, headers={"ACCEPT": "text/csv"}))["accept"] == "text/csv"
     assert sent(replace(JOB, headers={"X-Other": "1"}))["accept"] == "*/*"
 
 
-def test_all_headers_of_the_relay_but_accept_are_reserved() -> None:
+def test_all_headers_set_by_the_relay_are_reserved_except_accept() -> None:
     job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, database_name="d")
     assert set(sent(job, SIGNED)) - RESERVED_HEADERS == {"accept"}
 
 
-def test_a_structured_idempotency_key_is_a_quoted_string() -> None:
+def test_structured_idempotency_key_is_a_quoted_string() -> None:
     destination = replace(SHOP, key_form="structured")
     assert sent(JOB, destination)["idempotency-key"] == '"5b6c"'
     assert sent(replace(JOB, idempotency_key='a"b\\c'), destination)["idempotency-key"] == '"a\\"b\\\\c"'
 
 
-def test_a_key_suffix_is_part_of_idempotency_key_and_webhook_id() -> None:
+def test_key_suffix_is_part_of_idempotency_key_and_webhook_id() -> None:
     named = sent(JOB, replace(SIGNED, key_suffix="eu"))
     assert named["idempotency-key"] == named["webhook-id"] == "5b6c-eu"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "5b6c-eu", 1_700_000_000, b"{}")
 
 
-def test_a_job_of_one_of_several_databases_names_it_and_keeps_its_key() -> None:
+def test_database_name_adds_a_relay_database_header_and_changes_no_other_header() -> None:
     assert sent(replace(JOB, database_name="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
 
 
-def test_an_endpoint_does_not_learn_the_database() -> None:
+def test_database_name_is_never_sent_to_an_endpoint() -> None:
     endpoint = replace(SIGNED, endpoint_context=EndpointContext("acme", 1, reveal=frozenset(get_args(RevealOption))))
     assert sent(replace(JOB, database_name="north"), endpoint) == sent(JOB, endpoint)
 
 
-def test_a_key_suffix_can_contain_the_database_which_is_then_signed() -> None:
+def test_database_placeholder_in_key_suffix_is_expanded_and_signed() -> None:
     job = replace(JOB, idempotency_key="a{database}", database_name="north")
     named = sent(job, replace(SIGNED, key_suffix="eu-{database}"))
     assert named["idempotency-key"] == named["webhook-id"] == "a{database}-eu-north"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "a{database}-eu-north", 1_700_000_000, b"{}")
 
 
-def test_the_signature_has_the_time_of_the_attempt() -> None:
+def test_signature_uses_the_timestamp_of_the_attempt() -> None:
     named = sent(JOB, SIGNED)
     assert named["webhook-timestamp"] == "1700000000"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "5b6c", 1_700_000_000, b"{}")
 
 
-def test_a_destination_without_secrets_has_no_webhook_headers() -> None:
+def test_destination_without_secrets_has_no_webhook_headers() -> None:
     assert not [name for name in sent(JOB) if name.startswith("webhook-")]
 
 
-def test_the_public_library_verifies_the_headers() -> None:
+def test_standard_webhooks_library_verifies_the_signed_headers() -> None:
     pairs = build_headers(JOB, replace(SIGNED, key_suffix="eu"), int(time.time()))
     for secret in (b"o" * 24, b"n" * 24):
         assert Webhook("whsec_" + base64.b64encode(secret).decode()).verify(JOB.body, dict(pairs)) == {}
 
 
-def test_the_producers_trace_context_is_passed_on() -> None:
+def test_producers_trace_context_is_passed_on() -> None:
     named = sent(replace(JOB, traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE"))
     assert (named["traceparent"], named["tracestate"]) == (TRACEPARENT, "congo=t61rcWkgMzE")
 
 
-def test_an_invalid_traceparent_is_dropped_with_its_tracestate() -> None:
+def test_invalid_traceparent_is_dropped_with_its_tracestate() -> None:
     named = sent(replace(JOB, traceparent="00-nonsense", tracestate="congo=t61rcWkgMzE"))
     assert not {"traceparent", "tracestate"} & set(named)
 
 
-def test_an_invalid_tracestate_is_dropped_alone() -> None:
+def test_invalid_tracestate_is_dropped_but_the_traceparent_is_kept() -> None:
     named = sent(replace(JOB, traceparent=TRACEPARENT, tracestate="a=b\r\nX: y"))
     assert "traceparent" in named
     assert "tracestate" not in named
@@ -141,7 +143,7 @@ def test_an_invalid_tracestate_is_dropped_alone() -> None:
         "cc-" + "a" * 32 + "-" + "b" * 16 + "-00-what-the-future-brings",
     ],
 )
-def test_traceparents_by_the_specification_are_valid(text: str) -> None:
+def test_traceparent_that_follows_the_w3c_specification_is_valid(text: str) -> None:
     assert valid_traceparent(text)
 
 
@@ -163,14 +165,14 @@ def test_traceparents_by_the_specification_are_valid(text: str) -> None:
         "00-" + "٣" * 32 + "-" + "b" * 16 + "-00",
     ],
 )
-def test_other_traceparents_are_invalid(text: str) -> None:
+def test_malformed_traceparent_is_invalid(text: str) -> None:
     assert not valid_traceparent(text)
 
 
 @pytest.mark.parametrize(
     "text", ["a=b", "a=b,c=d", "a=b , \tc=d", "a=b,,", "tenant@vendor=x", "0a/b*c-d_e= x y", "a=" + "v" * 256]
 )
-def test_tracestates_by_the_specification_are_valid(text: str) -> None:
+def test_tracestate_that_follows_the_w3c_specification_is_valid(text: str) -> None:
     assert valid_tracestate(text)
 
 
@@ -178,21 +180,21 @@ def test_tracestates_by_the_specification_are_valid(text: str) -> None:
     "text",
     ["", ",", "a", "=b", "a=", "A=b", "a=b=c", "a=b,a=c", "a=é", "a=b\r\n", "a=" + "v" * 257],
 )
-def test_other_tracestates_are_invalid(text: str) -> None:
+def test_malformed_tracestate_is_invalid(text: str) -> None:
     assert not valid_tracestate(text)
 
 
-def test_a_tracestate_has_at_most_32_members() -> None:
+def test_tracestate_has_at_most_32_members() -> None:
     members = [f"k{i}=v" for i in range(33)]
     assert valid_tracestate(",".join(members[:32]))
     assert not valid_tracestate(",".join(members))
 
 
-def test_an_entity_key_of_visible_ascii_is_sent_unchanged() -> None:
+def test_entity_key_of_visible_ascii_is_sent_unchanged() -> None:
     assert sent(replace(JOB, entity_key="order-42/eu?x=&#"))["relay-entity-key"] == "order-42/eu?x=&#"
 
 
-def test_any_other_entity_key_is_percent_encoded() -> None:
+def test_entity_key_with_non_ascii_space_or_percent_is_percent_encoded() -> None:
     assert sent(replace(JOB, entity_key="Köln 50%"))["relay-entity-key"] == "K%C3%B6ln%2050%25"
 
 
@@ -203,30 +205,30 @@ def test_percent_decoding_restores_topic_and_entity_key(topic: str, entity_key: 
     assert unquote(named["relay-entity-key"]) == entity_key
 
 
-def test_a_redriven_job_has_a_header() -> None:
+def test_redriven_job_has_the_relay_redrive_header() -> None:
     assert sent(replace(JOB, redrive=True))["relay-redrive"] == "true"
 
 
-def test_headers_of_the_destination_and_the_row_are_sent() -> None:
+def test_custom_headers_of_the_destination_and_the_job_are_sent() -> None:
     destination = replace(SHOP, headers=(("Authorization", "Bearer s"), ("X-Team", "")))
     pairs = build_headers(replace(JOB, headers={"X-Tenant": "a\tb c"}), destination, 0)
     assert pairs[-3:] == [("Authorization", "Bearer s"), ("X-Team", ""), ("X-Tenant", "a\tb c")]
 
 
-def test_a_row_cannot_replace_a_header_of_the_destination() -> None:
+def test_job_header_cannot_override_a_destination_header() -> None:
     destination = replace(SHOP, headers=(("Authorization", "Bearer operator"),))
     named = sent(replace(JOB, headers={"authorization": "Bearer producer", "x-a": "b"}), destination)
     assert (named["authorization"], named["x-a"]) == ("Bearer operator", "b")
 
 
 @pytest.mark.parametrize("name", ["Host", "content-length", "Idempotency-Key", "Webhook-Id", "Relay-Later", "TE"])
-def test_a_reserved_header_in_a_row_is_an_error(name: str) -> None:
+def test_reserved_header_in_a_job_is_an_error(name: str) -> None:
     with pytest.raises(ValueError, match=f"header '{name}' is set by the relay"):
         build_headers(replace(JOB, headers={name: "value"}), SHOP, 0)
 
 
 @pytest.mark.parametrize("column", [{"a": 1}, [1], "text"])
-def test_headers_that_are_no_object_of_strings_are_an_error(column):
+def test_headers_column_must_be_an_object_of_strings(column):
     with pytest.raises(ValueError, match="column headers is not an object of strings"):
         build_headers(replace(JOB, headers=column), SHOP, 0)
 
@@ -261,19 +263,19 @@ def test_control_characters_are_never_sent_in_a_header(place: str, text: str) ->
         build_headers(job, destination, 0)
 
 
-def test_the_error_about_a_header_does_not_quote_its_value() -> None:
+def test_error_about_a_header_does_not_quote_its_value() -> None:
     with pytest.raises(ValueError, match="'Authorization'") as raised:
         build_headers(JOB, replace(SHOP, headers=(("Authorization", "Bearer hunter2\n"),)), 0)
     assert "hunter2" not in str(raised.value)
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a:", "a\r\nb", "é", "a(b)", '"a"'])
-def test_an_invalid_header_name_has_a_fault(name: str) -> None:
+def test_invalid_header_name_is_rejected(name: str) -> None:
     assert "may contain only letters" in str(header_error(name, "v"))
 
 
 @pytest.mark.parametrize("value", [" secret", "secret ", "\tsecret", "secret\r\nb", "secret\0b", "secreté"])
-def test_an_invalid_header_value_has_a_fault_without_the_value(value: str) -> None:
+def test_invalid_header_value_is_rejected_without_quoting_the_value(value: str) -> None:
     fault = header_error("X-A", value)
     assert fault is not None
     assert "visible ASCII" in fault
@@ -281,16 +283,16 @@ def test_an_invalid_header_value_has_a_fault_without_the_value(value: str) -> No
 
 
 @pytest.mark.parametrize("name", sorted(RESERVED_HEADERS) + [prefix + "anything" for prefix in RESERVED_PREFIXES])
-def test_a_reserved_header_has_a_fault(name: str) -> None:
+def test_reserved_header_name_is_rejected(name: str) -> None:
     assert "cannot be replaced" in str(header_error(name.title(), "v"))
 
 
 @pytest.mark.parametrize("value", ["", "v", "a b", "a\tb", "Bearer x.y~z=="])
-def test_a_valid_header_has_no_fault(value: str) -> None:
+def test_valid_header_is_accepted(value: str) -> None:
     assert header_error("X-Any_thing.1", value) is None
 
 
-def test_the_trigger_reserves_the_same_headers() -> None:
+def test_insert_trigger_reserves_the_same_headers_as_the_relay() -> None:
     schema = (ROOT / "schema" / "insert.sql").read_text()
     found = re.search(r'like_regex "\^\((.*)\)\$".*\s+THEN .job_headers_leave_reserved_names_alone', schema)
     assert found is not None

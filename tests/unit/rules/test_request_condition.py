@@ -29,7 +29,7 @@ def entry(when):
         (EXISTS, b"{}", "DELETE"),
     ],
 )
-def test_the_payload_chooses_the_request(when, payload, method):
+def test_when_condition_selects_the_main_or_the_otherwise_request(when, payload, method):
     assert choose_request(entry(when), payload).method == method
 
 
@@ -53,7 +53,7 @@ def test_neither_request_is_sent_if_the_condition_cannot_be_evaluated(when, payl
     assert why in fault.detail
 
 
-def test_replicas_disagree_if_only_some_have_a_condition():
+def test_when_condition_changes_the_destination_fingerprint():
     old, new = (
         Destination("a", "https://a.example/", requests=(each,)) for each in (RequestTemplate("*"), entry(PUBLIC))
     )

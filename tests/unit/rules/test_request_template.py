@@ -1,4 +1,4 @@
-"""The method and the path of a job."""
+"""How `requests` entries determine the HTTP method and path for a job."""
 
 import posixpath
 import random
@@ -32,17 +32,17 @@ def decided(result, form=PUT):
 @pytest.mark.parametrize(
     ("topic", "entry"), [("a.b.c", "a.b.c"), ("a.b.d", "a.b.*"), ("a.b", "a.b"), ("a.x", "a.*"), ("ab", "*")]
 )
-def test_the_most_specific_entry_applies_in_any_written_order(topic, entry):
+def test_most_specific_requests_entry_applies_regardless_of_order(topic, entry):
     forms = [RequestTemplate(each, "PUT") for each in ("*", "a.*", "a.b", "a.b.*", "a.b.c")]
     assert {find_template(sort_by_precedence(each), topic).topic for each in (forms, forms[::-1])} == {entry}
 
 
-def test_a_job_without_an_entry_is_a_plain_post():
+def test_job_without_a_matching_entry_uses_the_default_template():
     assert find_template([replace(PUT, topic="a.*")], "b") is DEFAULT_TEMPLATE
     assert find_template([PUT], "relay.job.dead") is DEFAULT_TEMPLATE
 
 
-def test_no_pattern_applies_to_a_test_delivery():
+def test_wildcard_entries_do_not_apply_to_relay_ping():
     patterns, own = [RequestTemplate("relay.*", "DELETE"), PUT], RequestTemplate("relay.ping", "PUT", "/ping")
     assert [find_template(each, "relay.ping") for each in ([], patterns, [*patterns, own])] == [
         DEFAULT_TEMPLATE,
@@ -51,7 +51,7 @@ def test_no_pattern_applies_to_a_test_delivery():
     ]
 
 
-def test_each_value_is_encoded_as_one_segment():
+def test_each_path_value_is_percent_encoded_as_one_segment():
     form = replace(PUT, path="/{database}/{tenant}/{entity_key}/{entity_id}.json")
     job = replace(JOB, tenant="{entity_id} ä", entity_key="t:a:/%?#\r\n..")
     key = "a%3A%2F%25%3F%23%0D%0A.."
@@ -69,13 +69,13 @@ def test_each_value_is_encoded_as_one_segment():
         *(("/{entity_id}", f"t:{each}", "{entity_id} ends with a slash") for each in ("/", "a/", "a\\")),
     ],
 )
-def test_an_unusable_value_makes_a_dead_letter_that_says_why(path, key, why):
+def test_unusable_path_value_makes_a_dead_letter_with_the_reason(path, key, why):
     settlement = decided(render_path(replace(PUT, path=path), replace(JOB, entity_key=key, tenant=None), ""))
     assert (settlement.status, settlement.failure.error_class) == ("dead", ErrorClass.PATH)
     assert settlement.failure.detail.startswith(f"PUT {path} was not sent: {why}")
 
 
-def test_no_value_leaves_the_path_at_a_server_that_decodes_before_it_resolves():
+def test_path_value_cannot_escape_the_base_path_even_if_the_server_decodes_it_first():
     rng, sent = random.Random(1), 0
     for _ in range(3_000):
         value = "".join(rng.choices([".", "..", "/", "\\", "%2e", "%2F", "?", "#", "a"], k=rng.randrange(6)))
@@ -92,23 +92,23 @@ def test_no_value_leaves_the_path_at_a_server_that_decodes_before_it_resolves():
     ("url", "joined"),
     [("http://a", "http://a/1"), ("http://a/", "http://a/1"), ("http://a/b/?c=/", "http://a/b/1?c=/")],
 )
-def test_a_path_stands_between_the_path_and_the_query_of_the_url(url, joined):
+def test_template_path_is_inserted_between_the_urls_path_and_query(url, joined):
     assert (append_path(url, "/1"), append_path(url, "")) == (joined, url)
 
 
 @pytest.mark.parametrize("status", [404, 410])
-def test_also_delivered_goes_before_permanent_statuses_and_before_a_pause(status):
+def test_also_delivered_takes_precedence_over_permanent_statuses_and_the_410_pause(status):
     settlement = decided(Response(status, {}, b""), replace(PUT, also_delivered=(404, 410)))
     assert (settlement.status, settlement.http_status, settlement.pauses_destination) == ("done", status, False)
     assert decided(Response(status, {}, b"")).status != "done"
 
 
-def test_a_redirect_is_compared_with_the_path_of_the_job():
+def test_redirect_location_is_compared_with_the_rendered_path():
     settlement = decided(Response(301, {"location": "/docs/42/"}, b""), replace(PUT, path="/42"))
     assert settlement.failure.detail.endswith("the new URL has a trailing slash")
 
 
-def test_an_empty_body_has_no_content_type_only_with_requests():
+def test_content_type_is_omitted_for_an_empty_body_only_if_requests_is_configured():
     empty, plain = replace(JOB, body=b""), replace(SEARCH, requests=())
     cases = (empty, SEARCH), (JOB, SEARCH), (empty, plain)
     assert ["Content-Type" in dict(build_headers(*each, 0)) for each in cases] == [False, True, True]
@@ -118,15 +118,15 @@ def test_an_empty_body_has_no_content_type_only_with_requests():
     ("url", "path", "expected"),
     [("/docs/", "?a=1", "/docs/?a=1"), ("/docs?", "?a=1", "/docs?a=1"), ("/docs/?k=v", "/7?a=1", "/docs/7?k=v&a=1")],
 )
-def test_query_parameters_follow_the_parameters_of_the_url(url, path, expected):
+def test_template_query_parameters_are_appended_to_those_of_the_url(url, path, expected):
     assert append_path(url, path) == expected
 
 
-def test_a_query_value_may_contain_dot_segments_but_cannot_add_a_parameter():
+def test_query_value_may_contain_dot_segments_but_cannot_add_a_parameter():
     form = render_path(replace(PUT, path="?id={entity_id}"), replace(JOB, entity_key="t:../&all=1#/"), "")
     assert form.path == "?id=..%2F%26all%3D1%23%2F"
 
 
 @pytest.mark.parametrize(("path", "key"), [("?id={entity_id}", "t:"), ("/{entity_id}?a=1", "t:..")])
-def test_a_request_with_a_query_cannot_address_the_collection(path, key):
+def test_empty_or_dot_dot_value_is_rejected_in_a_template_with_a_query(path, key):
     assert render_path(replace(PUT, path=path), replace(JOB, entity_key=key), "").error_class is ErrorClass.PATH

@@ -1,4 +1,4 @@
-"""What is kept of the body of a response."""
+"""How a response body is converted to UTF-8, truncated and redacted before it is stored."""
 
 import pytest
 from hypothesis import given
@@ -28,33 +28,33 @@ def kept(body: bytes, charset: str, *withheld: str) -> bytes:
         ("size", "utf-8", "utf-16"),
     ],
 )
-def test_a_body_is_kept_in_utf_8(text: str, codec: str, charset: str) -> None:
+def test_response_body_is_stored_as_utf_8(text: str, codec: str, charset: str) -> None:
     assert kept(text.encode(codec), charset).decode() == text
 
 
 @pytest.mark.parametrize("charset", ["utf-8", "unknown", "zlib", "unicode_escape", "idna", "", "shift_jis"])
-def test_a_body_that_its_charset_does_not_explain_keeps_its_bytes(charset: str) -> None:
+def test_body_that_cannot_be_decoded_with_its_charset_is_stored_unchanged(charset: str) -> None:
     assert kept(b"\x81\x20\xff\\ud800", charset) == b"\x81\x20\xff\\ud800"
 
 
-def test_a_character_that_the_limit_has_cut_is_left_out() -> None:
+def test_truncated_multibyte_character_at_the_end_is_dropped() -> None:
     assert kept("エラー".encode("shift_jis")[:-1], "shift_jis").decode() == "エラ"
 
 
-def test_a_body_that_grows_stays_within_the_limit() -> None:
+def test_body_that_grows_in_utf_8_is_truncated_to_4096_bytes() -> None:
     assert kept(b"\xfc" * 4096, "latin1").decode() == "ü" * 2048
 
 
 @pytest.mark.parametrize("charset", ["latin1", "shift_jis", "utf-16le", "utf-16be"])
 @pytest.mark.parametrize("codec", ["ascii", "utf-16-le"])
-def test_no_charset_hides_a_credential_from_being_withheld(charset: str, codec: str) -> None:
+def test_credential_is_redacted_regardless_of_the_declared_charset(charset: str, codec: str) -> None:
     assert b"[withheld]" in kept(b"\x83\x83" + f"{SECRET}.".encode(codec), charset, SECRET)
 
 
-def test_a_credential_is_withheld_in_the_charset_of_the_response() -> None:
+def test_non_ascii_credential_is_redacted_in_the_charset_of_the_response() -> None:
     assert kept("not pässwörd".encode("latin-1"), "latin1", "pässwörd") == b"not [withheld]"
 
 
 @given(st.binary(), st.sampled_from(["utf-16", "gb18030", "big5", "euc-kr", "latin1"]) | st.text())
-def test_no_body_and_no_charset_fails(body: bytes, charset: str) -> None:
+def test_any_body_and_charset_produce_at_most_4096_bytes_without_an_error(body: bytes, charset: str) -> None:
     assert len(kept(body, charset, SECRET)) <= 4096

@@ -1,3 +1,5 @@
+"""Standard Webhooks signatures, checked against the reference library, and the parsing of signing secrets."""
+
 import base64
 import contextlib
 import hashlib
@@ -22,13 +24,13 @@ def whsec(secret: bytes) -> str:
     return "whsec_" + base64.b64encode(secret).decode()
 
 
-def test_the_public_librarys_example_has_the_same_signature() -> None:
+def test_signature_matches_the_standard_webhooks_example() -> None:
     signed = signature([secret_bytes(SPEC_SECRET)], "msg_p5jXN8AQM9LWM0D4loKWxJek", 1614265330, b'{"test": 2432232314}')
     assert signed == "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
 
 
 @given(secrets, keys, st.text())
-def test_any_text_is_verified_by_the_public_library(secret: bytes, key: str, body: str) -> None:
+def test_standard_webhooks_library_verifies_any_text_body(secret: bytes, key: str, body: str) -> None:
     timestamp_s = int(time.time())
     sent = {
         "webhook-id": key,
@@ -38,7 +40,7 @@ def test_any_text_is_verified_by_the_public_library(secret: bytes, key: str, bod
     Webhook(whsec(secret)).verify(body.encode(), sent, json_parse=False)
 
 
-def test_an_emoji_body_is_verified_by_the_public_library() -> None:
+def test_standard_webhooks_library_verifies_a_body_with_an_emoji() -> None:
     timestamp_s = int(time.time())
     body = '{"mood": "🦄 \\u0000"}'.encode()
     sent = {
@@ -50,12 +52,12 @@ def test_an_emoji_body_is_verified_by_the_public_library() -> None:
 
 
 @given(secrets, keys, st.integers(0, 2**40), st.binary())
-def test_the_signed_content_is_id_timestamp_and_body(secret: bytes, key: str, timestamp_s: int, body: bytes) -> None:
+def test_signed_content_is_id_timestamp_and_body(secret: bytes, key: str, timestamp_s: int, body: bytes) -> None:
     digest = hmac.new(secret, f"{key}.{timestamp_s}.".encode() + body, hashlib.sha256).digest()
     assert signature([secret], key, timestamp_s, body) == "v1," + base64.b64encode(digest).decode()
 
 
-def test_both_secrets_verify_while_one_replaces_the_other() -> None:
+def test_old_and_new_secrets_both_verify_during_a_rotation() -> None:
     timestamp_s = int(time.time())
     old, new, other = b"o" * 24, b"n" * 32, b"x" * 64
     sent = {
@@ -71,7 +73,7 @@ def test_both_secrets_verify_while_one_replaces_the_other() -> None:
 
 
 @given(secrets)
-def test_the_padding_of_a_secret_is_optional(secret: bytes) -> None:
+def test_base64_padding_of_a_secret_is_optional(secret: bytes) -> None:
     assert secret_bytes(whsec(secret)) == secret
     assert secret_bytes(whsec(secret).rstrip("=")) == secret
 
@@ -93,7 +95,7 @@ def test_the_padding_of_a_secret_is_optional(secret: bytes) -> None:
         (SPEC_SECRET + "A", "not base64"),
     ],
 )
-def test_an_invalid_secret_is_refused_and_not_shown(text: str, fault: str) -> None:
+def test_invalid_secret_is_rejected_without_being_quoted(text: str, fault: str) -> None:
     with pytest.raises(ValueError, match=fault) as raised:
         secret_bytes(text)
     value = text.removeprefix("whsec_")
@@ -101,10 +103,10 @@ def test_an_invalid_secret_is_refused_and_not_shown(text: str, fault: str) -> No
 
 
 @given(st.text())
-def test_any_text_is_a_valid_secret_or_a_value_error(text: str) -> None:
+def test_parsing_any_text_returns_a_valid_secret_or_raises_value_error(text: str) -> None:
     with contextlib.suppress(ValueError):
         assert 24 <= len(secret_bytes("whsec_" + text)) <= 64
 
 
-def test_a_signature_without_a_header_adds_no_hmac() -> None:
+def test_signature_without_a_header_adds_no_hmac() -> None:
     assert list(hmac_headers(Signature(None, b"secret", timestamp_header="X-Time"), "key", 1, b"{}")) == []

@@ -1,4 +1,4 @@
-"""Which answers are the receiver's success, and which statuses count as 429."""
+"""Which responses count as a successful delivery, and which statuses are treated like 429."""
 
 from dataclasses import replace
 
@@ -36,7 +36,7 @@ def decided(status, headers, statuses=SHOP.statuses, also_delivered=()):
         (403, {"x-vercel-mitigated": "challenge"}, "Vercel"),
     ],
 )
-def test_a_challenge_fails_whatever_the_settings_accept(status, headers, firewall):
+def test_firewall_challenge_fails_even_if_its_status_is_configured_as_a_success(status, headers, firewall):
     settlement = decided(status, headers, StatusRules(success=frozenset({200, 202})), also_delivered=(403,)).settlement
     assert (settlement.status, settlement.failure.status) == ("pending", status)
     assert f"a challenge of {firewall}; exempt" in settlement.failure.detail
@@ -44,18 +44,18 @@ def test_a_challenge_fails_whatever_the_settings_accept(status, headers, firewal
 
 
 @pytest.mark.parametrize(("status", "permanent"), [(403, {403}), (405, {405}), (410, set())])
-def test_a_challenge_neither_makes_a_dead_letter_nor_pauses(status, permanent):
+def test_firewall_challenge_neither_makes_a_dead_letter_nor_pauses_the_destination(status, permanent):
     destination = replace(SHOP, permanent_statuses=frozenset(permanent))
     answer = Response(status, {"cf-mitigated": "challenge"}, b"")
     settlement = decide_outcome(JOB, answer, destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0).settlement
     assert (settlement.status, settlement.pauses_destination) == ("pending", False)
 
 
-def test_another_value_of_a_firewalls_header_is_no_challenge():
+def test_firewall_header_with_another_value_is_not_a_challenge():
     assert decided(202, {"x-amzn-waf-action": "allow", "cf-mitigated": ""}).settlement.status == "done"
 
 
-def test_only_the_named_statuses_and_also_delivered_are_successes():
+def test_only_success_statuses_and_also_delivered_count_as_delivered():
     ended = {status: decided(status, {}, ONLY_204, (404,)).settlement for status in (200, 202, 204, 404)}
     assert [status for status, each in ended.items() if each.status == "done"] == [204, 404]
     assert ended[200].failure.detail == "200 OK, which is not in success_statuses"
@@ -64,7 +64,7 @@ def test_only_the_named_statuses_and_also_delivered_are_successes():
 
 @pytest.mark.parametrize("headers", [{}, {"retry-after": "30"}])
 @pytest.mark.parametrize("status", [400, 403, 410, 500])
-def test_a_further_status_has_the_effects_of_429_but_is_stored_as_itself(status, headers):
+def test_configured_rate_limit_status_acts_like_429_but_keeps_its_own_code(status, headers):
     listed, real = decided(status, headers, StatusRules(rate_limit=frozenset({status}))), decided(429, headers)
     assert replace(listed, settlement=replace(listed.settlement, failure=real.settlement.failure)) == real
     failure = listed.settlement.failure
@@ -72,7 +72,7 @@ def test_a_further_status_has_the_effects_of_429_but_is_stored_as_itself(status,
     assert "overloaded" in suggest_remedy(failure.detail)
 
 
-def test_a_receivers_text_in_a_detail_chooses_no_advice():
+def test_receiver_text_quoted_in_an_error_detail_does_not_influence_the_advice():
     detail = "429 Too Many Requests; Retry-After is neither seconds nor a date: ', a challenge of x'"
     assert "firewall" not in suggest_remedy(detail)
 
@@ -88,5 +88,5 @@ def test_a_receivers_text_in_a_detail_chooses_no_advice():
         (b'{"stored": "Fatal error: of a customer"}', False),
     ],
 )
-def test_a_fatal_error_of_php_counts_as_a_web_page(body, is_page):
+def test_php_fatal_error_output_counts_as_a_web_page(body, is_page):
     assert bool(match_web_page(body)) == is_page

@@ -1,4 +1,4 @@
-"""Where a cloud's token may be sent."""
+"""Which database servers a cloud provider's login token may be sent to, and with which TLS mode."""
 
 import pytest
 from psycopg.conninfo import conninfo_to_dict
@@ -9,7 +9,7 @@ from relay.rules.access.token_login import Server, matches_shared_domain, parse_
 DEFAULTS = {"host": "", "hostaddr": "", "port": "5432", "user": "root", "sslmode": "prefer"}
 
 
-def of(dsn, provider="google", **defaults):
+def servers_for(dsn, provider="google", **defaults):
     return parse_servers(provider, conninfo_to_dict(dsn), DEFAULTS | defaults)
 
 
@@ -33,8 +33,8 @@ def of(dsn, provider="google", **defaults):
         ("", "prefer"),
     ],
 )
-def test_only_a_server_on_this_machine_may_be_without_tls(dsn, sslmode):
-    assert [each.sslmode for each in of(dsn)] == [sslmode]
+def test_token_login_requires_tls_unless_the_server_is_local(dsn, sslmode):
+    assert [each.sslmode for each in servers_for(dsn)] == [sslmode]
 
 
 @pytest.mark.parametrize(
@@ -47,18 +47,18 @@ def test_only_a_server_on_this_machine_may_be_without_tls(dsn, sslmode):
         ("host=localhost sslmode=disable", {"hostaddr": "10.0.0.1"}),
     ],
 )
-def test_a_remote_server_with_tls_disabled_is_refused_also_from_the_environment(dsn, defaults):
+def test_sslmode_disable_is_rejected_for_a_remote_server_even_from_the_environment(dsn, defaults):
     with pytest.raises(ConfigError, match="unencrypted; set sslmode=verify-full"):
-        of(dsn, **defaults)
+        servers_for(dsn, **defaults)
 
 
-def test_each_host_has_its_own_address_port_and_tls():
-    assert of("host=a,b,localhost hostaddr=10.0.0.1,, port=1,,03 user=relay") == [
+def test_each_host_in_a_dsn_gets_its_own_address_port_and_sslmode():
+    assert servers_for("host=a,b,localhost hostaddr=10.0.0.1,, port=1,,03 user=relay") == [
         Server("a", "10.0.0.1", "1", "relay", "require"),
         Server("b", "", "5432", "relay", "require"),
         Server("localhost", "", "3", "relay", "prefer"),
     ]
-    assert [each.port for each in of("host=a,b port=6")] == ["6", "6"]
+    assert [each.port for each in servers_for("host=a,b port=6")] == ["6", "6"]
 
 
 @pytest.mark.parametrize(
@@ -72,17 +72,17 @@ def test_each_host_has_its_own_address_port_and_tls():
         ("host=/run/postgresql", "aws", "use the instance's endpoint"),
     ],
 )
-def test_a_connection_string_that_hides_its_server_is_refused(dsn, provider, words):
+def test_dsn_that_does_not_clearly_identify_its_server_is_rejected(dsn, provider, words):
     with pytest.raises(ConfigError, match=words):
-        of(dsn, provider)
+        servers_for(dsn, provider)
 
 
 @pytest.mark.parametrize(
     "host", ["app.global-c0ffee.global.rds.amazonaws.com", "a,App.global-1.Global.rds.amazonaws.com."]
 )
-def test_auroras_global_endpoint_is_refused_with_the_remedy(host):
+def test_aurora_global_endpoint_is_rejected_with_advice(host):
     with pytest.raises(ConfigError, match=r"each region's cluster endpoint.*target_session_attrs=read-write"):
-        of(f"host={host}", "aws")
+        servers_for(f"host={host}", "aws")
 
 
 @pytest.mark.parametrize(
@@ -96,11 +96,11 @@ def test_auroras_global_endpoint_is_refused_with_the_remedy(host):
         ("app.eu-west-1.rds.amazonaws.com.example", None),
     ],
 )
-def test_the_region_is_that_of_the_endpoint(host, region):
+def test_aws_region_is_derived_from_the_rds_host_name(host, region):
     assert rds_region(host) == region
 
 
-def test_a_pattern_allows_strangers_if_it_covers_a_clouds_domain():
+def test_host_pattern_that_covers_a_shared_cloud_domain_is_detected():
     shared = ["*.postgres.database.azure.com", "*.Azure.com.", "*.com", "*.sql.goog"]
     own = ["app.postgres.database.azure.com", "*.db.example.com", "*.c0ffee.eu-west-1.rds.amazonaws.com"]
     assert list(filter(matches_shared_domain, shared + own)) == shared
@@ -118,5 +118,5 @@ def test_a_pattern_allows_strangers_if_it_covers_a_clouds_domain():
         "cn-north-1.rds.amazonaws.com.cn",
     ],
 )
-def test_a_region_has_strangers_and_an_account_in_it_has_none(domain):
+def test_regional_wildcard_is_a_shared_domain_but_an_account_wildcard_is_not(domain):
     assert (matches_shared_domain(f"*.{domain}"), matches_shared_domain(f"*.c0ffee.{domain}")) == (True, False)

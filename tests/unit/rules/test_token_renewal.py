@@ -1,4 +1,4 @@
-"""The schedule of all tokens."""
+"""The renewal schedule that applies to all access tokens."""
 
 import math
 
@@ -9,13 +9,13 @@ from relay.rules.access.token_renewal import renew_after_s, renewal_backoff_s, u
 
 
 @given(st.floats(0.001, 1e9) | st.just(math.inf))
-def test_a_token_is_renewed_while_it_is_usable(lifetime_s: float) -> None:
+def test_token_is_renewed_before_its_usable_lifetime_ends(lifetime_s: float) -> None:
     assert 0 < renew_after_s(lifetime_s) < usable_lifetime_s(lifetime_s) <= lifetime_s
 
 
-def test_a_token_is_not_used_in_its_last_30_s_or_its_last_tenth() -> None:
+def test_token_is_not_used_in_its_last_30_s_or_last_10_percent_whichever_is_shorter() -> None:
     assert [usable_lifetime_s(each) for each in (3_600, 100)] == [3_570, 90]
 
 
-def test_failed_renewals_become_rarer_until_there_is_one_in_10_s() -> None:
+def test_renewal_backoff_doubles_up_to_10_s() -> None:
     assert [renewal_backoff_s(each) for each in (0, 1, 8, 10)] == [1, 2, 10, 10]

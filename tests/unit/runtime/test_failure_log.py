@@ -1,4 +1,4 @@
-"""The failures of endpoints in the log."""
+"""How failed attempts for endpoints are summarized in the log."""
 
 import logging
 
@@ -30,7 +30,7 @@ async def logged(caplog, lines):
     await eventually(lambda: len(relay_records(caplog)) >= lines)
 
 
-async def test_endpoints_share_a_line(caplog):
+async def test_failures_of_many_endpoints_are_aggregated_into_one_log_line_per_interval(caplog):
     log = EndpointFailureLog(interval_s=0.5)
     for each in [failed(f"ep.{number % 10}") for number in range(101)]:
         log.record(each)

@@ -1,4 +1,4 @@
-"""The loops that a replica has, by the names that its log, metrics and probes show."""
+"""The names of a replica's background loops, as they appear in logs, metrics and health probes."""
 
 import json
 from pathlib import Path
@@ -13,7 +13,7 @@ from relay.runtime.senders import Senders
 from relay.telemetry.counters import Counters
 
 
-async def test_an_outbox_with_endpoints_has_every_loop_that_a_part_can_wake(tmp_path: Path) -> None:
+async def test_outbox_with_endpoints_has_every_per_database_loop(tmp_path: Path) -> None:
     key, file = tmp_path / "key", tmp_path / "relay.yaml"
     key.write_text("00" * 32)
     endpoints = {"topics": {"order.paid": {}}, "keys": [{"file": str(key)}]}

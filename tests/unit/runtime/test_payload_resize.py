@@ -19,7 +19,7 @@ destinations:
 """
 
 
-async def test_a_reload_that_adds_a_body_template_lowers_the_budget(tmp_path: Path) -> None:
+async def test_reload_that_adds_a_body_template_lowers_the_payload_budget(tmp_path: Path) -> None:
     file = tmp_path / "relay.yaml"
     file.write_text(CONFIGURATION)
     settings = load(file, {})

@@ -12,9 +12,9 @@ def test_only_a_count_of_one_is_singular(number: int, text: str) -> None:
     assert pluralize(number, "job", cap=200 if number == 200 else None) == text
 
 
-def test_a_count_of_one_or_more_is_plural() -> None:
+def test_capped_count_of_one_is_plural() -> None:
     assert pluralize(1, "job", cap=1) == "1+ jobs"
 
 
-def test_a_noun_can_have_an_irregular_plural() -> None:
+def test_noun_can_have_an_irregular_plural() -> None:
     assert [pluralize(number, "entity", "entities") for number in (1, 2)] == ["1 entity", "2 entities"]

@@ -1,4 +1,4 @@
-"""How foreign text appears in messages."""
+"""How untrusted text is escaped in messages."""
 
 import json
 
@@ -8,7 +8,7 @@ from relay.text.escaping import printable_json
 
 
 def test_printable_json_keeps_the_value_of_every_character() -> None:
-    # One by one: JSON reads two surrogates in a row as one character.
+    # Use one string per character, because JSON would decode two adjacent surrogates as a single character.
     value = [chr(code) for code in (*range(0x3000), 0xD800, 0xDFFF, 0xFEFF, 0x1F600, 0xE0001, 0x10FFFF)]
     text = printable_json(json.dumps(value, ensure_ascii=False))
     assert text.isprintable()

@@ -15,5 +15,5 @@ from relay.text.excerpts import excerpt
         (" \n", ""),
     ],
 )
-def test_an_excerpt_is_one_short_line_without_control_characters(text, shown):
+def test_excerpt_is_one_short_line_without_control_characters(text, shown):
     assert excerpt(text, 16) == shown

@@ -1,4 +1,4 @@
-"""How operators write times, and how messages show them."""
+"""Parsing of the times that operators enter, and formatting of times in messages."""
 
 from datetime import UTC, datetime, timedelta, timezone
 
@@ -19,7 +19,7 @@ from relay.text.times import EARLIEST, LATEST, TimeRange, format_duration, parse
         ("2026-01-31T08:00+02:00", datetime(2026, 1, 31, 8, tzinfo=timezone(timedelta(hours=2)))),
     ],
 )
-def test_a_time_is_iso_8601_or_an_age(text: str, meant: datetime | timedelta) -> None:
+def test_parse_time_accepts_iso_8601_or_an_age(text: str, meant: datetime | timedelta) -> None:
     assert parse_time(text) == meant
 
 
@@ -35,21 +35,21 @@ def test_a_time_is_iso_8601_or_an_age(text: str, meant: datetime | timedelta) ->
         ("2026-W05", "2026-01-26T00:00Z", 7),
     ],
 )
-def test_a_date_alone_includes_its_day(text: str, first: str, days: int) -> None:
+def test_date_without_a_time_covers_the_whole_day_or_week(text: str, first: str, days: int) -> None:
     assert parse_time(text) == datetime.fromisoformat(first)
     assert parse_time(text, end=True) == datetime.fromisoformat(first) + timedelta(days, microseconds=-1)
 
 
 @pytest.mark.parametrize("text", ["2026-01-31T00:00", "2026-01-31 00:00:00Z", "2h"])
-def test_a_time_or_an_age_is_the_same_at_both_ends(text: str) -> None:
+def test_timestamp_or_age_parses_identically_as_a_range_start_or_end(text: str) -> None:
     assert parse_time(text, end=True) == parse_time(text)
 
 
-def test_a_zone_cannot_move_a_date_out_of_the_calendar() -> None:
+def test_time_zone_offset_is_clamped_to_the_supported_date_range() -> None:
     assert (parse_time("0001-01-01+02:00"), parse_time("9999-12-31-05:00", end=True)) == (EARLIEST, LATEST)
 
 
-def test_a_range_says_which_ends_it_has_and_whether_it_is_empty() -> None:
+def test_time_range_text_describes_open_closed_and_empty_ranges() -> None:
     first, second = datetime(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 2, tzinfo=UTC)
     assert TimeRange(first, None).text == "since 2026-01-01 00:00:00Z"
     assert TimeRange(None, first).text == "until 2026-01-01 00:00:00Z"
@@ -58,7 +58,7 @@ def test_a_range_says_which_ends_it_has_and_whether_it_is_empty() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "soon", "-2h", "2 h", "2w", "1e3s", "2026-13-01", "999999d", "9999999s"])
-def test_any_other_text_is_refused_with_a_message(text: str) -> None:
+def test_invalid_time_is_rejected_with_a_message(text: str) -> None:
     with pytest.raises(ValueError, match=r"neither a time|days ago"):
         parse_time(text)
 
@@ -66,5 +66,5 @@ def test_any_other_text_is_refused_with_a_message(text: str) -> None:
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0.4, "0 s"), (59.6, "1 min"), (61, "1 min 1 s"), (3600, "1 h"), (180_000, "2 d 2 h")]
 )
-def test_a_duration_has_its_two_largest_units(seconds: float, text: str) -> None:
+def test_duration_is_formatted_with_its_two_largest_units(seconds: float, text: str) -> None:
     assert format_duration(seconds) == text

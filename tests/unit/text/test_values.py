@@ -1,4 +1,4 @@
-"""JSON values as people read them."""
+"""Formatting of JSON values for human readers."""
 
 from relay.text.values import format_value
 

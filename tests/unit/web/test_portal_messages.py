@@ -1,4 +1,4 @@
-"""The portal's words for the codes of errors. The sentences here are those that releases have stored."""
+"""The portal's messages for error codes. The error details in these tests are ones that releases have stored."""
 
 import pytest
 
@@ -23,23 +23,23 @@ BY_CLASS |= dict.fromkeys(
 
 
 @pytest.mark.parametrize("code", [*FailureCode, *DisabledCode, *FieldErrorCode], ids=str)
-def test_every_code_has_words(code: FailureCode | DisabledCode | FieldErrorCode) -> None:
+def test_every_error_code_has_a_portal_message(code: FailureCode | DisabledCode | FieldErrorCode) -> None:
     assert messages.error_message(code, "503")
 
 
 @pytest.mark.parametrize("error_class", ErrorClass)
-def test_every_class_has_words_that_replace_a_detail_for_the_operator(error_class: ErrorClass) -> None:
+def test_operator_only_detail_is_replaced_by_a_generic_message_for_its_error_class(error_class: ErrorClass) -> None:
     assert (
         messages.failure_message(f"{error_class}: cannot use the TLS files /etc/relay/ca.pem") == BY_CLASS[error_class]
     )
 
 
-def test_settings_are_not_rounded() -> None:
+def test_configured_periods_and_schedules_are_shown_without_rounding() -> None:
     assert [messages.format_period(each) for each in (86_400, 9_000, 2.5)] == ["24 hours", "2 h 30 min", "2.5 s"]
     assert messages.format_schedule([0.25, 2.5, 2.5]) == "250 ms, 2.5 s (2 times)"
 
 
-def test_a_class_of_a_later_release_reveals_nothing() -> None:
+def test_detail_of_an_unknown_error_class_is_not_revealed() -> None:
     assert messages.failure_message("quota: replica 10.1.2.3 has none left") == INTERRUPTED
 
 
@@ -55,12 +55,12 @@ def test_a_class_of_a_later_release_reveals_nothing() -> None:
         ("tls", "certificate of acme.example:443 not trusted: certificate has expired", FailureCode.UNTRUSTED),
     ],
 )
-def test_a_detail_about_the_receiver_is_shown_whole(error_class: str, detail: str, code: FailureCode) -> None:
+def test_error_detail_about_the_receiver_is_shown_in_full(error_class: str, detail: str, code: FailureCode) -> None:
     assert error_codes.parse_detail(detail) == (code, detail)
     assert messages.failure_message(f"{error_class}: {detail}") == detail
 
 
-def test_a_detail_is_read_with_the_code_for_which_it_was_written() -> None:
+def test_formatted_error_detail_parses_back_to_its_failure_code() -> None:
     written = {
         FailureCode.TIMED_OUT: error_codes.format_timeout(1.5, "while connecting"),
         FailureCode.UNRESOLVED: error_codes.format_unresolved("acme.example", "no answer"),
@@ -70,7 +70,7 @@ def test_a_detail_is_read_with_the_code_for_which_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("detail", ["", "the proxy refused CONNECT with status 407", "10.1.2.3:3128 closed it"])
-def test_any_other_detail_without_a_class_is_withheld(detail: str) -> None:
+def test_unrecognized_detail_without_an_error_class_is_hidden(detail: str) -> None:
     assert messages.error_message(*error_codes.parse_detail(detail)) == "no valid response"
 
 
@@ -84,5 +84,5 @@ def test_any_other_detail_without_a_class_is_withheld(detail: str) -> None:
         ("the credentials of ep.1 were changed outside of the relay; restore its row, or delete the endpoint", None),
     ],
 )
-def test_only_the_fault_of_a_setting_has_a_field(fault: str, field: str | None) -> None:
+def test_field_name_is_parsed_only_from_an_error_about_a_setting(fault: str, field: str | None) -> None:
     assert error_codes.parse_invalid_field(fault) == field

@@ -1,4 +1,4 @@
-"""The filters and macros that all pages share."""
+"""The Jinja filters and macros that all web pages share."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -22,19 +22,19 @@ NOW = datetime(2026, 1, 31, 12, tzinfo=UTC)
         (-90, "in 1 min"),
     ],
 )
-def test_a_relative_time_has_its_largest_unit(age_s: int, text: str) -> None:
+def test_relative_time_shows_only_its_largest_unit(age_s: int, text: str) -> None:
     assert relative(NOW - timedelta(seconds=age_s), NOW).endswith(f">{text}</time>")
 
 
-def test_a_relative_time_keeps_the_exact_one() -> None:
+def test_relative_time_includes_the_exact_timestamp_in_its_attributes() -> None:
     assert relative(NOW, NOW).startswith('<time datetime="2026-01-31T12:00:00+00:00" title="2026-01-31 12:00:00Z">')
 
 
-def test_a_time_that_is_missing_or_out_of_range_has_no_distance() -> None:
+def test_missing_or_out_of_range_time_is_shown_as_a_placeholder() -> None:
     assert (relative(None), relative(LATEST)) == ("–", "a time after the year 9999")
 
 
-def test_a_count_at_its_cap_means_or_more() -> None:
+def test_count_at_its_cap_is_shown_with_a_plus_sign() -> None:
     assert [count(999, 1_000), count(1_000, 1_000), count(1_000), count(None)] == ["999", "1,000+", "1,000", "–"]
 
 
@@ -51,7 +51,7 @@ def test_a_count_at_its_cap_means_or_more() -> None:
         "{% call ui.table(text, [text]) %}{% call ui.cell(text) %}{{ text }}{% endcall %}{% endcall %}",
     ],
 )
-def test_macros_show_markup_as_text(use: str) -> None:
+def test_macros_escape_html_in_their_arguments(use: str) -> None:
     template = environment("relay.web.ui").from_string('{% import "ui/macros.html" as ui %}' + use)
     page = template.render(text='"><i>')
     assert "&#34;&gt;&lt;i&gt;" in page
@@ -68,5 +68,5 @@ def test_macros_show_markup_as_text(use: str) -> None:
         ("{{ text|verbatim }}", '\u202e\n"', "\u202e\n&#34;"),
     ],
 )
-def test_control_characters_are_spelled_out_except_in_the_values_of_forms(use: str, text: str, shown: str) -> None:
+def test_control_characters_are_escaped_except_by_the_verbatim_filter(use: str, text: str, shown: str) -> None:
     assert environment("relay.web.ui").from_string(use).render(text=text) == shown

@@ -1,4 +1,4 @@
-"""The routes of the wake request, on a real server."""
+"""The HTTP routes for wake requests, tested on a real server."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,13 +16,13 @@ BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 @pytest.fixture
 def asked() -> list[str]:
-    """The names that the routes have passed on."""
+    """The database names that the routes have passed to the wake callback."""
     return []
 
 
 @pytest.fixture
 async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
-    """A client of a server that knows the names "" and north."""
+    """A client for a server that serves the databases "" and "north"."""
 
     def record(name: str) -> bool:
         asked.append(name)
@@ -36,12 +36,14 @@ async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
 
 
 @pytest.mark.parametrize(("path", "name"), [("/wake", ""), ("/wake/north", "north")])
-async def test_the_path_names_the_database(client: httpx.AsyncClient, asked: list[str], path: str, name: str) -> None:
+async def test_wake_request_wakes_the_database_given_in_the_path(
+    client: httpx.AsyncClient, asked: list[str], path: str, name: str
+) -> None:
     response = await client.post(path, headers=BEARER)
     assert (response.status_code, response.content, asked) == (202, b"", [name])
 
 
-async def test_an_unknown_name_is_not_found_and_not_repeated(client: httpx.AsyncClient) -> None:
+async def test_unknown_database_returns_404_without_echoing_its_name(client: httpx.AsyncClient) -> None:
     response = await client.post("/wake/south", headers=BEARER)
     assert response.status_code == 404
     assert "/wake/NAME" in response.text
@@ -52,7 +54,7 @@ async def test_an_unknown_name_is_not_found_and_not_repeated(client: httpx.Async
     "value",
     [None, "", "Bearer", TOKEN, f"Basic {TOKEN}", f"Bearer {TOKEN[:-1]}", f"Bearer {TOKEN}s", "Bearer ä"],
 )
-async def test_without_the_wake_token_nothing_wakes_and_no_name_is_revealed(
+async def test_invalid_wake_token_returns_401_without_revealing_which_databases_exist(
     client: httpx.AsyncClient, asked: list[str], value: str | None
 ) -> None:
     headers = {} if value is None else {b"Authorization": value.encode()}
@@ -61,17 +63,17 @@ async def test_without_the_wake_token_nothing_wakes_and_no_name_is_revealed(
     assert (status, challenge, asked) == (401, "Bearer", [])
 
 
-async def test_wrong_tokens_do_not_block_the_right_one(client: httpx.AsyncClient) -> None:
+async def test_repeated_wrong_tokens_do_not_lock_out_the_correct_token(client: httpx.AsyncClient) -> None:
     for _ in range(20):
         await client.post("/wake", headers={"Authorization": "Bearer wrong"})
     assert (await client.post("/wake", headers={"Authorization": f"bearer {TOKEN}"})).status_code == 202
 
 
-async def test_only_post_wakes(client: httpx.AsyncClient, asked: list[str]) -> None:
+async def test_get_request_returns_405_and_wakes_no_database(client: httpx.AsyncClient, asked: list[str]) -> None:
     assert ((await client.get("/wake", headers=BEARER)).status_code, asked) == (405, [])
 
 
-async def test_a_wake_request_is_answered_without_its_body(client: httpx.AsyncClient) -> None:
+async def test_wake_request_gets_a_response_before_its_body_is_read(client: httpx.AsyncClient) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", client.base_url.port)
     head = f"POST /wake HTTP/1.1\r\nHost: relay\r\nAuthorization: Bearer {TOKEN}\r\nContent-Length: 1000000\r\n\r\n"
     writer.write(head.encode())
@@ -79,12 +81,12 @@ async def test_a_wake_request_is_answered_without_its_body(client: httpx.AsyncCl
     writer.close()
 
 
-def test_without_a_token_there_is_no_route() -> None:
+def test_wake_routes_are_disabled_without_a_token() -> None:
     assert wake.routes(None, bool) == []
 
 
 @pytest.mark.parametrize(("headers", "status", "names"), [({}, 202, [""]), ({"Relay-Wake": "1"}, 503, [])])
-async def test_a_stopping_replica_accepts_only_the_requests_of_applications(
+async def test_stopping_replica_accepts_wakes_from_applications_but_not_from_other_relays(
     asked: list[str], headers: dict[str, str], status: int, names: list[str]
 ) -> None:
     routes = wake.routes(TOKEN, lambda name: not asked.append(name), lambda: True)
