@@ -1,6 +1,6 @@
-"""What the delivery of one job usually costs the database."""
+"""Baseline database cost of delivering one job, for the cost regression tests."""
 
-#: The measured count, and the factor by which a test lets it be exceeded, since batches are fuller on some machines.
+#: Each entry is (measured value, tolerance factor). A tolerance is needed because batch sizes vary between machines.
 BASELINE = {
     "wal_bytes.unordered": (630, 1.3),
     "wal_bytes.ordered": (830, 1.3),

@@ -1,4 +1,4 @@
-"""Builds the wheel and the sdist, as `make wheel` does, into another folder."""
+"""Builds the wheel and the sdist like `make wheel`, but into a directory that the test chooses."""
 
 import subprocess
 import sys
@@ -19,7 +19,7 @@ class Distributions:
 
 
 def build(sources: Path, folder: Path) -> Distributions:
-    """Builds both from `sources` into `folder`, with the installed build backend and without network access."""
+    """Builds a wheel and an sdist from `sources` into `folder`, using the installed build backend and no network."""
     argv = [sys.executable, "-m", "hatchling", "build", "-d", str(folder)]
     done = subprocess.run(argv, cwd=sources, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -28,7 +28,7 @@ def build(sources: Path, folder: Path) -> Distributions:
 
 def unpack(built: Distributions, folder: Path) -> Path:
     """Unpacks the sdist into an empty folder, and returns the root of its sources."""
-    # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
+    # Use tar instead of tarfile: Python 3.12 warns without the `filter` argument, which Python 3.11.2 does not support.
     subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(folder)], check=True)
     return next(folder.iterdir())
 

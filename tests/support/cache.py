@@ -1,4 +1,4 @@
-"""Folders that are filled once and kept for later runs, such as those of earlier releases and of other programs."""
+"""Directories that are cached across test runs, such as earlier releases and downloaded programs."""
 
 import fcntl
 import shutil
@@ -12,10 +12,10 @@ _READY = ".ready"
 
 
 def ensure_cached(folder: Path, fill: Callable[[Path], object], *, version: str = "") -> Path:
-    """Returns `folder`, which `fill` creates anew unless it has completed it for this `version` before."""
+    """Returns `folder`, first recreating it with `fill` unless it is already cached for this `version`."""
     folder.parent.mkdir(parents=True, exist_ok=True)
     with folder.with_name(f"{folder.name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # several test processes may want it at once
+        fcntl.flock(lock, fcntl.LOCK_EX)  # several test processes may fill the cache concurrently
         if not is_cached(folder, version=version):
             shutil.rmtree(folder, ignore_errors=True)
             fill(folder)
@@ -24,5 +24,5 @@ def ensure_cached(folder: Path, fill: Callable[[Path], object], *, version: str 
 
 
 def is_cached(folder: Path, *, version: str = "") -> bool:
-    """Whether `filled` would return at once."""
+    """Whether `ensure_cached` has already filled `folder` for this `version`."""
     return (folder / _READY).exists() and (folder / _READY).read_text() == version

@@ -1,4 +1,4 @@
-"""Divides the cases of a slow test between the gate and the nightly run."""
+"""Splits the cases of a slow parametrized test between CI and the nightly run."""
 
 from collections.abc import Iterable
 
@@ -6,7 +6,7 @@ import pytest
 
 
 def long_except(cases: Iterable[object], *quick: object) -> list[object]:
-    """Returns the cases for `parametrize`. All but the `quick` ones have the marker `long`."""
+    """Returns the cases for `parametrize`, marking every case that is not in `quick` as `long`."""
     cases = list(cases)
     assert quick, "the gate keeps a case of each behaviour"
     assert all(each in cases for each in quick), f"{quick} are not all among {cases}"

@@ -1,4 +1,4 @@
-"""A certificate authority for the servers and the clients of a test."""
+"""A certificate authority that issues TLS server and client certificates for tests."""
 
 import datetime as dt
 import ssl
@@ -10,7 +10,7 @@ YESTERDAY = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
 
 
 class CertificateAuthority:
-    """A certificate authority and its file."""
+    """A temporary certificate authority. `file` is the path of its PEM certificate."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)

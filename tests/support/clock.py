@@ -1,4 +1,4 @@
-"""Clocks that a test stops or sets."""
+"""Helpers that stop or advance the clock in a test."""
 
 import contextlib
 import time
@@ -12,10 +12,10 @@ from relay.database import clock
 
 @contextlib.contextmanager
 def stopped_clock() -> Iterator[Callable[[], None]]:
-    """Stops the monotonic clock, and so the event loop's timers, until the yielded function is called or the end.
+    """Freezes the monotonic clock and the event loop's timers until the block ends or the yielded function is called.
 
-    So a short time limit cannot expire before a test has reached the state that it is about. The clock then jumps to
-    the true time, so a test takes no longer.
+    This keeps a short timeout from expiring before the test has reached the state under test. The clock then jumps to
+    the real time, so the test does not take longer.
     """
     now_s = time.monotonic()
     with pytest.MonkeyPatch.context() as patch:
@@ -25,9 +25,9 @@ def stopped_clock() -> Iterator[Callable[[], None]]:
 
 @pytest.fixture
 def skip_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    """Sets the monotonic clock, and so the event loop's timers, ahead by so many seconds until the test ends.
+    """Returns a function that advances the monotonic clock and the event loop's timers for the rest of the test.
 
-    A time limit that one wait must reach and another must beat can then be so long that no stall reaches it.
+    A test can then use a timeout that is too long to expire accidentally on a slow machine, and trigger it on demand.
     """
 
     def skip(seconds: float) -> None:
@@ -38,6 +38,6 @@ def skip_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
 
 
 def jump_wall_clock(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Lets `Clock` find this machine's time an hour ahead of the monotonic clock, as after a suspension."""
+    """Moves the wall clock that `Clock` reads one hour ahead of the monotonic clock, as after a system suspend."""
     later = SimpleNamespace(time=lambda: time.time() + 3_600, monotonic=time.monotonic)
     monkeypatch.setattr(clock, "time", later)

@@ -1,7 +1,7 @@
-"""Runs `relay` in a process that is forked from one that has already imported it.
+"""Runs `relay` commands through a fork server that has already imported the package.
 
-The imports take most of the CPU time of a short command or a short-lived replica. Tests of the start itself run
-`python -m relay`.
+Imports take most of the CPU time of a short command or a short-lived replica, and forking avoids them. Tests of startup
+itself run `python -m relay` instead.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from tests.support.forkserver_core import INT_STRUCT
 from tests.support.guard.program_guard import guard_environment
 
 ROOT = Path(relay.__file__).parents[1]
-# The interpreter and the C library read the variables with these prefixes only when a process starts.
+# The interpreter and the C library read environment variables with these prefixes only at process startup.
 READ_AT_START = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "OPENSSL_", "LANG", "LC_", "TZ")
 _WARM_ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}
 
@@ -39,11 +39,11 @@ def can_fork(environment: Mapping[str, str]) -> bool:
 
 
 class ForkedProcess:
-    """A `relay` command with exactly these environment variables, used like a `subprocess.Popen`.
+    """A forked `relay` command with exactly the given environment variables, used like a `subprocess.Popen`.
 
-    It has a session of its own, and is killed when this process ends, even by SIGKILL. The descriptors for its streams
-    stay open in this process; without `stdin` it reads /dev/null. With `release`, it is a command of the release that
-    is installed in that folder.
+    The command runs in its own session, and is killed when the test process ends, even by SIGKILL. The caller must
+    close the descriptors that it passes as streams. Without `stdin`, the command reads /dev/null. With `release`, the
+    command comes from the release installed in that directory.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class ForkedProcess:
 
     def poll(self) -> int | None:
         """Returns the exit code, or None while the process runs."""
-        # As in Popen, the process counts as running while another thread waits for it.
+        # As with Popen, report the process as running while another thread is in `wait`.
         if self._reading.acquire(blocking=False):
             try:
                 self._collect(0)
@@ -120,7 +120,10 @@ class RunningCommand:
     stderr: asyncio.StreamReader
 
     async def ended(self) -> tuple[int, str, str]:
-        """Waits for the exit code, and what is left of stdout and stderr. Kills the command if it is cancelled."""
+        """Waits for the command to exit, and returns the exit code and the unread stdout and stderr.
+
+        Kills the command if the wait is canceled.
+        """
         try:
             output, error = await asyncio.gather(self.stdout.read(), self.stderr.read())
             return await asyncio.to_thread(self.process.wait), output.decode(), error.decode()
@@ -132,7 +135,7 @@ class RunningCommand:
 async def start_relay(
     arguments: Sequence[str], environment: Mapping[str, str], folder: Path, release: Path | None = None, **streams: int
 ) -> RunningCommand:
-    """Starts a command. A descriptor given as `stdin`, `stdout` or `stderr` replaces that stream."""
+    """Starts a `relay` command with piped output. A descriptor passed as `stdin`, `stdout` or `stderr` overrides it."""
     (out, stdout), (err, stderr) = os.pipe(), os.pipe()
     try:
         process = ForkedProcess(
@@ -155,7 +158,7 @@ async def run_relay(
 def run_relay_sync(
     arguments: Sequence[str], environment: Mapping[str, str], release: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
-    """Runs a command in the current folder and blocks until it ends, as `subprocess.run` does."""
+    """Runs a `relay` command in the current directory and blocks until it exits, like `subprocess.run`."""
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
         code = ForkedProcess(
             arguments, environment, Path.cwd(), stdout=out.fileno(), stderr=err.fileno(), release=release
@@ -166,7 +169,7 @@ def run_relay_sync(
 
 
 async def read_pipe(descriptor: int) -> asyncio.StreamReader:
-    """Returns a reader that takes over this end of a pipe, and closes it when the pipe ends."""
+    """Returns a stream reader that owns the read end of a pipe and closes it at EOF."""
     stream = asyncio.StreamReader(limit=1 << 20)
     protocol = asyncio.StreamReaderProtocol(stream)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, os.fdopen(descriptor, "rb"))

@@ -1,4 +1,4 @@
-"""Pinned programs from conda-forge, which micromamba installs once."""
+"""Installs pinned programs from conda-forge with micromamba, and caches them."""
 
 import hashlib
 import subprocess
@@ -10,18 +10,19 @@ from tests.support import external_tools
 from tests.support.cache import ensure_cached, is_cached
 from tests.support.repository import ROOT
 
-# Root runs PostgreSQL as `nobody`, and even a copy of it reads its time zones from where it was installed.
+# When the tests run as root, PostgreSQL runs as `nobody`, which must be able to read the cache: even a copy of the
+# binaries loads time zone data from the original installation directory.
 _IS_HIDDEN = is_root() and not nobody_user_can_access(ROOT)
 CACHE = Path("/var/cache/outbox-relay-tests") if _IS_HIDDEN else ROOT / ".cache/conda"
 
 
 def is_available(*packages: str) -> bool:
-    """Whether these packages are installed, or can be."""
+    """Whether the packages are already cached, or micromamba is available to install them."""
     return is_cached(_prefix(packages)) or external_tools.find("micromamba") is not None
 
 
 def install_from_conda(*packages: str) -> Path:
-    """Returns the folder with the programs of these packages, which are installed the first time."""
+    """Installs the packages on first use, and returns their `bin` directory."""
     if not is_available(*packages):
         raise FileNotFoundError(f"micromamba is not on PATH; it installs {' and '.join(packages)} from conda-forge")
 

@@ -18,7 +18,7 @@ LoadErrors = Callable[..., list[str]]
 
 @pytest.fixture
 def loaded(tmp_path: Path) -> Load:
-    """Load a YAML text. By default, the environment has a DSN and the signing secret `S`."""
+    """Returns a function that loads YAML text as settings. The default environment has a DSN and the secret `S`."""
 
     def run(text: str | bytes, /, **environ: str) -> Settings:
         file = tmp_path / "relay.yaml"
@@ -30,7 +30,10 @@ def loaded(tmp_path: Path) -> Load:
 
 @pytest.fixture
 def refused(loaded: Load, tmp_path: Path) -> LoadErrors:
-    """Return the lines of the error from loading the file or reading the secrets, without the folder."""
+    """Returns a function that loads an invalid configuration and returns the error's lines, without the directory.
+
+    The error may come from parsing the file or from resolving its secrets.
+    """
 
     def run(text: str | bytes, /, **environ: str) -> list[str]:
         with pytest.raises(ConfigError) as caught:

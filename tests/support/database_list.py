@@ -1,4 +1,4 @@
-"""A table that lists the databases of an installation."""
+"""A control database whose table lists the databases to serve, for `databases.listed`."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ QUERY = "SELECT name, dbname FROM tenants ORDER BY place"
 
 
 class ControlDatabase:
-    """The database with the list."""
+    """The database whose `tenants` table lists the databases to serve."""
 
     def __init__(self, dsn: str) -> None:
         self.dsn = dsn
@@ -28,7 +28,7 @@ class ControlDatabase:
 
 @pytest.fixture
 async def control(several: Callable[..., dict[str, str]]) -> ControlDatabase:
-    """An empty list in a database of the test's own."""
+    """A new control database with an empty `tenants` table."""
     control = ControlDatabase(several("control")["control"])
     await control.create()
     return control

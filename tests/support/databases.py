@@ -1,4 +1,4 @@
-"""The databases of an installation that has several, and a server that stands for one that never answers."""
+"""Helpers for multi-database tests, including a fake database server that never responds."""
 
 import asyncio
 import contextlib
@@ -11,38 +11,38 @@ from psycopg.conninfo import conninfo_to_dict
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival
 
-#: That of each database which does not answer.
+#: The password in the DSN of every `SilentServer`.
 PASSWORD = "hunter2-of-the-database"
 
 
 @contextlib.asynccontextmanager
 async def temporary_database(postgres: Postgres, template: str, name: str) -> AsyncIterator[str]:
-    """The DSN of a new database. It is dropped afterwards, or autovacuum would visit it during later measurements."""
+    """Yields the DSN of a new database, and then drops it so that autovacuum cannot disturb later measurements."""
     yield await asyncio.to_thread(postgres.create_database, name, template=template)
     await run(postgres.dsn(), f'DROP DATABASE "{name}" WITH (FORCE)')
 
 
 def dbname(dsn: str) -> str:
-    """What PostgreSQL calls the database."""
+    """Returns the database name in a DSN."""
     return str(conninfo_to_dict(dsn)["dbname"])
 
 
 @contextlib.asynccontextmanager
 async def connected(dsn: str) -> AsyncIterator[AsyncConnection]:
-    """Yields a connection in autocommit."""
+    """Yields a connection in autocommit mode."""
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         yield connection
 
 
 async def run(dsn: str, statement: str, *parameters: object) -> list[tuple]:
-    """Runs a statement on a connection of its own, and returns its rows."""
+    """Runs a statement on a new connection, and returns its rows."""
     async with connected(dsn) as connection:
         cursor = await connection.execute(statement, parameters or None)
         return [] if cursor.description is None else await cursor.fetchall()
 
 
 async def insert(dsn: str, jobs: int = 1, *, entities: int = 0, topic: str = "order.paid") -> None:
-    """Inserts jobs with the keys key-1, key-2 … after those that exist; the payload names the database."""
+    """Inserts jobs whose payload is the database name. Idempotency keys continue the sequence key-1, key-2, ..."""
     await run(
         dsn,
         """INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload)
@@ -56,27 +56,27 @@ async def insert(dsn: str, jobs: int = 1, *, entities: int = 0, topic: str = "or
 
 
 def database_headers(arrivals: list[Arrival]) -> list[str]:
-    """The header Relay-Database of each request."""
+    """Returns the `Relay-Database` header of each request."""
     return [each.headers["Relay-Database"] for each in arrivals]
 
 
 @dataclass
 class SilentServer:
-    """A server that accepts connections, and never answers."""
+    """A server that accepts connections but never responds."""
 
     dsn: str = ""
     asked: asyncio.Event = field(default_factory=asyncio.Event)
     connections: list[asyncio.StreamWriter] = field(default_factory=list)
 
     def hang_up(self) -> None:
-        """Closes all connections so far."""
+        """Closes all connections accepted so far."""
         for each in self.connections:
             each.close()
 
 
 @contextlib.asynccontextmanager
 async def silent_server() -> AsyncIterator[SilentServer]:
-    """Listens while the context is open."""
+    """Runs a `SilentServer` for the duration of the block."""
     silent = SilentServer()
 
     def accept(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""What surrounds a test: the version and the options of its PostgreSQL, a pooler, and its folder."""
+"""The test environment: PostgreSQL version and options, the optional connection pooler, and the sandbox directory."""
 
 import os
 import shutil
@@ -11,7 +11,7 @@ import pytest
 from relay.local.sandbox import Sandbox
 
 MAJOR = os.environ.get("RELAY_TEST_POSTGRES", "embedded")
-#: A locale of ICU, for which the server must be 15 or later, and not the embedded one.
+#: An ICU locale for the test databases. It requires PostgreSQL 15 or later, and not the embedded server.
 COLLATION = os.environ.get("RELAY_TEST_COLLATION")
 OPTIONS = {
     "fsync": "off",
@@ -19,17 +19,17 @@ OPTIONS = {
     "max_connections": "200",
     "max_prepared_transactions": "10",
 }
-#: Autovacuum comes at a time that no test can know. It then changes statistics, holds a snapshot, and makes sessions
-#: plan their functions again, all of which moves counts of buffers. It stays on, since the relay reports it otherwise.
+#: Autovacuum runs at unpredictable times. It updates statistics, holds a snapshot and invalidates cached plans, all of
+#: which changes buffer counts. Postpone it instead of disabling it, because the relay reports disabled autovacuum.
 NO_AUTOVACUUM_RUNS = {"autovacuum_naptime": "20d"}
-#: Whether the relay goes through PgBouncer in transaction mode, and how it hears of new jobs then: `listen` or `poll`;
-#: or through `pgpool`.
+#: The pooler that the relay connects through, if any. `listen` and `poll` select PgBouncer in transaction mode and say
+#: how the relay detects new jobs. `pgpool` selects Pgpool-II.
 POOLER = os.environ.get("RELAY_TEST_POOLER")
 MEMORY = Path("/dev/shm")
 
 
 def new_sandbox() -> Sandbox:
-    """Its folder is in memory if there is room, because a disk can take a minute to delete the files of databases."""
+    """Creates a sandbox, in /dev/shm if there is room, because deleting database files from disk can take a minute."""
     with pytest.MonkeyPatch.context() as patch:
         if _has_room(MEMORY):
             patch.setattr(tempfile, "tempdir", str(MEMORY))
@@ -37,7 +37,7 @@ def new_sandbox() -> Sandbox:
 
 
 def _has_room(folder: Path) -> bool:
-    """Whether the folder can hold the databases of several workers, and a copy of PostgreSQL's programs."""
+    """Whether the directory can hold the databases of several workers and an executable copy of PostgreSQL."""
     return (
         sys.platform == "linux"
         and os.access(folder, os.W_OK)

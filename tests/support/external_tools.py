@@ -1,8 +1,8 @@
-"""Programs that a bare machine lacks. The bare machine is a Debian 12 with only `python3-venv` and `make`.
+"""Finds the external programs that a bare machine (Debian 12 with only `python3-venv` and `make`) lacks.
 
-A test asks for one with `@pytest.mark.needs("nginx")`, and then finds it on PATH. The marker also takes the test out of
-`make test`. Without it, `guard/program_guard.py` refuses the program, also where it is installed. If a fixture
-of the module starts the program, mark the whole module.
+A test declares such a program with `@pytest.mark.needs("nginx")`, and then finds it on PATH. The marker also excludes
+the test from `make test`. Without the marker, `guard/program_guard.py` blocks the program even if it is installed. If a
+module-level fixture starts the program, mark the whole module.
 """
 
 import contextlib
@@ -17,14 +17,14 @@ import pytest
 
 from tests.support.guard import program_guard
 
-#: The bare machine's programs that tests use. tools/bare.sh fails if it lacks one.
+#: The programs that any test may use. tools/bare.sh fails if a bare machine lacks one of them.
 BASE_PROGRAMS = (
     *("bash", "env", "make", "sh", "timeout", "xargs"),
     *("awk", "cat", "cut", "echo", "grep", "head", "sed", "sort", "tail", "tee", "tr", "wc"),
     *("basename", "chmod", "cp", "dirname", "gzip", "ls", "mkdir", "mktemp", "mv", "rm", "stat", "tar", "touch"),
     *("base64", "date", "false", "id", "locale", "nproc", "openssl", "sleep", "true", "uname"),
 )
-#: Debian's package, where its name is not the program's.
+#: Debian package names, for programs whose package has a different name.
 PACKAGES = {
     "nginx": "nginx-light",
     "node": "nodejs",
@@ -32,7 +32,7 @@ PACKAGES = {
     "promtool": "prometheus",
     "systemd-analyze": "systemd",
 }
-#: Packages whose programs lie in a folder of their own.
+#: Packages that install their programs in a separate directory.
 FOLDERS = {"postgresql-15": Path("/usr/lib/postgresql/15/bin")}
 
 # Debian keeps servers in /usr/sbin, which only root has on PATH.
@@ -40,27 +40,27 @@ _PATH = os.pathsep.join([*os.get_exec_path(), "/usr/sbin"])
 
 
 def find(name: str) -> Path | None:
-    """Returns the place of a program, or of one of FOLDERS, if this machine has it."""
-    place = FOLDERS.get(name) or shutil.which(name, path=_PATH)  # noqa: TID251 - the one look-up
+    """Returns the path of a program or of a directory in `FOLDERS`, or None if it is not installed."""
+    place = FOLDERS.get(name) or shutil.which(name, path=_PATH)  # noqa: TID251 - the only allowed call
     return Path(place) if place and Path(place).exists() else None
 
 
 def require(name: str) -> str:
-    """Returns what `find` does. Raises FileNotFoundError if the machine lacks the program."""
+    """Returns the path of a program. Raises FileNotFoundError if the program is not installed."""
     if not (place := find(name)):
         raise FileNotFoundError(f"{name} is not installed (Debian: apt-get install {PACKAGES.get(name, name)})")
     return str(place)
 
 
 def skip_or_fail(reason: str) -> NoReturn:
-    """Skips the test. Under CI, where nobody reads a skip, it fails."""
+    """Skips the test, or fails it in CI, where a skip would go unnoticed."""
     if os.environ.get("CI"):
         pytest.fail(reason, pytrace=False)
     pytest.skip(reason)
 
 
 def link_base_programs(folder: Path) -> None:
-    """Makes an empty folder the guard's."""
+    """Fills an empty directory with links to the base programs, for use as the program guard's PATH."""
     folder.chmod(0o755)  # root starts servers as `nobody`
     (folder / "python3").symlink_to(Path(sys.executable).resolve())
     _link(folder, BASE_PROGRAMS)
@@ -68,7 +68,7 @@ def link_base_programs(folder: Path) -> None:
 
 @contextlib.contextmanager
 def allow_only(folder: Path, needed: Iterable[str]) -> Iterator[None]:
-    """Turns the guard on, with the bare machine's programs and the needed ones."""
+    """Enables the program guard, allowing only `BASE_PROGRAMS` and the `needed` programs."""
     links = _link(folder, set(needed) - set(BASE_PROGRAMS))
     try:
         with pytest.MonkeyPatch.context() as patch:

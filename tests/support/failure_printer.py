@@ -1,6 +1,6 @@
-"""The pytest plugin that prints a failure when it happens under CI, where the summary may be many minutes away.
+"""A pytest plugin that prints each failure immediately in CI, where the summary may come many minutes later.
 
-pytest-instafail would do that, but with several workers it prints a line for almost every test.
+pytest-instafail does the same, but with several workers it prints a line for almost every test.
 """
 
 import os
@@ -20,7 +20,7 @@ class _Printer:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Adds the printer to the process that has the terminal."""
+    """In CI, registers the printer in the main pytest process, but not in xdist workers."""
     plugins = session.config.pluginmanager
     if os.environ.get("CI") and not hasattr(session.config, "workerinput"):
         plugins.register(_Printer(plugins.get_plugin("terminalreporter")))

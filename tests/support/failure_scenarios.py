@@ -1,6 +1,7 @@
-"""Traffic and troubles of a receiver, for the simulation of retries and for real replicas on a fast clock.
+"""Traffic patterns and receiver failures, for the retry simulation and for real replicas on an accelerated clock.
 
-Times are in seconds from the start. A job is healthy or bad, and only the receiver knows which.
+Times are in seconds since the start. A job is either healthy or "bad" (a poison message), and the relay cannot see
+which.
 """
 
 import math
@@ -12,7 +13,7 @@ from relay.model.delivery import ErrorClass, RequestError, Response
 
 
 class Reply(NamedTuple):
-    """A status, or one of "hangs" and "resets"."""
+    """A receiver's response. `status` is an HTTP status code, "hangs" or "resets"."""
 
     status: int | str
     retry_after_s: int | None = None
@@ -26,7 +27,7 @@ _FAULTS = {"hangs": ErrorClass.DEADLINE, "resets": ErrorClass.READ}
 
 
 def to_send_result(reply):
-    """Returns what the sender makes of a `Reply`, whose status may also be an error class."""
+    """Converts a `Reply` to the sender's result. The reply's status may also be an `ErrorClass` value."""
     if isinstance(reply.status, str):
         return RequestError(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
     return Response(reply.status, {"retry-after": str(reply.retry_after_s)} if reply.retry_after_s else {}, b"")
@@ -52,11 +53,13 @@ def random_inserts(every_s: float, until_s: float, rng: random.Random, *, is_bad
 
 @dataclass(frozen=True)
 class FailureScenario:
-    """Every job gets `down` during the `outages`, and a bad one otherwise gets `bad` until `bad_until_s`.
+    """The inserted jobs and the receiver's responses to them.
 
-    The receiver fails the share `flaky` of the other requests with 500. It takes `quota` jobs in each `period_s`, and
-    answers the rest with 429, and with the time until the next period if it `tells_wait`. `down_later` replaces
-    `down` after the first outage.
+    During `outages`, every request gets the response `down`. If set, `down_later` replaces `down` after the first
+    outage. Outside outages, a poison job gets the response `bad` until `bad_until_s`.
+
+    Of the remaining requests, the fraction `flaky` fails with 500. The receiver accepts `quota` jobs per `period_s`,
+    and returns 429 for the rest. With `tells_wait`, the 429 has a Retry-After for the start of the next period.
     """
 
     inserts: list[Insert]
@@ -77,11 +80,11 @@ class FailureScenario:
 
 
 class SimulatedReceiver:
-    """A receiver with a trouble. It knows a job by its position among the inserts."""
+    """A receiver that follows a `FailureScenario`. Jobs are identified by their index in the scenario's `inserts`."""
 
     def __init__(self, trouble: FailureScenario, seed: int) -> None:
         self.trouble = trouble
-        #: When each job got its requests, and when it was first accepted.
+        #: For each job, the times of its requests, and the time at which it was first accepted.
         self.requests_s: list[list[float]] = [[] for _ in trouble.inserts]
         self.accepted_s = [math.inf] * len(trouble.inserts)
         self._rng = random.Random(seed)
@@ -108,7 +111,7 @@ class SimulatedReceiver:
         return OK
 
     def after_repair_s(self) -> list[float]:
-        """How long after the repair each job arrived that had to wait for it, in order."""
+        """Returns the sorted delays between the receiver's recovery and the delivery of each job that waited for it."""
         trouble = self.trouble
         return sorted(
             at_s - trouble.repaired_s
@@ -117,7 +120,7 @@ class SimulatedReceiver:
         )
 
     def mean_wait_s(self, end_s: float) -> float:
-        """How long a healthy job has waited on average. One that has not arrived counts until `end_s`."""
+        """Returns the mean delivery delay of healthy jobs. An undelivered job counts as delivered at `end_s`."""
         jobs = zip(self.trouble.inserts, self.accepted_s, strict=True)
         waits_s = [min(at_s, end_s) - job.at_s for job, at_s in jobs if not job.is_bad]
         return sum(waits_s) / len(waits_s)
@@ -138,9 +141,9 @@ COMPARISON_END_S = 1_800
 
 
 def comparison_scenarios(seed: int, every_s: float, gap_s: float = 40) -> dict[str, FailureScenario]:
-    """The troubles in which healthy jobs must not be later with early tries. One comes `every_s` on average.
+    """Returns the scenarios in which early tries must not delay healthy jobs.
 
-    An outage that returns does so after `gap_s`.
+    A healthy job is inserted every `every_s` seconds on average. A recurring outage restarts after `gap_s` seconds.
     """
     rng, until_s, found = random.Random(seed), COMPARISON_END_S - 300, {}
     healthy = random_inserts(every_s, until_s, rng)
@@ -160,5 +163,5 @@ def comparison_scenarios(seed: int, every_s: float, gap_s: float = 40) -> dict[s
 
 
 def is_clearly_later(wait_s: float, twin_s: float, *, slack_s: float) -> bool:
-    """Whether a mean wait exceeds its twin's by more than the jitter of retries and probes, which is a quarter."""
+    """Whether a mean delay exceeds the baseline `twin_s` by more than `slack_s` plus 25% for retry and probe jitter."""
     return wait_s > 1.25 * twin_s + slack_s

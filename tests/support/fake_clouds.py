@@ -1,6 +1,6 @@
-"""Token servers on loopback that answer as those of AWS, Google and Microsoft are documented to answer.
+"""Fake token servers on loopback that follow the documented behavior of AWS, Google Cloud and Microsoft Entra.
 
-Each has `environment`, which points a vendor's library at it, and serves from threads, so that blocking calls work.
+Each server's `environment` points the vendor's library at it. The servers run in threads, so blocking clients work.
 """
 
 import base64
@@ -19,7 +19,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 import trustme
 
-#: What Kubernetes projects into a pod, and the library exchanges for a token. No log or error may have it.
+#: The service account token that Kubernetes mounts in a pod, which the vendor's library exchanges for an access token.
+#: It must never appear in a log or an error.
 POD_TOKEN = "secret-token-of-the-pod"
 ROLE = "arn:aws:iam::123456789012:role/relay"
 REGION = "eu-west-1"
@@ -32,7 +33,7 @@ TokenResponse = tuple[int, str]
 
 @dataclass(frozen=True)
 class Call:
-    """A request. `fields` has those of its query and of its form."""
+    """A received request. `fields` contains its query parameters and form fields."""
 
     path: str
     fields: dict[str, str]
@@ -40,14 +41,14 @@ class Call:
 
 
 class FakeTokenServer:
-    """A token server. A test may set these, and `reset` restores them:
+    """Base class of the fake token servers. A test may set these attributes, and `reset` restores their defaults:
 
-    - `lifetime_s`: of the tokens that it issues;
-    - `refusing`: whether it denies the permission, in a response that repeats the request's secrets;
-    - `answer`: the status and body of every response to a request for a token;
-    - `fixed`: the token to issue, in place of a new one each time, for example the password of a role.
+    - `lifetime_s`: the lifetime of issued tokens.
+    - `refusing`: whether to deny token requests, with a response that echoes the request's secrets.
+    - `answer`: a fixed status and body for every token request.
+    - `fixed`: a token to issue every time instead of a new one, such as the password of a database role.
 
-    `calls` has the requests for a token, and `issued` the tokens. `slow()` and `down()` are context managers.
+    `calls` records the token requests, and `issued` records the tokens. `slow()` and `down()` are context managers.
     """
 
     tls: ssl.SSLContext | None = None
@@ -72,7 +73,7 @@ class FakeTokenServer:
 
     @contextlib.contextmanager
     def slow(self) -> Iterator[None]:
-        """Counts the requests for a token, and answers them only at the end."""
+        """Records token requests, but delays their responses until the block ends."""
         self._open.clear()
         try:
             yield
@@ -81,7 +82,7 @@ class FakeTokenServer:
 
     @contextlib.contextmanager
     def down(self) -> Iterator[None]:
-        """Refuses connections."""
+        """Stops the server for the duration of the block, so that connections are refused."""
         self.close()
         try:
             yield
@@ -89,7 +90,7 @@ class FakeTokenServer:
             self._start()
 
     def wait_for(self, calls: int) -> None:
-        """Blocks until so many requests for a token have arrived."""
+        """Blocks until at least `calls` token requests have arrived."""
         with self._arrived:
             assert self._arrived.wait_for(lambda: len(self.calls) >= calls, timeout=30)
 
@@ -98,7 +99,7 @@ class FakeTokenServer:
         self._server.server_close()
 
     def _describe(self, _call: Call) -> TokenResponse | None:
-        """Answers a request that is not for a token."""
+        """Returns the response to a request for something other than a token, or None for a token request."""
         return None
 
     def _grant(self, call: Call) -> TokenResponse:
@@ -120,7 +121,7 @@ class FakeTokenServer:
             self._arrived.notify_all()
             calls = self.calls
         self._open.wait()
-        if calls is not self.calls:  # held back by the previous test
+        if calls is not self.calls:  # the request is left over from the previous test
             return 503, ""
         return self.answer or (self._refuse(call) if self.refusing else self._grant(call))
 
@@ -132,7 +133,7 @@ class FakeTokenServer:
                 url = urlsplit(self.path)
                 form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
                 status, body = respond(Call(url.path, dict(parse_qsl(f"{url.query}&{form}")), self.headers))
-                with contextlib.suppress(OSError):  # the client has given up
+                with contextlib.suppress(OSError):  # the client has disconnected
                     self.send_response(status)
                     self.send_header("Content-Type", "application/json" if body.startswith("{") else "text/plain")
                     self.send_header("Content-Length", str(len(body.encode())))
@@ -153,9 +154,9 @@ class FakeTokenServer:
 
 
 class FakeAws(FakeTokenServer):
-    """STS, as for IAM roles for service accounts. With `container_environment`, the agent of EKS Pod Identity.
+    """Fakes STS for IAM roles for service accounts (IRSA), or with `container_environment` the EKS Pod Identity agent.
 
-    A test may set `access_key` and `secret_key`. The token is the session token.
+    A test may set `access_key` and `secret_key`. The issued token is the session token.
     """
 
     def reset(self) -> None:
@@ -195,9 +196,9 @@ class FakeAws(FakeTokenServer):
 
 
 class FakeGoogle(FakeTokenServer):
-    """The metadata server. google-auth reads its address once, when it is imported, so a process has one of these.
+    """Fakes the Google Cloud metadata server, and at /token the endpoint that refreshes user credentials.
 
-    At /token, it also renews the token of a user's login.
+    google-auth reads the server's address once at import, so a process can use only one instance.
     """
 
     @property
@@ -226,7 +227,7 @@ class FakeGoogle(FakeTokenServer):
 
 
 class FakeAzure(FakeTokenServer):
-    """The token endpoint of Microsoft Entra, as for a workload identity. azure-identity insists on TLS."""
+    """Fakes the Microsoft Entra token endpoint for workload identity. It uses TLS, which azure-identity requires."""
 
     def __init__(self, folder: Path) -> None:
         authority = trustme.CA()

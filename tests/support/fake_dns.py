@@ -1,4 +1,4 @@
-"""Host names that resolve as a test says, without a name server."""
+"""A fake resolver in which a test defines the addresses of host names."""
 
 import socket
 from typing import Any
@@ -8,7 +8,7 @@ import pytest
 
 @pytest.fixture
 def names(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[str]]:
-    """The addresses of each name in this process. No other name resolves."""
+    """Returns a dict from host names to addresses, which replaces DNS in this process. Other names do not resolve."""
     known, resolve = dict[str, list[str]](), socket.getaddrinfo
 
     def getaddrinfo(host: str | bytes, port: Any, *_: Any, **__: Any) -> list[Any]:

@@ -1,7 +1,7 @@
-"""Runs a scenario, its PostgreSQL and its unchanged replicas on one clock that is many times fast, by libfaketime.
+"""Runs a scenario, its PostgreSQL server and unmodified replicas on a shared clock accelerated by libfaketime.
 
-Sleeps and timeouts shrink, but work does not. At a speed of 40, a stall of 125 ms looks like one of 5 s, and a start
-takes minutes. So judge in minutes, and send at most a few jobs in each second of that clock.
+Sleeps and timeouts get shorter, but CPU work does not. At 40x speed, a 125 ms stall appears to last 5 s, and startup
+appears to take minutes. Make assertions in minutes, and send at most a few jobs per accelerated second.
 """
 
 import asyncio
@@ -25,16 +25,17 @@ from tests.support.waiting import eventually
 
 Result = TypeVar("Result")
 
-#: This ends a start that hangs, on the fast clock.
+#: The timeout for a replica's startup, in accelerated seconds.
 START_S = 3_600
 
 
 async def on_fast_clock(
     scenario: Callable[..., Awaitable[Result]], *arguments: object, speed: int = 40, endpoints: bool = False
 ) -> Result:
-    """Returns `await scenario(installation, *arguments)`, from another process; all of these must be picklable.
+    """Runs `scenario(installation, *arguments)` in a subprocess on the accelerated clock, and returns the result.
 
-    The installation has default settings, and a database of its own that is migrated, if need be for `endpoints`.
+    The scenario, its arguments and its result must be picklable. The installation has default settings and its own
+    migrated database, with endpoints enabled if `endpoints` is set.
     """
     with new_sandbox() as sandbox:
         # Migrations have timeouts, so they run in real time.
@@ -57,12 +58,12 @@ async def on_fast_clock(
             assert await wait_for_exit(sandbox, process) == 0, log.read_text()[-5_000:]
         finally:
             if process.poll() is None:
-                os.killpg(process.pid, signal.SIGKILL)  # faketime passes no signal on to its child
+                os.killpg(process.pid, signal.SIGKILL)  # faketime does not forward signals to its child
         return _load(file)
 
 
 async def start(installation: Installation, replicas: int) -> None:
-    """Starts replicas one by one. One that gives up, since its database seems not to answer, is started again."""
+    """Starts replicas one at a time, and restarts any that exits because its database appears to time out."""
 
     async def has_started(name: str) -> bool:
         if name not in installation.latest or not installation.latest[name].is_alive:
@@ -74,7 +75,7 @@ async def start(installation: Installation, replicas: int) -> None:
 
 
 class _SharingClock(Sandbox):
-    """Passes the clock on even to a child with an environment of its own, such as PostgreSQL."""
+    """A sandbox that passes the libfaketime variables to every child, even one with a custom environment."""
 
     def start(
         self, argv: Sequence[str], *, env: Mapping[str, str] | None = None, **options: Any
@@ -88,7 +89,7 @@ def _load(file: Path) -> Any:
 
 
 def _share_with_owner_of(home: Path) -> None:
-    """The processes agree on the clock's start through two files, and PostgreSQL may run as another user."""
+    """Gives libfaketime's shared memory and semaphore to the owner of `home`, as PostgreSQL may run as another user."""
     semaphore, memory = (name.removeprefix("/") for name in os.environ["FAKETIME_SHARED"].split())
     for name in (f"sem.{semaphore}", memory):
         os.chown(Path("/dev/shm", name), home.stat().st_uid, -1)
@@ -109,7 +110,7 @@ async def _run(binaries: Path, home: Path, scenario: Callable[..., Awaitable[Res
             raise
         for replica in installation.replicas:
             if not replica.logged("replica_started"):
-                replica.stray.clear()  # it has said why it gave up, and was started again
+                replica.stray.clear()  # ignore the startup error of a replica that was restarted
         await installation.close()
     return result
 

@@ -1,4 +1,4 @@
-"""The fixture `installation`, which tests/conftest.py gives to every tier."""
+"""The `installation` fixture, which tests/conftest.py provides to all test tiers."""
 
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.support.installation import Installation
 
 
 class _BehindPooler(Installation):
-    """The pooler leads to one database only."""
+    """An installation that skips multi-database tests, because the pooler serves only one database."""
 
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
         if "databases" in groups:
@@ -21,14 +21,14 @@ class _BehindPooler(Installation):
 
 @pytest.fixture
 async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: str) -> AsyncIterator[Installation]:
-    """Replicas on the emptied database. The test fails if one of them logs a bug."""
+    """An installation on the emptied database. The test fails if a replica logs an event that indicates a bug."""
     installation = (_BehindPooler if POOLER else Installation)(sandbox, tmp_path, pooled)
     if POOLER:
         installation.environment["RELAY_DATABASE_PREPARED_STATEMENTS"] = "false"
     if POOLER == "listen":
         installation.environment["RELAY_DATABASE_LISTEN_DSN"] = database
     yield installation
-    # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
+    # pytest shows this output for a failed test, where a timeout alone would not explain what the replicas did.
     for replica in installation.replicas:
         print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()

@@ -1,4 +1,4 @@
-"""The process from which the tests fork the `relay` commands of this tree."""
+"""The fork server from which tests start the `relay` commands of the working tree."""
 
 import os
 import pkgutil
@@ -8,11 +8,11 @@ from relay.cli.commands import ENTRIES
 from relay.engine.fleet import heartbeat
 from tests.support import forkserver_core
 
-#: The variable that sets the pause between a forked replica's heartbeats. The relay itself does not read it.
+#: The environment variable that sets a forked replica's heartbeat interval. The relay itself does not read it.
 HEARTBEAT_VARIABLE = "TESTS_HEARTBEAT_S"
-#: The variable that names a context manager, as MODULE:NAME, inside of which a forked command runs.
+#: The environment variable that specifies a context manager, as MODULE:NAME, to wrap around a forked command.
 WRAPPER_VARIABLE = "TESTS_AROUND"
-# The OpenTelemetry SDK is not among them, because it reads its variables when it is imported.
+# The modules to preload. The OpenTelemetry SDK is excluded because it reads environment variables at import.
 MODULES = (
     *(f"relay.cli.{each.import_path.partition(':')[0]}" for each in ENTRIES.values()),
     "relay.cli.main",

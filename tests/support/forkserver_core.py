@@ -1,8 +1,8 @@
-"""Forks a `relay` command for each request. It needs only the standard library, so any release can run it.
+"""The fork server's main loop. It uses only the standard library, so that it can run with any release.
 
-Standard input is a socket to the owner, `tests.support.command`, and the process ends when the owner closes it. A
-request is one byte with four descriptors: a channel, and the command's standard streams. The owner writes the command
-to the channel as a line of JSON, and reads its process id and later its exit code.
+Standard input is a socket to the owner, `tests.support.command`, and the server exits when the owner closes it. A
+request is one byte with four descriptors: a channel and the command's three standard streams. The owner writes the
+command to the channel as a line of JSON, and then reads the command's process id and, later, its exit code.
 """
 
 import atexit
@@ -26,7 +26,7 @@ INT_STRUCT = struct.Struct("i")
 
 
 def serve(modules: Iterable[str], main: Callable[[], object]) -> None:
-    """Imports the modules, and then answers each request with a process that calls `main`."""
+    """Imports `modules`, and then forks a process that calls `main` for each request."""
     gc.disable()
     for name in modules:
         importlib.import_module(name)
@@ -93,7 +93,7 @@ def _become(request: dict[str, Any], streams: list[int], main: Callable[[], obje
 
 
 def _exit(code: int) -> NoReturn:
-    """Ends as the interpreter does, but without freeing the modules, which would copy every shared page."""
+    """Exits like the interpreter, but skips module teardown, which would copy every copy-on-write page."""
     try:
         threading._shutdown()
         atexit._run_exitfuncs()
@@ -101,4 +101,4 @@ def _exit(code: int) -> NoReturn:
         sys.stderr.flush()
         os._exit(code)
     finally:
-        os._exit(120)  # the interpreter's code for an error during its own exit
+        os._exit(120)  # Python's exit code for an error during shutdown

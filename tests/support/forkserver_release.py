@@ -1,4 +1,4 @@
-"""The process from which the tests fork the `relay` commands of a release. Its argument is the release's folder."""
+"""The fork server for the `relay` commands of an earlier release. Its argument is the release's directory."""
 
 import pkgutil
 import runpy

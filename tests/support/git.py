@@ -7,7 +7,7 @@ from tests.support import external_tools
 
 
 def git(folder: Path, *arguments: str) -> bytes:
-    """Returns git's output. If git fails, the test is skipped; under CI, where nobody reads a skip, it fails."""
+    """Returns git's output. If git fails, skips the test, or fails it in CI, where a skip would go unnoticed."""
     done = subprocess.run(["git", *arguments], cwd=folder, capture_output=True, check=False)
     if done.returncode:
         external_tools.skip_or_fail(

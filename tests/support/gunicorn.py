@@ -1,4 +1,4 @@
-"""A real gunicorn (Debian: apt-get install gunicorn)."""
+"""Runs a real gunicorn server (Debian: apt-get install gunicorn)."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from tests.support.ports import free_port, wait_for_port
 
 @contextlib.asynccontextmanager
 async def run_gunicorn(folder: Path, application: str, port: int = 0) -> AsyncIterator[int]:
-    """Serves a WSGI application of `folder`, and yields its port. Requests wait for a worker in the socket's queue."""
+    """Serves a WSGI application from `folder`, and yields the port. Excess requests wait in the listen backlog."""
     port = port or free_port()
     options = ("--workers=4", f"--bind=127.0.0.1:{port}", "--backlog=2048", f"--chdir={folder}", "--graceful-timeout=1")
     argv = [external_tools.require("gunicorn"), *options, application]

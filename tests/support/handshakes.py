@@ -1,4 +1,4 @@
-"""A receiver that closes each connection, so that every request needs a handshake."""
+"""A receiver that closes the connection after each response, so that every request needs a new handshake."""
 
 from tests.support.receiver import Connection
 

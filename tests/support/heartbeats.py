@@ -1,4 +1,4 @@
-"""Beats for the rows of outbox.replica that a test has written, and that no process keeps alive."""
+"""Fake heartbeats for `outbox.replica` rows that a test has inserted without a running process."""
 
 import asyncio
 import contextlib
@@ -8,13 +8,13 @@ from relay.model.fleet import HEARTBEAT_S, HEARTBEAT_TTL_S
 from relay.tasks import background_task
 from tests.support.databases import run
 
-# A row that the test has aged, or moved into the future, stays as it is.
+# Leave a row unchanged if the test has made its heartbeat stale or moved it into the future.
 _BEAT = "UPDATE outbox.replica SET seen_at = now() WHERE seen_at BETWEEN now() - make_interval(secs => %s) AND now()"
 
 
 @contextlib.asynccontextmanager
 async def keep_replicas_alive(*dsns: str) -> AsyncIterator[None]:
-    """Keeps the live replicas of these databases alive, however long the test takes."""
+    """Refreshes the heartbeats of the live replica rows in these databases until the block ends."""
 
     async def beat() -> None:
         while True:

@@ -1,4 +1,4 @@
-"""The tables of an installation with 20 destinations, after a receiver has been down for a day."""
+"""Fills the tables of an installation with 20 destinations, as if a receiver had been down for a day."""
 
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -10,7 +10,11 @@ DESTINATIONS = ("billing", "archive", *(f"partner-{number:02}" for number in ran
 
 @dataclass(frozen=True)
 class Size:
-    """`busy` of the `waiting` jobs belong to five entities. `others` are unrouted, and as many are due later."""
+    """Job counts for an incident.
+
+    `busy` of the `waiting` jobs belong to five entities. `others` is both the number of unrouted jobs and the number of
+    jobs scheduled for later.
+    """
 
     done: int
     dead: int
@@ -19,13 +23,13 @@ class Size:
     others: int
 
 
-#: Just above each cap of a count or a search.
+#: Each size is just above the row limit of a capped count or search.
 SMALL = Size(done=10_500, dead=2_600, waiting=13_000, busy=2_500, others=5_100)
 LARGE = Size(done=3_000_000, dead=50_000, waiting=301_490, busy=79_439, others=5_100)
 
 
 def fill(dsn: str, size: Size) -> None:
-    """Inserts the history into a migrated database."""
+    """Inserts the incident's jobs and attempts into a migrated database."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute("SET session_replication_role = replica")
         connection.execute(Path(__file__).with_suffix(".sql").read_bytes(), asdict(size))

@@ -1,4 +1,4 @@
-"""Reads the numbers of jobs from each place that shows them, and from the table with plain SQL."""
+"""Parses the job counts from every interface that shows them, and queries the true counts with plain SQL."""
 
 import json
 import re
@@ -10,7 +10,7 @@ import httpx
 from tests.support.queries import Connection
 from tests.support.telemetry.scrape import Scrape
 
-#: By destination and number. The endpoints are `ep.*`, and the unrouted jobs have the destination "".
+#: Keyed by (destination, count name). `ep.*` stands for all endpoints, and "" for unrouted jobs.
 Counts = dict[tuple[str, str], object]
 
 STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
@@ -41,7 +41,7 @@ async def query_counts(connection: Connection) -> Counts:
 
 
 def parse_json(status: Mapping[str, Any]) -> Counts:
-    """Reads the output of `relay status --json`, or the response of the API. A lower bound equals no number."""
+    """Parses `relay status --json` or the API response. A capped count becomes "N+", which never equals a number."""
     found: Counts = {("", "unrouted"): _marked(status["unrouted"], more=status["unrouted_more"])}
     for view in status["destinations"]:
         each = view.get("status", view)
@@ -71,7 +71,7 @@ def parse_overview(page: httpx.Response) -> Counts:
 
 
 def parse_table(page: httpx.Response, caption: str) -> Counts:
-    """Reads a table of a page that has a row for each destination."""
+    """Parses a dashboard table that has one row per destination."""
     found: Counts = {}
     for row in page.text.split(f">{caption}</caption>")[1].split("</table>")[0].split('scope="row">')[1:]:
         name = _plain(row.split("</th>")[0]).replace("All endpoints", "ep.*")
@@ -105,7 +105,7 @@ def parse_metrics(scrape: Scrape) -> Counts:
 
 
 def parse_chart(name: str, traffic: Mapping[str, Any]) -> Counts:
-    """Reads the newest step with a sample from the response of `/v1/traffic`."""
+    """Parses the latest sampled interval in a `/v1/traffic` response."""
     step = [each for each in traffic["steps"] if each["sampled"]][-1]
     keys = {"waiting": "backlog", "dead": "dead"}
     return {(name, key): _marked(step[column], more=step["capped"]) for key, column in keys.items()}

@@ -1,4 +1,4 @@
-"""An operator looks at every surface before and during the drain of an incident's backlog."""
+"""Checks the CLI, API, dashboard and metrics before and while an incident's backlog drains."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane,
 SELECT 'acme', e.name, 'order.paid', '{}', s.status, s.status = 'pending', now() + interval '1 d', s.at
   FROM outbox.endpoint e, generate_series(1, 5100), (VALUES ('pending', NULL), ('dead', now())) AS s (status, at)
 """
-# The unfinished jobs of billing at an earlier time, and the lateness of the oldest.
+# The number of unfinished `billing` jobs at a past time, and the age of the oldest of them at that time.
 _THEN = """
 SELECT count(*), extract(epoch FROM %(at)s - min(created_at))::float8
   FROM outbox.job
@@ -40,7 +40,7 @@ SELECT count(*), extract(epoch FROM %(at)s - min(created_at))::float8
 
 @dataclass
 class Incident:
-    """One replica, and a dashboard, on the history of `tests.support.incident`. The destination billing is paused."""
+    """One replica and a dashboard on the data of `tests.support.incident`. The `billing` destination starts paused."""
 
     installation: Installation
     connection: Connection
@@ -59,14 +59,14 @@ class Incident:
         return (await (client or self.dashboard).get(f"/admin/api/v1{path}", headers=bearer)).raise_for_status().json()
 
     async def until(self, enough: Callable[[dict[str, Any]], object]) -> None:
-        """Waits for an outlook of billing."""
+        """Waits until the backlog estimate (`outlook`) of `billing` satisfies `enough`."""
         await self._poll(lambda billing: enough(billing["outlook"] or {}))
 
     async def until_drained(self) -> None:
         await self._poll(lambda billing: not any(billing[each] for each in _UNFINISHED))
 
     async def _poll(self, enough: Callable[[dict[str, Any]], object]) -> None:
-        """Polls the status of billing, since nothing signals a new count."""
+        """Polls the status of `billing`, because there is no notification when the counts are updated."""
 
         async def is_enough() -> object:
             return enough(billing_status(await self.api("/status")))
@@ -78,7 +78,7 @@ class Incident:
         return jobs, late_s
 
     async def check_every_number(self) -> None:
-        """Compares all surfaces with the table, in which nothing changes."""
+        """Checks that every interface shows the true job counts. The table must not change during the check."""
         true = await surfaces.query_counts(self.connection)
         shown: dict[str, Callable[[], Awaitable[Counts]]] = {
             "status": lambda: _read(surfaces.parse_text, self.relay("status")),
@@ -109,7 +109,7 @@ class Incident:
         assert held == [true["archive", "standing_lanes"], true["archive", "blocked"]]
 
     async def check_searches(self) -> None:
-        """Looks for the entities that the indexes have last."""
+        """Checks that searches find the entities that come last in index order."""
         [(entity, key)] = await (await self.connection.execute(_LAST_WAITING)).fetchall()
         assert entity in await self.relay(f"job list --entity {entity} --status waiting")
         assert len((await self.api(f"/jobs?entity={entity}&status=waiting"))["jobs"]) == 1
@@ -122,7 +122,7 @@ class Incident:
         assert blocked.text.count("data-job") == 50
 
     async def check_the_drain(self) -> None:
-        """Compares the size and the lateness of billing with what the table says about the time of their count."""
+        """Checks the reported size and lateness of the `billing` backlog against the table at the time of the count."""
         for status in (json.loads(await self.relay("status --json")), await self.api("/status")):
             jobs, late_s = await self.then(datetime.fromisoformat(status["counted_at"]))
             billing = billing_status(status)
@@ -170,7 +170,7 @@ def _answer_soon(sink: Sink, _head: bytes, _request: bytes) -> None:
 
 @contextlib.asynccontextmanager
 async def incident(installation: Installation, *, max_in_flight: int, patience_s: float) -> AsyncIterator[Incident]:
-    """Starts everything on the filled database of `installation`, and waits for the first count."""
+    """Starts a receiver, dashboards and a replica on a filled database, and waits for the first full count."""
     dsn, web = installation.dsn, ReplicaClient(free_port())
     installation.environment["RELAY_WEB_PORT"] = str(web.port)
     async with (
@@ -181,7 +181,7 @@ async def incident(installation: Installation, *, max_in_flight: int, patience_s
         multidb_site({"main": dsn}) as several,
         several.browser() as databases,
     ):
-        # An early try would deliver the waiting retries while the test compares their number.
+        # Disable early tries, which would deliver waiting retries while the test compares their count.
         each = {"url": f"http://127.0.0.1:{port}/", "max_in_flight": max_in_flight, "retry": {"early": False}}
         retention = {"done_s": 30 * 86_400}
         await endpoints.enable(installation, destinations=dict.fromkeys(DESTINATIONS, each), retention=retention)

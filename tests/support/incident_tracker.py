@@ -1,4 +1,4 @@
-"""Drives the incidents behind `relay.job.delayed` without a replica."""
+"""Runs the incident tracker, which emits `relay.job.delayed`, without a replica."""
 
 from relay.config import Settings
 from relay.database.connection.pool import Database
@@ -12,6 +12,6 @@ def make_tracker(database: Database, name: str = "") -> IncidentTracker:
 
 
 async def check_twice(database: Database, name: str = "") -> None:
-    """Sends the events that the current findings call for."""
+    """Runs two incident checks, which is enough to emit the events for the current findings."""
     for _ in range(2):
         assert (await make_tracker(database, name).check()).status

@@ -1,4 +1,4 @@
-"""Real `relay` processes. Tests see only their log and exit code, and send them signals."""
+"""Runs real `relay` processes. Tests observe only their logs and exit codes, and control them with signals."""
 
 import asyncio
 import contextlib
@@ -23,13 +23,13 @@ from tests.support.program import CommandResult, Program, environment_with
 from tests.support.waiting import WAIT_TIMEOUT_S
 
 SECRET = "whsec_" + "QUJD" * 8
-#: Retries come soon and timeouts late, so that a test neither waits long nor races a busy machine.
+#: Short retry delays keep tests fast, and long timeouts keep them reliable on a busy machine.
 TEST_SETTINGS: Groups = {
     "replica": {"lease_s": 90, "drain_s": 80, "termination_grace_s": 90, "poll_s": 0.5},
     "retention": {"sweep_s": 0.5},
     "defaults": {"deadline_s": 60, "retry": {"base_s": 0.05, "factor": 2, "cap_s": 1}},
 }
-#: A part of `retry`, for a test that needs a failed job to wait for its planned time, however slow the machine is.
+#: `retry` settings for a test in which a failed job must wait for its planned attempt, even on a slow machine.
 NO_EARLY_TRIES = {"early": False}
 
 Event = dict[str, Any]
@@ -37,7 +37,7 @@ Event = dict[str, Any]
 
 @dataclass
 class Replica:
-    """One `relay run`. `events` are the events it has logged, `stray` all other lines."""
+    """A `relay run` process. `events` contains its parsed JSON log lines, and `stray` contains all other output."""
 
     process: subprocess.Popen[bytes] | ForkedProcess
     name: str = ""
@@ -48,12 +48,12 @@ class Replica:
 
     @property
     def is_alive(self) -> bool:
-        """Whether the process has not ended."""
+        """Whether the process is still running."""
         return self.process.poll() is None
 
     @property
     def log(self) -> str:
-        """All that it has printed so far, with the stray lines last."""
+        """The replica's output so far: the JSON events, followed by the non-JSON lines."""
         return "".join([*(json.dumps(each, ensure_ascii=False) + "\n" for each in self.events), *self.stray])
 
     async def read(self, pipe: int) -> None:
@@ -88,12 +88,12 @@ class Replica:
         self.process.send_signal(number)
 
     def peak_mib(self) -> float:
-        """The most resident memory that the process has had. It must still run."""
+        """Returns the peak resident memory of the process in MiB. The process must still be running."""
         _, _, rest = Path(f"/proc/{self.process.pid}/status").read_text().partition("VmHWM:")
         return int(rest.split()[0]) / 1024
 
     async def force_stop(self, number: int = SIGTERM) -> None:
-        """Signals a stopping replica until it cuts off its requests, since it ignores a signal for a second."""
+        """Signals a draining replica until it aborts its requests. It ignores repeated signals for the first second."""
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             while not self.logged("stopping", at_once=True):
                 self.process.send_signal(number)
@@ -101,57 +101,58 @@ class Replica:
                     await asyncio.wait_for(self.event("stopping", at_once=True), 0.2)
 
     async def ended(self) -> int:
-        """Waits until the process and its log have ended; the exit code."""
+        """Waits until the process has exited and its log is fully read. Returns the exit code."""
         code = await asyncio.to_thread(self.process.wait, WAIT_TIMEOUT_S)
         async with asyncio.timeout(WAIT_TIMEOUT_S), self._changed:
             await self._changed.wait_for(lambda: self._ended)
         return code
 
     async def stop(self) -> int:
-        """Sends SIGTERM and waits; the exit code."""
+        """Sends SIGTERM, waits for the process to exit, and returns the exit code."""
         self.signal(signal.SIGTERM)
         return await self.ended()
 
     async def kill(self) -> None:
-        """Sends SIGKILL and waits."""
+        """Sends SIGKILL, and waits for the process to exit."""
         self.process.kill()
         await self.ended()
 
     async def freeze(self, seconds: float) -> None:
-        """Stops the process in the middle of whatever it does, and lets it go on after so long."""
+        """Suspends the process with SIGSTOP, and resumes it after `seconds`."""
         self.signal(signal.SIGSTOP)
         await asyncio.sleep(seconds)
         self.signal(signal.SIGCONT)
 
 
 class Installation:
-    """A configuration file, an environment without other settings, and the processes started with both.
+    """A configuration file, a clean environment, and the `relay` processes started with them.
 
-    The processes are forked, unless `fresh` is set, or another interpreter or a variable needs a start of its own.
+    Processes come from the fork server, unless `fresh` is set, `python` is another interpreter, or an environment
+    variable takes effect only at startup.
     """
 
     def __init__(
         self, sandbox: Sandbox, folder: Path, dsn: str, *, python: str = sys.executable, fresh: bool = False
     ) -> None:
         self.dsn = dsn
-        #: Whether every process starts as `python -m relay`, for a test of the start itself.
+        #: Whether to start every process with `python -m relay` instead of forking, for tests of startup itself.
         self.fresh = fresh
-        #: The folder of the release whose processes these are, unless they are those of this tree.
+        #: The directory of the release to run, or None to run the working tree.
         self.release: Path | None = None
-        #: What a replica runs as `python -m`. Another module can prepare the process before it calls the relay.
+        #: The module that a replica runs with `python -m`. A wrapper module can set up the process first.
         self.module = "relay"
-        #: The pause between the heartbeats of a forked replica. Its row counts as alive for as long as usual.
+        #: The heartbeat interval of a forked replica. The heartbeat TTL does not change with it.
         self.heartbeat_s = HEARTBEAT_S
-        #: The settings that differ from the relay's defaults. A scenario or a benchmark empties this.
+        #: Settings that override the relay's defaults. Scenarios and benchmarks clear them to use the defaults.
         self.base_settings: Groups = TEST_SETTINGS
-        #: Whether early tries stay on although the test has delays of its own, unless it sets `retry.early`.
+        #: Whether `retry.early` defaults to true even when the configuration sets `retry.base_s`.
         self.keeps_early_tries = python == sys.executable
         #: Settings that `configure` adds to each configuration.
         self.groups: Groups = {}
         self.replicas: list[Replica] = []
-        #: The replica that was started last under each name.
+        #: The most recently started replica for each name.
         self.latest: dict[str, Replica] = {}
-        #: What the commands printed.
+        #: The stdout and stderr of every command run so far.
         self.outputs: list[str] = []
         self.environment = environment_with(RELAY_CONFIG=str(folder / "relay.yaml"), SECRET=SECRET)
         self._python = python
@@ -162,13 +163,13 @@ class Installation:
         self._numbers = count(1)
 
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
-        """Writes the configuration: `usual`, and over it the installation's `groups` and these."""
+        """Writes the configuration file: `base_settings`, overridden by `self.groups` and then by `groups`."""
         write(Path(self.environment["RELAY_CONFIG"]), self._content(destinations, groups))
 
     def configure_one(
         self, name: str, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]
     ) -> None:
-        """Like `configure`, for a file of their own that replicas of this name start with from now on."""
+        """Like `configure`, but writes a separate file for replicas that are later started with this `name`."""
         self._own_files[name] = self._folder / f"relay-{name}.yaml"
         write(self._own_files[name], self._content(destinations, groups))
 
@@ -189,20 +190,20 @@ class Installation:
         return content
 
     def logged(self, name: str, **fields: object) -> list[Event]:
-        """The events with this name and these fields, of all replicas that there have been."""
+        """Returns the events with this name and these fields from all replicas, including stopped ones."""
         return [each for replica in self.replicas for each in replica.logged(name, **fields)]
 
     @property
     def log(self) -> str:
-        """What all replicas have printed so far."""
+        """The output of all replicas so far."""
         return "".join(replica.log for replica in self.replicas)
 
     def log_tails(self) -> str:
-        """The end of the log of each latest replica, for the message of a failure."""
+        """Returns the end of the log of each replica in `latest`, for use in failure messages."""
         return "\n".join(f"{name}: {replica.log[-1500:]}" for name, replica in self.latest.items())
 
     async def command(self, *arguments: str, within_s: float | None = WAIT_TIMEOUT_S) -> CommandResult:
-        """Runs a relay command until it ends."""
+        """Runs a `relay` command to completion."""
         async with asyncio.timeout(within_s):
             if self._forks():
                 done = CommandResult(*await run_relay(arguments, self.environment, Path.cwd(), self.release))
@@ -212,7 +213,7 @@ class Installation:
         return done
 
     async def succeed(self, *arguments: str) -> str:
-        """Runs a relay command that must succeed; its output."""
+        """Runs a `relay` command, asserts that it succeeds, and returns its output."""
         done = await self.command(*arguments)
         assert done.code == 0, done
         return done.output
@@ -223,24 +224,25 @@ class Installation:
         return not self.fresh and self._python == sys.executable and can_fork(self.environment)
 
     async def start(self, name: str = "one") -> Replica:
-        """Starts a replica and waits until it runs."""
+        """Starts a replica, and waits until it logs `replica_started`."""
         replica = await self.spawn(name)
         await replica.event("replica_started")
         return replica
 
     async def start_two(self) -> tuple[Replica, Replica]:
-        """Starts two replicas at once and waits until both run."""
+        """Starts two replicas concurrently, and waits until both log `replica_started`."""
         one, two = await self.spawn("one"), await self.spawn("two")
         await one.event("replica_started")
         await two.event("replica_started")
         return one, two
 
     async def spawn(self, name: str = "one", arguments: Sequence[str] = ("run",), *, shell: str = "") -> Replica:
-        """Starts a replica, or another command that logs like one, without waiting for it.
+        """Starts a replica, or another command with the same log format, without waiting for it.
 
-        With `shell`, such as `ulimit -n 48; exec`, the process starts as the last words of that command.
+        `shell` is a shell prefix for the command line, such as `ulimit -n 48; exec`.
         """
-        # The sandbox, which ends leftover processes, logs to a path. With a named pipe the test can wait for events.
+        # The sandbox, which kills leftover processes, needs a path for the log. A named pipe lets the test wait for
+        # events without polling.
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
@@ -271,7 +273,7 @@ class Installation:
         await self.close()
 
     async def kill_all(self) -> None:
-        """Kills all replicas. It replaces `close` where the faults of a scenario excuse some of what that refuses."""
+        """Kills all replicas without the checks of `close`, for scenarios whose injected faults would fail them."""
         for replica in self.replicas:
             await replica.kill()
             self._sandbox.untrack(replica.process)

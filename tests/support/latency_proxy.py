@@ -1,4 +1,4 @@
-"""A proxy that makes a server distant. It is a process of its own, so that a busy test adds nothing to the delay."""
+"""A TCP proxy that adds network latency. It runs in its own process, so a busy test cannot add to the delay."""
 
 import asyncio
 import contextlib
@@ -13,12 +13,12 @@ from tests.support.program import environment_with
 from tests.support.proxies.tcp import TcpProxy
 from tests.support.waiting import eventually_sync
 
-# So many reads can be under way in one direction. Then the sender has to wait, as with a full window of TCP.
+# The maximum number of chunks in transit per direction. Beyond it, the sender blocks, as with a full TCP window.
 _WINDOW = 256
 
 
 class LatencyProxy(TcpProxy):
-    """Delays all data, and the end of a connection, by half of `round_trip_ms` in each direction."""
+    """Delays all data, and the closing of a connection, by half of `round_trip_ms` in each direction."""
 
     def __init__(self, to: int, port: int, round_trip_ms: float) -> None:
         super().__init__(to, port)
@@ -52,7 +52,7 @@ class LatencyProxy(TcpProxy):
 
 @contextlib.contextmanager
 def add_latency(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
-    """Yields a port of 127.0.0.1 from which the port `to` is at least so far away; `to` itself for 0 ms."""
+    """Yields a local port that forwards to the port `to` with `round_trip_ms` of latency, or `to` itself for 0 ms."""
     if not round_trip_ms:
         yield to
         return

@@ -1,4 +1,4 @@
-"""Where a secret might appear: in each of its encodings, and on any page of a replica."""
+"""Helpers that look for leaked secrets, in every common encoding and on the pages that a replica serves."""
 
 import base64
 import json
@@ -12,7 +12,7 @@ from tests.support.web.dashboard import form_token, log_in
 
 
 def secret_encodings(secret: str) -> Iterator[str]:
-    """The secret as text and as programs write it."""
+    """Yields the secret in plain, hex, URL-quoted, JSON-escaped and base64 form."""
     data = secret.encode()
     yield from (secret, data.hex(), quote(secret, safe=""), json.dumps(secret)[1:-1])
     yield from (base64.b64encode(data).decode().rstrip("="), base64.urlsafe_b64encode(data).decode().rstrip("="))
@@ -28,7 +28,7 @@ API = ("status", "traffic", "dead", "operations")
 
 
 async def read_pages(origin: str, jobs: list[int]) -> list[str]:
-    """Returns the responses of the dashboard and the API to an administrator."""
+    """Returns the dashboard and API responses that an administrator sees."""
     said = []
     token = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
     async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=WAIT_TIMEOUT_S) as browser:

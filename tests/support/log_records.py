@@ -1,4 +1,4 @@
-"""What the relay has logged in the test's own process."""
+"""Reads the log records that the relay has written in the test process."""
 
 import logging
 
@@ -6,5 +6,5 @@ import pytest
 
 
 def relay_records(caplog: pytest.LogCaptureFixture) -> list[logging.LogRecord]:
-    """Leaves out other loggers: all tests share one event loop, which can report on an earlier test at any time."""
+    """Returns only the `relay` logger's records, as the shared event loop may log an earlier test's error any time."""
     return [each for each in caplog.records if each.name == "relay"]

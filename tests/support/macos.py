@@ -1,4 +1,4 @@
-"""Makes Python's sockets in this process behave as those of macOS do, where Linux is more lenient."""
+"""Makes Python sockets in this process behave as on macOS, in the cases where Linux is more lenient."""
 
 import errno
 import os
@@ -6,15 +6,15 @@ import socket
 
 import pytest
 
-#: Whether this run simulates macOS. It then skips the tests with the marker `linux` too.
+#: Whether this run simulates macOS. If so, tests marked `linux` are skipped.
 IS_SIMULATED = os.environ.get("RELAY_TEST_SYSTEM") == "macos"
 _SOMAXCONN = 128
-# The first byte of Linux's struct tcp_info is the state.
+# The TCP_CLOSE state, as it appears in the first byte of Linux's `struct tcp_info`.
 _TCP_CLOSE = b"\x07"
 
 
 def simulate(patch: pytest.MonkeyPatch) -> None:
-    """Changes `socket.socket` until the patch is undone. Needs Linux."""
+    """Patches `socket.socket` to behave as on macOS until `patch` is undone. Requires Linux."""
     listen, shutdown, setsockopt = socket.socket.listen, socket.socket.shutdown, socket.socket.setsockopt
 
     def listen_as_macos(sock: socket.socket, backlog: int = _SOMAXCONN) -> None:
@@ -36,10 +36,10 @@ def simulate(patch: pytest.MonkeyPatch) -> None:
 
 
 def _was_reset(sock: socket.socket) -> bool:
-    """A new socket is closed too, but only one that was connected knows its peer."""
+    """Whether a TCP connection was reset. A new socket is also in state TCP_CLOSE, but has no peer address."""
     if sock.family not in (socket.AF_INET, socket.AF_INET6) or sock.type != socket.SOCK_STREAM:
         return False
-    so_peername, sockaddr_bytes = 28, 16  # Python has no name for the option
+    so_peername, sockaddr_bytes = 28, 16  # the socket module has no SO_PEERNAME constant
     try:
         sock.getsockopt(socket.SOL_SOCKET, so_peername, sockaddr_bytes)
     except OSError:

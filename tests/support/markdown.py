@@ -1,4 +1,4 @@
-"""The pages of the repository, and what stands in them."""
+"""Helpers that extract code blocks, inline code and tables from the repository's Markdown pages."""
 
 import re
 from collections.abc import Iterator
@@ -15,34 +15,34 @@ _INLINE = re.compile(r"`([^`\n]+)`")
 
 
 def text(page: str) -> str:
-    """A page by its path from the root."""
+    """Returns a page's text. `page` is relative to the repository root."""
     return (ROOT / page).read_text()
 
 
 def snippet(page: str, name: str) -> str:
-    """The block of code of a page that follows the comment `test: NAME`."""
+    """Returns the code block that follows the HTML comment `test: NAME` on a page."""
     found = re.findall(_SNIPPET.format(name), text(page), re.DOTALL | re.MULTILINE)
     assert len(found) == 1, f"{page} has {len(found)} blocks marked with <!-- test: {name} -->"
     return str(found[0])
 
 
 def blocks(page: str, language: str) -> list[str]:
-    """The blocks of code of a page in one language."""
+    """Returns all code blocks of a page that are in the given language."""
     return re.findall(rf"^```{language}\n(.*?)^```$", text(page), re.DOTALL | re.MULTILINE)
 
 
 def prose(markdown: str) -> str:
-    """A page without its blocks of code."""
+    """Returns Markdown text with its code blocks removed."""
     return _BLOCK.sub("", markdown)
 
 
 def inline_code(markdown: str) -> list[str]:
-    """What stands between backticks, outside of blocks."""
+    """Returns the inline code spans outside code blocks."""
     return _INLINE.findall(prose(markdown))
 
 
 def table(page: str, first: str) -> list[list[str]]:
-    """The rows, without the head, of the table of a page whose first head cell is `first`; cells as written."""
+    """Returns the body rows, as raw Markdown cells, of the table whose first header cell is `first`."""
     found: list[list[str]] = []
     rows = iter(text(page).splitlines())
     for row in rows:
@@ -66,5 +66,5 @@ def _cells(row: str) -> list[str]:
 
 
 def tracked_files() -> list[Path]:
-    """The files that git knows."""
+    """Returns the files that git tracks."""
     return [ROOT / name for name in git(ROOT, "ls-files", "-z").decode().split("\0") if name]

@@ -16,7 +16,7 @@ MASTER_KEY = "the-master-key-of-the-test"
 
 
 class Meilisearch:
-    """Keeps its port and its data in `folder` across restarts."""
+    """A Meilisearch server that keeps its port, and its data in `folder`, across restarts."""
 
     def __init__(self, sandbox: Sandbox, folder: Path) -> None:
         self._sandbox = sandbox
@@ -45,7 +45,7 @@ class Meilisearch:
         assert is_listening(self._port), log.read_text()
 
     def kill(self) -> None:
-        """Sends SIGKILL and waits."""
+        """Sends SIGKILL, and waits for the server to exit."""
         self.process.kill()
         self.process.wait()
         self._sandbox.untrack(self.process)

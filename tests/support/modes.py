@@ -1,15 +1,15 @@
-"""The ways in which the relay serves a receiver, and the fixture `mode`, which runs a test in each of them.
+"""The relay's deployment modes, and the `mode` fixture that runs a test in each of them.
 
-| mode       | the receiver is           | the tests' database is served            |
-|------------|---------------------------|------------------------------------------|
-| `single`   | a configured destination  | alone                                    |
-| `endpoint` | a customer's endpoint     | alone                                    |
-| `several`  | a configured destination  | beside another database                  |
-| `sleeping` | a configured destination  | at visits, and sleeps between them       |
-| `run`      | a configured destination  | by `relay run --until-idle`              |
+| Mode       | Receiver                 | How the test database is served            |
+|------------|--------------------------|--------------------------------------------|
+| `single`   | a configured destination | as the only database                       |
+| `endpoint` | a customer endpoint      | as the only database                       |
+| `several`  | a configured destination | together with a second database            |
+| `sleeping` | a configured destination | asleep, with periodic visits to find work  |
+| `run`      | a configured destination | by `relay run --until-idle`                |
 
-A test with the decorator `modes` uses `Mode` to configure, insert and start. Without it, a test gets the modes that
-need only `installation.configure` and `installation.start`.
+A test decorated with `modes` must use `Mode` to configure the relay, insert jobs and start replicas. Without the
+decorator, the fixture selects only the modes that work with `installation.configure` and `installation.start`.
 """
 
 import contextlib
@@ -29,16 +29,16 @@ from tests.support.queries import Connection, until
 from tests.support.receiver import Receiver
 
 MODES = ("single", "endpoint", "several", "sleeping", "run")
-#: The name of the tests' database among several.
+#: The name of the test database in mode `several`.
 NAME = "shop"
-#: A visit finds the jobs that a test inserts. The database sleeps even between two probes of a circuit breaker.
+#: Frequent visits find the jobs that a test inserts. The database falls asleep even between circuit breaker probes.
 SLEEPING = {"sleep_after_s": 0.1, "visit_s": 0.3}
 _RUN = ("run", "--until-idle", "--json", "--time-limit", "5m")
 _ADD_ENDPOINT = "SELECT outbox.add_endpoint(%s, %s, secret => %s)"
 
 
 def _cases(gate: Collection[str], without: Collection[str]) -> list[object]:
-    # A pooler leads to one database only, and keeps its sessions while that sleeps.
+    # A pooler serves only one database, and keeps its server sessions open while that database sleeps.
     left_out = {*without, "several", "sleeping"} if POOLER else without
     return [
         pytest.param(name, marks=() if name in gate else pytest.mark.long) for name in MODES if name not in left_out
@@ -46,7 +46,7 @@ def _cases(gate: Collection[str], without: Collection[str]) -> list[object]:
 
 
 def modes(*gate: str, without: Collection[str] = ()) -> pytest.MarkDecorator:
-    """Runs a test in every mode but those of `without`. Only the modes of `gate` lack the marker `long`."""
+    """Runs a test in every mode except those in `without`. Modes that are not in `gate` are marked `long`."""
     assert gate, "the gate keeps a case of each behaviour"
     assert {*gate, *without} <= {*MODES}
     return pytest.mark.parametrize("mode", _cases(gate, without), indirect=True)
@@ -54,7 +54,7 @@ def modes(*gate: str, without: Collection[str] = ()) -> pytest.MarkDecorator:
 
 @dataclass(frozen=True)
 class Mode:
-    """One of the `MODES`. `connections` has one for each database, and first that to the tests' database."""
+    """One of the `MODES`. `connections` has one connection per database, starting with the test database."""
 
     name: str
     installation: Installation
@@ -62,15 +62,15 @@ class Mode:
     connections: list[Connection]
 
     async def configure(self, *names: str, groups: Mapping[str, Mapping[str, object]] = {}, **settings: object) -> None:
-        """Gives each name a destination, or a tenant with one endpoint, at the receiver's path /NAME.
+        """Creates a destination, or a tenant with one endpoint, for each name, at the receiver's path /NAME.
 
-        Each of them has these `settings`, and the secret `SECRET`.
+        Each destination or endpoint gets `settings` and the signing secret `SECRET`.
         """
         urls = {name: self.receiver.url(f"/{name}") for name in names}
         if self.name != "endpoint":
             self.installation.configure({name: {"url": url, **settings} for name, url in urls.items()}, **groups)
             return
-        # The oracle reads the job's id from a header.
+        # The oracle needs the job id, which endpoints get in `Relay-Sequence` only if it is revealed.
         await enable(self.installation, {"reveal": ["sequence"], **settings}, **groups)
         for name, url in urls.items():
             await self.connections[0].execute(_ADD_ENDPOINT, (name, url, SECRET))
@@ -78,7 +78,7 @@ class Mode:
     async def insert(
         self, to: str, count: int = 1, *, entities: int = 0, into: Connection | None = None, **columns: object
     ) -> list[int]:
-        """Inserts jobs for a name of `configure`, by turns for so many entities, and returns their ids."""
+        """Inserts jobs for the destination or tenant `to`, round-robin over `entities` keys. Returns their ids."""
         address = {"destination": None, "tenant": to} if self.name == "endpoint" else {"destination": to}
         values = {"topic": "order.paid", **address, **columns}
         if entities:
@@ -86,13 +86,13 @@ class Mode:
         return await Jobs(into or self.connections[0]).add_many(count, **values)
 
     async def start(self, name: str = "one") -> Replica:
-        """Starts a replica or a run. A run ends when it is idle, so insert its first jobs before."""
+        """Starts a replica. In mode `run` the process exits when idle, so insert the first jobs beforehand."""
         replica = await self.installation.spawn(name, _RUN if self.name == "run" else ("run",))
         await replica.event("replica_started")
         return replica
 
     async def restart_if_run(self) -> None:
-        """Lets the relay find a job that has become due since `start`. A replica needs no help, but a run has ended."""
+        """In mode `run`, waits for the process to exit and starts a new one, to pick up jobs that became due later."""
         if self.name == "run":
             await self.installation.replicas[-1].ended()
             await self.start("next")
@@ -104,11 +104,11 @@ class Mode:
 
     @property
     def option(self) -> tuple[str, ...]:
-        """What a command that changes jobs needs to find the tests' database."""
+        """The `--database` option that a modifying command needs to select the test database, if any."""
         return ("--database", NAME) if self.name == "several" else ()
 
     async def wait_until_asleep(self) -> None:
-        """If the database can sleep, waits until every replica has let go of it."""
+        """In mode `sleeping`, waits until the database is asleep on every replica."""
         if self.name == "sleeping":
             await until(
                 self.connections[0], "SELECT NOT EXISTS (SELECT FROM outbox.replica WHERE destinations <> '{}')"

@@ -1,4 +1,4 @@
-"""A real nginx (Debian: apt-get install nginx-light)."""
+"""Runs a real nginx server (Debian: apt-get install nginx-light)."""
 
 import contextlib
 
@@ -30,9 +30,9 @@ http {{
 
 @contextlib.asynccontextmanager
 async def nginx(folder, location, http="", certificate=None):
-    """Runs nginx with these directives for /relay/ and for its block `http`, and yields its origin.
+    """Runs nginx with the given directives in its `location /relay/` and `http` blocks, and yields its origin.
 
-    `certificate` is a file that also has the key. With it, nginx serves HTTPS.
+    With `certificate`, a file that contains both the certificate and the key, nginx serves HTTPS.
     """
     port = free_port()
     tls = f" ssl; ssl_certificate {certificate}; ssl_certificate_key {certificate}" if certificate else ""
@@ -40,7 +40,7 @@ async def nginx(folder, location, http="", certificate=None):
     argv = [external_tools.require("nginx"), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "nginx.log")
-        # nginx writes this file once it listens.
+        # nginx writes its PID file once it is listening.
         await eventually(lambda: (folder / "nginx.pid").exists() or process.poll() is not None, "nginx")
         assert process.poll() is None, log_tail(folder / "nginx.log")
         yield f"{'https' if certificate else 'http'}://127.0.0.1:{port}"

@@ -1,4 +1,4 @@
-"""Installs npm packages, such as actionlint and those that the JavaScript on the pages imports."""
+"""Installs npm packages, such as actionlint and the libraries that the JavaScript examples in the docs import."""
 
 import subprocess
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ PACKAGES = (
 
 
 def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path:
-    """Returns the folder of these packages, which are installed once for each working copy and `name`."""
+    """Returns a `node_modules` directory with these packages, which is cached per working copy and `name`."""
 
     def install(folder: Path) -> None:
         folder.mkdir()

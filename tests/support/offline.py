@@ -1,4 +1,4 @@
-"""The libraries of the clouds look for a metadata address, so they run only where loopback is all there is."""
+"""Runs tests in a loopback-only network namespace, because cloud SDKs try to contact a metadata server."""
 
 import json
 import os
@@ -10,19 +10,19 @@ _FOREIGN = ("AWS_", "AZURE_", "GOOGLE_", "GCE_", "CLOUDSDK_", "BOTO_", "IDENTITY
 
 
 def has_only_loopback() -> bool:
-    """Whether no other interface is up. A new namespace may have the kernel's tunnel devices too, which are down."""
+    """Whether loopback is the only interface that is up. A new namespace may also contain inactive tunnel devices."""
     up = subprocess.run(["ip", "-json", "link", "show", "up"], capture_output=True, check=True).stdout
     return [each["ifname"] for each in json.loads(up) if each] == ["lo"]
 
 
 def reexec_offline() -> NoReturn:
     """Replaces this process with the same command in a new network namespace, which has only loopback."""
-    # Others than root need a user namespace for that.
+    # A non-root user needs a user namespace to create a network namespace.
     as_user = [] if os.geteuid() == 0 else ["--map-current-user", "--keep-caps"]
     with_loopback = ["sh", "-c", 'ip link set lo up && exec "$@"', "-"]
     os.execvp("unshare", ["unshare", "--net", *as_user, *with_loopback, sys.executable, *sys.orig_argv[1:]])  # noqa: S606
 
 
 def cloud_and_proxy_variables() -> list[str]:
-    """The variables that could lead a library to the developer's own credentials or proxies."""
+    """Returns the environment variables that could point a library at the developer's credentials or proxies."""
     return [name for name in os.environ if name.startswith(_FOREIGN) or name.lower().endswith("_proxy")]

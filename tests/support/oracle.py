@@ -1,14 +1,14 @@
-"""The one oracle for loss, order and overlap. It imports nothing from the relay, so that it shares no mistake with it.
+"""The shared test oracle for job loss, ordering and overlap. It imports no relay code, so it shares no bugs with it.
 
-The rules, for each lane:
+It checks three rules for each lane:
 
 - A committed job is *lost* unless one of its requests was accepted.
-- A request is an *inversion* if one for a later job began before it. A duplicate is no exception: a lane moves on only
-  when its job is settled, and a settled job is not sent again.
-- A request *overlaps* if it began while one for another job was open.
+- A request is an *inversion* if a request for a later job began before it. This includes duplicates, because a lane
+  advances only when its job is settled, and a settled job is never sent again.
+- A request *overlaps* if it began while a request for another job was open.
 
-A redrive or a replay is sent out of turn, and says so; only the last rule applies to it. Any other excuse, such as a
-frozen replica, belongs to the scenario that causes it, which leaves those requests out.
+A redriven or replayed job is deliberately sent out of order and marked as such, so only the last rule applies to it. A
+scenario that causes other expected violations, for example by freezing a replica, must exclude those requests itself.
 """
 
 from collections import defaultdict
@@ -19,10 +19,10 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What a receiver saw of one attempt. Requests without times count as begun in the order in which they are given.
+    """One delivery attempt as the receiver saw it. Requests without times are ordered as they are passed in.
 
-    `job` is unique in its `database`, and rises within its `lane`, which is None for a job without order. The request
-    was open at least until `ended_s`, if that is known. `source` is the scenario's own record of the request.
+    `job` is unique within `database`, and increases within `lane`, which is None for an unordered job. The request was
+    open at least until `ended_s`, if that is known. `source` is the scenario's original record of the request.
     """
 
     job: int
@@ -36,7 +36,7 @@ class Request:
 
 
 class Recorded(Protocol):
-    """An `Arrival` of the recording receiver."""
+    """The attributes of `tests.support.receiver.Arrival` that the oracle reads."""
 
     path: str
     headers: Any
@@ -47,7 +47,7 @@ class Recorded(Protocol):
 
 
 def from_arrivals(arrivals: Iterable[Recorded]) -> list[Request]:
-    """Reads the headers of what the recording receiver got. Each destination needs a path of its own."""
+    """Converts a `Receiver`'s arrivals to `Request`s, based on their headers. Each destination needs its own path."""
     return [
         Request(
             int(each.headers["Relay-Sequence"]),
@@ -69,7 +69,7 @@ def _lane(arrival: Recorded) -> Hashable | None:
 
 
 def lost(requests: Iterable[Request], committed: Iterable[int]) -> list[int]:
-    """The jobs that the receiver never accepted. They count as committed in each database that has sent a request."""
+    """Returns the ids of jobs that were never accepted. `committed` applies to every database that sent a request."""
     accepted: dict[str | None, set[int]] = defaultdict(set)
     for each in requests:
         accepted[each.database].update([each.job] if each.is_accepted else [])
@@ -78,7 +78,7 @@ def lost(requests: Iterable[Request], committed: Iterable[int]) -> list[int]:
 
 
 def duplicates(requests: Iterable[Request]) -> list[Request]:
-    """The requests for a job that was accepted before, except redrives."""
+    """Returns the requests for jobs that had already been accepted, excluding redrives."""
     accepted, again = set(), []
     for each in _by_time(requests):
         if (job := (each.database, each.lane, each.job)) in accepted and not each.is_redrive:
@@ -89,7 +89,7 @@ def duplicates(requests: Iterable[Request]) -> list[Request]:
 
 
 def inversions(requests: Iterable[Request]) -> list[Request]:
-    """The requests that began after one for a later job of their lane."""
+    """Returns the requests that began after a request for a later job of the same lane."""
     behind = []
     for lane in _lanes(each for each in requests if not each.is_redrive):
         highest = lane[0].job
@@ -101,7 +101,7 @@ def inversions(requests: Iterable[Request]) -> list[Request]:
 
 
 def overlaps(requests: Iterable[Request]) -> list[tuple[Request, Request]]:
-    """Pairs of an open request, and one for another job of its lane that began meanwhile."""
+    """Returns pairs of requests for different jobs of a lane, where the second began while the first was open."""
     pairs = []
     for lane in _lanes(requests):
         still_open: list[Request] = []
@@ -113,7 +113,7 @@ def overlaps(requests: Iterable[Request]) -> list[tuple[Request, Request]]:
 
 
 def find_violations(requests: Iterable[Request], committed: Iterable[int] = ()) -> list[str]:
-    """A sentence for each breach of the three rules."""
+    """Returns a message for each lost job, inversion and overlap."""
     requests = list(requests)
     return [
         *(f"job {job} was committed, and never accepted" for job in lost(requests, committed)),

@@ -11,7 +11,7 @@ USER = "relay_rotated"
 
 
 class PasswordRotation:
-    """A user whose password is in a file, and the server that asks for it."""
+    """Changes the password of a database user, in the server and in a password file."""
 
     def __init__(self, admin: psycopg.Connection, file: Path) -> None:
         self.file = file
@@ -19,11 +19,11 @@ class PasswordRotation:
         self._number = 0
 
     def dsn(self, dsn: str) -> str:
-        """The superuser's DSN with this user in its place, without the password."""
+        """Returns a superuser DSN rewritten for this user, without a password."""
         return dsn.replace("postgres@", f"{USER}@")
 
     def change(self) -> str:
-        """Changes the password in the database and ends the user's sessions; returns it for the file."""
+        """Changes the password only in the database, ends the user's sessions, and returns the new password."""
         password = self._set_password()
         self.end_sessions()
         return password
@@ -41,13 +41,13 @@ class PasswordRotation:
         return password
 
     def end_sessions(self) -> None:
-        """Ends the user's sessions, but not one that is being opened."""
+        """Terminates the user's sessions. It can miss a session that is still connecting."""
         self._admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = %s", (USER,))
 
 
 @contextmanager
 def rotating_password(database: str, file: Path) -> Iterator[PasswordRotation]:
-    """A new user with the role outbox_relay, whose password is in `file`. The server trusts all other users."""
+    """Creates a user in the `outbox_relay` role, with its password in `file`. Other users keep trust authentication."""
     with psycopg.connect(database, autocommit=True) as admin:
         [[access]] = admin.execute("SHOW hba_file").fetchall()
         before = Path(access).read_text()

@@ -1,4 +1,4 @@
-"""Payloads and bodies that a careless relay would change."""
+"""Edge-case payloads and bodies that would be altered if the relay parsed or re-encoded them."""
 
 import base64
 import os

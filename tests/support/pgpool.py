@@ -13,7 +13,7 @@ from tests.support.ports import free_port
 
 @contextmanager
 def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
-    """Yields a DSN for `dsn` through pgpool-II, in front of one server."""
+    """Starts Pgpool-II in front of the single server in `dsn`, and yields a DSN that connects through it."""
     server = psycopg.conninfo.conninfo_to_dict(dsn)
     port = free_port()
     folder = sandbox.path / f"pgpool-{port}"
@@ -21,7 +21,7 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     if is_root():
         os.chown(folder, NOBODY, NOBODY)
     settings, access = folder / "pgpool.conf", folder / "pool_hba.conf"
-    # As docs/deploy/managed-postgresql.md advises for one server.
+    # These are the settings that docs/deploy/managed-postgresql.md recommends for a single server.
     settings.write_text(
         f"backend_clustering_mode = 'raw'\nlisten_addresses = '127.0.0.1'\nport = {port}\n"
         f"socket_dir = '{folder}'\npcp_socket_dir = '{folder}'\npcp_port = {free_port()}\n"

@@ -15,7 +15,7 @@ from tests.support import external_tools
 from tests.support.ports import free_port
 from tests.support.waiting import eventually_sync
 
-#: For `further`: two server connections, which take turns, so that a client's next transaction gets the other one.
+#: A value for `further`: two server connections used round-robin, so consecutive transactions use different sessions.
 TWO_SESSIONS = "default_pool_size = 2\nserver_round_robin = 1\n"
 
 _STATE = """
@@ -42,9 +42,9 @@ def pgbouncer(
     further: str = "",
     port: int = 0,
 ) -> Iterator[str]:
-    """Yields a DSN for `dsn` through the pooler, which accepts the user postgres and `users`.
+    """Starts PgBouncer, and yields a DSN that reaches `dsn` through it. It accepts the user postgres and `users`.
 
-    The server's other databases have their own names. `further` lines end the pooler's file.
+    The server's other databases are reachable under their own names. `further` is appended to the configuration file.
     """
     server_dsn = psycopg.conninfo.conninfo_to_dict(dsn)
     port, address = port or free_port(), f"host={server_dsn['host']} port={server_dsn['port']}"
@@ -70,7 +70,7 @@ def pgbouncer(
 
 
 async def leaked_session_state(dsn: str) -> list[list[str]]:
-    """Returns what a new session would not have, for each of the two behind a pooler with TWO_SESSIONS."""
+    """Returns the leftover session state of both server sessions behind a pooler that uses `TWO_SESSIONS`."""
     async with (
         await psycopg.AsyncConnection.connect(dsn) as one,
         await psycopg.AsyncConnection.connect(dsn) as other,
@@ -82,7 +82,7 @@ async def leaked_session_state(dsn: str) -> list[list[str]]:
 
 @cache
 def _own_settings() -> list[str]:
-    """pg_settings lacks the settings that the relay makes up, and those of an extension that is not loaded."""
+    """Returns the dotted setting names in the relay's SQL. pg_settings omits custom and unloaded extension settings."""
     text = build_script() + b"".join(SQL.values()).decode()
     return sorted(set(re.findall(r"(?:set_config\('|current_setting\('|SET LOCAL )(\w+\.\w+)", text)))
 

@@ -1,4 +1,4 @@
-"""Ports for servers that a test starts later, or starts again."""
+"""Allocates ports for servers that a test starts later or restarts."""
 
 import asyncio
 import contextlib
@@ -11,10 +11,10 @@ from pathlib import Path
 
 from tests.support.waiting import eventually
 
-# The kernel gives ports from 32768 on to outgoing connections and to servers that ask for any, and Kubernetes takes
-# those from 30000 on. So nobody takes a port of this range between the moment it is chosen and the server's start.
+# The kernel assigns ephemeral ports from 32768 up, and Kubernetes uses node ports from 30000 up. So nothing else takes
+# a port in this range between its allocation and the server's start.
 PORTS = range(20_000, 30_000)
-# All test processes of a user take turns through the range, so no two of them get the same port.
+# A counter file that all of a user's test processes share, so that no two of them get the same port.
 _TURN = Path(tempfile.gettempdir()) / f"outbox-relay-test-ports-{os.getuid()}"
 
 

@@ -13,9 +13,10 @@ from tests.support.ports import free_port
 
 
 class Postgres(postgres.Postgres):
-    """The demo's cluster with `binaries` of another version and `options` for `postgres -c`.
+    """Extends the demo's cluster with `binaries` of another version and `options` for `postgres -c`.
 
-    With `tcp` it also listens on 127.0.0.1, at a free port. New databases sort by ICU's `collation`, or else by bytes.
+    With `tcp`, the server also listens on a free port of 127.0.0.1. New databases use the ICU locale `collation`, or
+    bytewise ordering by default.
     """
 
     def __init__(
@@ -33,14 +34,13 @@ class Postgres(postgres.Postgres):
         self.collation = collation
 
     def create_database(self, name: str, *, template: str | None = None) -> str:
-        """Creates a database, as a copy of `template`, which must have no connections; returns its DSN."""
+        """Creates a database and returns its DSN. The optional `template` database must have no connections."""
         names = sql.Identifier(name), sql.Identifier(template or ("template0" if self.collation else "template1"))
         statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(*names)
         if self.collation and not template:
             statement += sql.SQL(" LOCALE_PROVIDER icu ICU_LOCALE {}").format(self.collation)
         with psycopg.connect(self.dsn(), autocommit=True) as connection:
-            # Copying the files takes half the CPU time of logging each page, but causes checkpoints.
-            # PostgreSQL 14 always copies the files.
+            # FILE_COPY takes half the CPU time of WAL_LOG, but forces checkpoints. PostgreSQL 14 always copies files.
             has_cheap_checkpoints = self.options.get("fsync") == self.options.get("full_page_writes") == "off"
             if has_cheap_checkpoints and connection.info.server_version >= 150000:
                 statement += sql.SQL(" STRATEGY FILE_COPY")
@@ -56,10 +56,10 @@ class Postgres(postgres.Postgres):
         super().start()
 
     def kill(self) -> None:
-        """Crash the server: every process ends at once, and the next start recovers from the WAL."""
+        """Crashes the server with an immediate shutdown, so that the next start runs WAL recovery."""
         self._stop_with_signal(signal.SIGQUIT)
 
     def restart(self) -> None:
-        """Stops and starts on the same address."""
+        """Restarts the server on the same address."""
         self.stop()
         self.start()

@@ -1,4 +1,4 @@
-"""Where the programs of a PostgreSQL major are: in Debian's package, or else in conda-forge's."""
+"""Finds the binaries of a PostgreSQL major version, from Debian's package or otherwise from conda-forge."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ PINNED = {"14": "14.23", "15": "15.18", "16": "16.14", "17": "17.10", "18": "18.
 
 
 def binaries(major: str) -> Path | None:
-    """The folder of `postgres` and `initdb` of this major, or None for `embedded`, the demo's own."""
+    """Returns the `bin` directory of a major version, or None for `embedded`, the server that the demo uses."""
     if major == "embedded":
         return None
     debian = Path(f"/usr/lib/postgresql/{major}/bin")

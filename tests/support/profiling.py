@@ -1,4 +1,4 @@
-"""What a function costs: its Python calls, which do not depend on the machine or its load, and its CPU time."""
+"""Measures a function's cost as CPU time, or as a call count, which does not depend on the machine or its load."""
 
 import cProfile
 import statistics
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 def count_calls(work: Callable[[], object]) -> int:
-    """The calls that `work` makes, built-in ones included, after a first run that fills the caches."""
+    """Counts the function calls that `work` makes, including built-ins, after a warm-up run."""
     work()
     with cProfile.Profile() as profile:
         work()

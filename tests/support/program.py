@@ -1,4 +1,4 @@
-"""Starts `relay` in an interpreter of its own, as a benchmark, another release or a test of the start needs it."""
+"""Starts `relay` in a new interpreter instead of forking, for benchmarks, other releases and startup tests."""
 
 import asyncio
 import os
@@ -15,14 +15,14 @@ ROOT = Path(relay.__file__).parents[1]
 
 
 def environment_with(**variables: str) -> dict[str, str]:
-    """This process's environment without settings of the relay, with this tree's code and these variables."""
+    """Returns `os.environ` without RELAY_* and OTEL_*, plus `variables` and a PYTHONPATH for the working tree."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("RELAY_", "OTEL_"))}
     return {**inherited, "PYTHONPATH": str(ROOT), **variables}
 
 
 @dataclass(frozen=True)
 class CommandResult:
-    """A finished command."""
+    """The exit code, stdout and stderr of a finished command."""
 
     code: int
     output: str
@@ -31,7 +31,7 @@ class CommandResult:
 
 @dataclass(frozen=True)
 class Program:
-    """`python -m relay` with exactly these variables. Without a `file`, they must name the configuration."""
+    """Runs `python -m relay` with exactly `environment`, which must provide the configuration unless `file` is set."""
 
     sandbox: Sandbox
     environment: Mapping[str, str]
@@ -41,20 +41,20 @@ class Program:
 
     @property
     def log(self) -> Path:
-        """The log of all processes with this file."""
+        """The log file shared by all processes that use this configuration file."""
         assert self.file is not None
         return self.file.with_suffix(".log")
 
     def start(self, *arguments: str, log: Path | None = None) -> subprocess.Popen[bytes]:
-        """Starts a process that ends with the sandbox at the latest."""
+        """Starts a process. Closing the sandbox stops the process if it is still running."""
         return self.sandbox.start(self._argv(arguments), log=log or self.log, env=self.environment)
 
     async def succeed(self, *arguments: str) -> None:
-        """Runs a command, which prints to the log and must succeed."""
+        """Runs a command with its output sent to the log, and asserts that it succeeds."""
         assert await wait_for_exit(self.sandbox, self.start(*arguments)) == 0, self.log.read_text()[-2000:]
 
     async def run(self, *arguments: str) -> CommandResult:
-        """Runs a command in the current folder, and returns what it printed."""
+        """Runs a command in the current directory, and returns its exit code and output."""
         process = await asyncio.create_subprocess_exec(
             *self._argv(arguments),
             env=self.environment,
@@ -71,7 +71,7 @@ class Program:
 
 
 async def wait_for_exit(sandbox: Sandbox, process: subprocess.Popen[bytes]) -> int:
-    """Waits for a process of the sandbox to end; its exit code."""
+    """Waits for a sandbox process to exit, and returns its exit code."""
     code = await asyncio.to_thread(process.wait)
     sandbox.untrack(process)
     return code

@@ -1,4 +1,4 @@
-"""The Pythons of this machine that the relay supports, and packages for their environments."""
+"""Finds the supported Python interpreters on this machine, and installs packages for them."""
 
 import os
 import re
@@ -12,7 +12,7 @@ USABLE = (
 
 
 def pythons() -> dict[str, Path]:
-    """Every Python >= 3.11 that can make an environment, one of each installation, from the oldest to the newest."""
+    """Returns one interpreter per Python 3.11+ installation that can create a virtualenv, oldest first."""
     places = [Path(place) for place in (*os.environ["PATH"].split(os.pathsep), "/usr/local/bin", "/usr/bin")]
     places += Path.home().glob(".pyenv/versions/*/bin")
     found: dict[str, Path] = {}
@@ -26,8 +26,8 @@ def pythons() -> dict[str, Path]:
 
 
 def install(python: Path, *arguments: str | Path) -> None:
-    """Runs `pip install` for the environment of this interpreter, which needs no pip of its own."""
-    # As in the Makefile: uv is faster, but does not read pip's configuration.
+    """Runs `pip install` for the given interpreter's environment, which does not need to contain pip."""
+    # As in the Makefile, try uv first because it is faster. Fall back to pip, as uv ignores pip's configuration.
     uv = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--python", python, *arguments]
     if subprocess.run(uv, check=False).returncode:
         subprocess.run([sys.executable, "-m", "pip", "--python", python, "install", "--quiet", *arguments], check=True)

@@ -1,4 +1,4 @@
-"""Queries of the tests."""
+"""SQL query helpers for tests."""
 
 import contextlib
 from pathlib import Path
@@ -10,7 +10,7 @@ from psycopg.rows import TupleRow
 
 from tests.support.waiting import eventually
 
-#: Empties a migrated database.
+#: SQL that empties a migrated database.
 RESET_SQL = Path(__file__).with_name("empty.sql").read_bytes()
 _JOBS = "SELECT destination, status, count(*), sum(attempts) FROM outbox.job GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100"
 
@@ -18,29 +18,29 @@ Connection = psycopg.AsyncConnection[TupleRow]
 
 
 async def rows(connection: Connection, query: str | sql.Composed, *parameters: object) -> list[tuple[Any, ...]]:
-    """The rows of a query."""
+    """Returns all rows of a query."""
     cursor = await connection.execute(query.encode() if isinstance(query, str) else query, parameters or None)
     return await cursor.fetchall()
 
 
 async def column(connection: Connection, query: str | sql.Composed, *parameters: object) -> list[Any]:
-    """The first column of a query."""
+    """Returns the first column of each row of a query."""
     return [row[0] for row in await rows(connection, query, *parameters)]
 
 
 async def one(connection: Connection, query: str | sql.Composed, *parameters: object) -> tuple[Any, ...]:
-    """The only row of a query."""
+    """Returns the only row of a query."""
     [row] = await rows(connection, query, *parameters)
     return row
 
 
 async def value(connection: Connection, query: str | sql.Composed, *parameters: object) -> Any:
-    """The first column of a query's only row."""
+    """Returns the first column of a query's only row."""
     return (await one(connection, query, *parameters))[0]
 
 
 async def until(connection: Connection, query: str, *parameters: object) -> None:
-    """Repeats the query until its one value is true. A TimeoutError says which jobs the table had."""
+    """Repeats a single-value query until it returns true. On timeout, the error includes a summary of the job table."""
     try:
         await eventually(lambda: value(connection, query, *parameters), query)
     except TimeoutError as error:
@@ -50,5 +50,5 @@ async def until(connection: Connection, query: str, *parameters: object) -> None
 
 
 async def counts(connection: Connection) -> dict[str, int]:
-    """The number of jobs in each status."""
+    """Returns the number of jobs in each status."""
     return dict(await rows(connection, "SELECT status, count(*) FROM outbox.job GROUP BY status"))

@@ -1,4 +1,4 @@
-"""Requests as their bytes arrived, which `Receiver` would parse and so tidy up, compared with their jobs' rows."""
+"""Records raw HTTP requests, which `Receiver` would normalize, and compares them with the inserted jobs."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -9,39 +9,39 @@ from relay.rules.requests.headers import valid_traceparent, valid_tracestate
 from tests.support.sink import RESPONSE, Sink, split_request
 from tests.support.waiting import eventually
 
-#: The first line, the headers in order, and the body.
+#: The request line, the headers in their original order, and the body.
 Request = tuple[bytes, list[tuple[str, str]], bytes]
 
 
 @dataclass
 class RawRecorder:
-    """The URL of a sink that was given `take`, and the requests that arrived."""
+    """Records the requests to a sink. Pass `take` as the sink's handler, and set `url` to the sink's URL."""
 
     url: str = ""
     requests: list[Request] = field(default_factory=list)
 
     def take(self, sink: Sink, _head: bytes, request: bytes) -> None:
-        """Records the request, and answers 204."""
+        """Records the request, and responds with 204."""
         self.requests.append(split_request(request))
         sink.transport.write(RESPONSE)
 
     def has(self, *jobs: int) -> bool:
-        """Whether each of these jobs has arrived."""
+        """Whether a request has arrived for each of these job ids."""
         return {*jobs} <= {sequence(each) for each in self.requests}
 
     async def wait_for(self, *jobs: int) -> list[Request]:
-        """Waits for the requests of these jobs, and returns them in this order."""
+        """Waits for a request for each of these job ids, and returns the requests in the same order."""
         await eventually(lambda: self.has(*jobs), f"the jobs {jobs}")
         return [next(each for each in self.requests if sequence(each) == job) for job in jobs]
 
 
 def sequence(request: Request) -> int:
-    """The id of its job."""
+    """Returns the job id of a request."""
     return int(dict(request[1])["Relay-Sequence"])
 
 
 def differences(request: Request, columns: dict[str, Any]) -> list[str]:
-    """What did not arrive as it was inserted, or arrived though it was not inserted."""
+    """Compares a request with the inserted `columns`, and lists its missing, altered or unexpected parts."""
     first, pairs, body = request
     given = {name: value for name, value in columns.items() if value is not None}
     headers = dict(pairs)

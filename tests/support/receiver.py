@@ -1,4 +1,4 @@
-"""A receiver on a real socket that answers as the test says: with whole responses, or byte by byte."""
+"""A test receiver on a real socket. Tests control its responses at the HTTP level or byte by byte."""
 
 import asyncio
 import contextlib
@@ -18,16 +18,16 @@ from aiohttp import web
 from relay.model.destination import Destination
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-OVERSIZED_BYTES = 2**24  # bytes; larger than all buffers between the sender and a receiver that does not read
+OVERSIZED_BYTES = 2**24  # larger than all socket buffers between the sender and a receiver that does not read
 HEADERS = [("Content-Type", "application/json"), ("User-Agent", "outbox-relay/test")]
 
 
 @dataclass
 class Arrival:
-    """One request; times are the monotonic clock's (s); `ended` and `status` are None until answered.
+    """One received request. Times are in monotonic seconds. `ended` and `status` are None until the response.
 
-    `target` is path and query as they were sent. `awaited` is the last time at which another request of its lane came
-    while its sender still waited for the answer.
+    `target` is the raw path and query. `awaited` is the last time at which another request of the same lane arrived
+    while the sender was still waiting for this response.
     """
 
     path: str
@@ -42,10 +42,10 @@ class Arrival:
     transport: asyncio.Transport | None = field(default=None, compare=False, repr=False)
 
     def is_abandoned(self) -> bool:
-        """Whether the sender has closed the connection by now. It asks the kernel, and only Linux tells.
+        """Whether the sender has closed the connection, according to the kernel. Only Linux reports this.
 
-        The event loop takes more turns to report a closed connection than a new request, above all over TLS. So after a
-        stall of a few milliseconds, it reports the two in the wrong order.
+        The event loop's view is unreliable: it needs more iterations to report a closed connection than a new request,
+        especially over TLS. After a stall of a few milliseconds, it reports the two events in the wrong order.
         """
         if self.transport is None or self.transport.is_closing():
             return True
@@ -70,12 +70,12 @@ Responder = Callable[[Arrival], Awaitable[web.StreamResponse]]
 
 
 async def accept(_arrival: Arrival) -> web.StreamResponse:
-    """The usual answer: 204."""
+    """Responds with 204. This is the default responder."""
     return web.Response(status=204)
 
 
 def status(number: int, **headers: str) -> Responder:
-    """An answer with this status for every request; `Retry_After="5"` becomes the header `Retry-After: 5`."""
+    """Returns a responder with a fixed status and headers. `Retry_After="5"` becomes `Retry-After: 5`."""
 
     async def answer(_arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=number, headers={name.replace("_", "-"): text for name, text in headers.items()})
@@ -91,7 +91,7 @@ class Connection:
         self.writer = writer
         self.number = number
         self.lost = asyncio.Event()
-        self.read = 0  # bytes that `until_lost` read
+        self.read = 0  # bytes read by `until_lost`
 
     async def head(self) -> bytes:
         return await self.reader.readuntil(b"\r\n\r\n")
@@ -113,9 +113,9 @@ class Connection:
         self.lost.set()
 
     def reset(self) -> None:
-        """Reset the connection."""
+        """Aborts the connection with a TCP reset."""
         sock = self.writer.get_extra_info("socket")
-        with contextlib.suppress(OSError):  # on macOS, if the sender has reset it first
+        with contextlib.suppress(OSError):  # macOS fails if the sender has already reset the connection
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.writer.transport.abort()
 
@@ -124,19 +124,19 @@ Handler = Callable[[Connection], Awaitable[None]]
 
 
 def respond_with(*segments: bytes) -> Handler:
-    """A handler that reads one request, writes the segments and closes the connection."""
+    """Returns a handler that reads one request, writes the segments and closes the connection."""
 
     async def handler(connection: Connection) -> None:
         await connection.request()
         for segment in segments:
             await connection.write(segment)
-            await asyncio.sleep(0.01)  # otherwise the kernel joins the segments
+            await asyncio.sleep(0.01)  # otherwise the kernel coalesces the segments
 
     return handler
 
 
 async def keep_responding(connection: Connection) -> None:
-    """Respond with 200 to every request until the connection ends."""
+    """Responds with 200 to every request until the connection closes."""
     while True:
         await connection.request()
         await connection.write(OK)
@@ -144,11 +144,11 @@ async def keep_responding(connection: Connection) -> None:
 
 @dataclass
 class Receiver:
-    """An HTTP server on `host` as an async context manager. `answer` may be replaced at any time.
+    """An HTTP server on `host`, used as an async context manager. A test may replace `answer` at any time.
 
-    With a `handler`, it reads no requests and records no `arrivals`: it runs the handler for each of its `connections`,
-    and closes the connection when that returns. A `listener` takes the place of `host` and `port`, and is closed at
-    the end. With `cancels`, an answer is cancelled when its sender closes the connection.
+    With a `handler`, the server does not parse requests or record `arrivals`. It runs the handler for each connection,
+    and closes the connection when the handler returns. A `listener` socket replaces `host` and `port`, and is closed on
+    exit. With `cancels`, a running `answer` is canceled when the sender closes the connection.
     """
 
     answer: Responder = accept
@@ -167,33 +167,33 @@ class Receiver:
     _stack: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack, repr=False)
 
     def url(self, path: str = "/hook") -> str:
-        """The address of `path` on this receiver."""
+        """Returns the URL of `path` on this receiver."""
         return f"http://{self.host}:{self.port}{path}"
 
     def destination(self, **settings: object) -> Destination:
-        """A destination at this receiver."""
+        """Returns a destination that points to this receiver."""
         values: dict[str, object] = {"url": self.url(), "deadline_s": 60.0, "connect_timeout_s": 60.0}
         return Destination("receiver", **(values | settings))  # type: ignore[arg-type]
 
     async def wait_for(self, number: int) -> list[Arrival]:
-        """Waits (a minute at most) until `number` requests have been answered, and returns the answered ones."""
+        """Waits up to 60 s until `number` requests have received a response, and returns all such requests."""
         return await self.wait_until(lambda arrivals: len(arrivals) >= number)
 
     async def wait_until(self, enough: Callable[[list[Arrival]], bool], timeout_s: float = 60.0) -> list[Arrival]:
-        """Waits until the answered requests satisfy `enough`, and returns them. Raises `TimeoutError`."""
+        """Waits until the `answered` requests satisfy `enough`, and returns them. Raises `TimeoutError` on timeout."""
         async with asyncio.timeout(timeout_s), self._changed:
             await self._changed.wait_for(lambda: enough(self.answered))
         return self.answered
 
     async def wait_arrived(self, number: int) -> list[Arrival]:
-        """Waits (a minute at most) until `number` requests have arrived, answered or not."""
+        """Waits up to 60 s until `number` requests have arrived, with or without a response."""
         async with asyncio.timeout(60.0), self._changed:
             await self._changed.wait_for(lambda: len(self.arrivals) >= number)
         return list(self.arrivals)
 
     @property
     def answered(self) -> list[Arrival]:
-        """The requests that have been answered, in order of arrival."""
+        """The requests that have received a response, in order of arrival."""
         return [arrival for arrival in self.arrivals if arrival.ended is not None]
 
     async def _handle(self, request: web.Request) -> web.StreamResponse:
@@ -218,7 +218,7 @@ class Receiver:
         return response
 
     def _note_open_requests(self, new: Arrival) -> None:
-        """A request that is never answered has no end, by which the oracle could tell what it has overlapped."""
+        """Sets `awaited` on the lane's open requests, so the oracle can detect overlaps with unfinished requests."""
         if (entity_key := new.headers.get("Relay-Entity-Key")) is None:
             return
         earlier = self._open.get((new.path, entity_key), [])
@@ -240,7 +240,7 @@ class Receiver:
 
     def _forget(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled():
-            task.exception()  # a handler may end in any way; its test looks at what the sender saw
+            task.exception()  # ignore handler errors: the test checks what the sender saw
         self._tasks.remove(task)
 
     async def _serve(self, connection: Connection) -> None:
@@ -279,7 +279,8 @@ class Receiver:
         family = socket.AF_INET6 if ":" in self.host else socket.AF_INET
         listener = self.listener or socket.create_server((self.host, self.port), family=family)
         self.port = listener.getsockname()[1]
-        # asyncio listens anew, by default with a backlog of 100. Beyond it, the kernel drops connections for seconds.
+        # asyncio calls listen() again, with a default backlog of 100. When the backlog overflows, the kernel drops
+        # connections for seconds.
         server = await asyncio.get_running_loop().create_server(
             await self._protocols(), sock=listener, ssl=self.tls, backlog=2048
         )
@@ -295,7 +296,7 @@ class Receiver:
 def raw_receiver(
     handler: Handler, *, tls: ssl.SSLContext | None = None, buffer_bytes: int | None = None, port: int = 0
 ) -> Receiver:
-    """A receiver that runs `handler` for each connection. `buffer_bytes` limits what the kernel receives for it."""
+    """Returns a receiver that runs `handler` for each connection. `buffer_bytes` sets its socket receive buffer."""
     listener = socket.create_server(("127.0.0.1", port))
     if buffer_bytes is not None:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
@@ -304,9 +305,9 @@ def raw_receiver(
 
 @contextlib.contextmanager
 def threaded_server(converse: Callable[[socket.socket], None], secure: ssl.SSLContext | None = None) -> Iterator[int]:
-    """The port of a server in a thread. It passes one connection after the other to `converse`, and then closes it.
+    """Runs a server in a thread, and yields its port. It passes each connection in turn to `converse`, then closes it.
 
-    It is for what a `Receiver` cannot do: act while the event loop is blocked, leave data unread, or send a TLS alert.
+    Use it for what a `Receiver` cannot do: act while the event loop is blocked, leave data unread, or send a TLS alert.
     """
 
     def serve() -> None:
@@ -316,7 +317,7 @@ def threaded_server(converse: Callable[[socket.socket], None], secure: ssl.SSLCo
                 accepted.close()
                 return
             with contextlib.suppress(OSError):
-                # Otherwise the kernel delays the response until an acknowledgement arrives, which never does.
+                # Otherwise Nagle's algorithm delays the response until an ACK arrives, which never happens.
                 accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 with secure.wrap_socket(accepted, server_side=True) if secure else accepted as connection:
                     converse(connection)
@@ -329,7 +330,7 @@ def threaded_server(converse: Callable[[socket.socket], None], secure: ssl.SSLCo
         yield listener.getsockname()[1]
     finally:
         is_over.set()
-        # A last connection ends the thread's `accept`. Only Linux lets a shutdown of the listener do that.
+        # Connect once more to unblock the thread's `accept`. Shutting down the listener works only on Linux.
         with listener, socket.create_connection(listener.getsockname()):
             thread.join(10)
 

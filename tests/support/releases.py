@@ -1,4 +1,4 @@
-"""Released versions of the relay, taken from the repository's history and installed with their own dependencies."""
+"""Checks out released versions of the relay from the git history, and installs them with their own dependencies."""
 
 import hashlib
 import subprocess
@@ -14,7 +14,7 @@ from tests.support.installation import Installation
 from tests.support.pythons import install
 from tests.support.repository import ROOT
 
-#: The commit of each release, and the number of its last migration.
+#: Maps each release's commit to the number of its last migration.
 RELEASES = {
     "c051702": 9,
     "1bb7ded": 32,
@@ -32,12 +32,12 @@ RELEASES = {
     "5c52a90e": 64,
     "c568c6e9": 67,
 }
-#: The releases whose database needs a migration.
+#: The releases whose schema is older than the current one.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}
 
 
 def install_release(commit: str) -> Path:
-    """Returns a folder with the files of a release, and its `.venv`. Both are kept for the next run."""
+    """Returns a cached directory that contains a release's files and its `.venv`."""
     return ensure_cached(CACHE / "releases" / commit, _install)
 
 
@@ -49,7 +49,7 @@ def _install(folder: Path) -> None:
 
 
 def _environment(requirements: Path) -> Path:
-    """Releases with the same requirements share an environment, so that these are installed and compiled once."""
+    """Returns a cached virtualenv. Releases with identical requirements share one, to save installation time."""
 
     def create(folder: Path) -> None:
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
@@ -60,13 +60,13 @@ def _environment(requirements: Path) -> Path:
 
 
 def release_installation(commit: str, sandbox: Sandbox, folder: Path, dsn: str, *, fresh: bool = True) -> Installation:
-    """Returns an installation whose commands and replicas are those of a release. Unless `fresh`, they are forked."""
+    """Returns an installation that runs an earlier release. With `fresh=False`, its processes use the fork server."""
     release = install_release(commit)
     old = Installation(sandbox, folder, dsn, python=str(release / ".venv" / "bin" / "python"), fresh=fresh)
     old.release = release
     old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
     if not fresh:
-        # The first command waits for all the imports, which must not count against the time limit of a test's command.
+        # Warm up the fork server, so that its imports do not count against the timeout of the test's first command.
         done = run_relay_sync(["--help"], old.environment, release)
         assert done.returncode == 0, done.stderr
     return old

@@ -1,4 +1,4 @@
-"""Where the files of the repository are."""
+"""Paths within the repository."""
 
 from pathlib import Path
 

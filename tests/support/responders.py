@@ -1,4 +1,4 @@
-"""Answers of a `Receiver` that keep requests open."""
+"""Responders for `Receiver` that keep requests open."""
 
 import asyncio
 from collections.abc import Callable
@@ -15,7 +15,7 @@ async def never_respond(_arrival: Arrival) -> web.StreamResponse:
 
 
 class ResponseBarrier:
-    """Keeps the chosen requests open until `release`, and accepts the others at once."""
+    """A responder that keeps requests matching `is_held` open until `release`, and accepts all others immediately."""
 
     def __init__(self, is_held: Callable[[Arrival], object] = lambda _arrival: True) -> None:
         self._is_held = is_held
@@ -32,5 +32,5 @@ class ResponseBarrier:
 
 
 def first_attempt_of(*jobs: int) -> Callable[[Arrival], bool]:
-    """Chooses the first attempts of these jobs for a `ResponseBarrier`."""
+    """Returns a `ResponseBarrier` predicate that matches the first attempts of these jobs."""
     return lambda arrival: arrival.sequence in jobs and arrival.headers["Relay-Attempt"] == "1"

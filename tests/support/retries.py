@@ -1,4 +1,4 @@
-"""Jobs as an outage leaves them. Only `insert_planned` writes the columns that releases before 1.12 do not know."""
+"""Creates jobs in retry backoff, as after an outage. Only `insert_planned` writes columns added in release 1.12."""
 
 from tests.support.queries import Connection
 
@@ -24,7 +24,7 @@ UPDATE outbox.job
 async def insert_planned(
     connection: Connection, *, failing_s: int = 300, kind: str = "server_error", planned_in_s: int = 3_600, **waiting
 ) -> list[int]:
-    """Like `insert_waiting`, for jobs that this release has failed, and for which its budget had no early try."""
+    """Like `insert_waiting`, but also sets the planned attempt, as if the retry budget had allowed no early try."""
     async with connection.transaction():
         ids = await insert_waiting(connection, **waiting)
         plan = {"ids": ids, "failing_s": failing_s, "kind": kind, "planned_in_s": planned_in_s}
@@ -51,11 +51,14 @@ async def insert_waiting(
 
 
 async def put_in_backoff(connection: Connection, ids: list[int], *, status: int = 500, attempts: int = 3) -> None:
-    """Changes pending jobs as if they had failed with `status` minutes ago, and were due in an hour."""
+    """Updates pending jobs as if they had failed with `status` 5 minutes ago, and makes them due in an hour."""
     await connection.execute(_FAIL, {"ids": ids, "attempts": attempts, "status": status})
 
 
 async def stage_recovery(connection: Connection, ids: list[int]) -> None:
-    """Like `put_in_backoff`, but the first job is due. Its delivery causes early tries of the others in every mode."""
+    """Like `put_in_backoff`, but makes the first job due.
+
+    In every mode, the delivery of the first job triggers early tries of the other jobs.
+    """
     await put_in_backoff(connection, ids)
     await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", ids[:1])

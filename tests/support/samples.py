@@ -1,4 +1,4 @@
-"""Values of the relay's own types, for tests that need one and care about few of its fields."""
+"""Sample values of the relay's types, for tests that depend on only a few of their fields."""
 
 from relay.endpoints.counts import Census
 from relay.model.delivery import Job

@@ -1,6 +1,6 @@
-"""The pytest plugin with what all scenarios share: `--seed`, `--length`, and a place for their figures.
+"""The pytest plugin for scenarios: the `--seed` and `--length` options, and the reporting of measurements.
 
-A scenario is a test of the tier `stress` or `release`. There, only `--length full` runs those with the marker `long`.
+A scenario is a test in the `stress` or `release` tier. Scenarios marked `long` run only with `--length full`.
 """
 
 import random
@@ -12,9 +12,9 @@ from typing import Literal, TypeVar
 import pytest
 
 TIERS = ("tests/stress/", "tests/release/")
-#: These test the scenarios' helpers. They run with the unit tests, so they are not scenarios.
+#: Tests of the scenario helpers. They run with the unit tests, and are not scenarios themselves.
 HELPER_TESTS = "tests/stress/helper_tests/"
-#: These end a hang, unless a scenario has a limit of its own.
+#: Default timeouts that stop a hung scenario. A scenario can set its own timeout instead.
 TIMEOUTS_S = {"short": 1800, "full": 4 * 3600}
 
 Size = TypeVar("Size")
@@ -22,7 +22,7 @@ Size = TypeVar("Size")
 
 @dataclass(frozen=True)
 class Length:
-    """How much a scenario or a benchmark does. `length(500, 2000)` is the first size if short, and else the second."""
+    """The size of a scenario or benchmark run. `length(500, 2000)` is 500 in a short run and 2000 in a full run."""
 
     name: Literal["short", "full"]
 
@@ -35,7 +35,7 @@ class Length:
 
 
 def length_name(given: str) -> str:
-    """Parses `--length`, accepting `long` as the former name of `full`."""
+    """Parses `--length`, accepting `long` as an alias of `full`."""
     return "full" if given == "long" else given
 
 
@@ -52,12 +52,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Applies the length to the scenarios."""
+    """Sets the scenarios' timeouts according to `--length`, and deselects `long` scenarios in a short run."""
     length = config.getoption("length")
     scenarios = [item for item in items if item.nodeid.startswith(TIERS) and not item.nodeid.startswith(HELPER_TESTS)]
     for item in scenarios:
         if item.get_closest_marker("stress"):
-            item.add_marker(pytest.mark.timeout(TIMEOUTS_S[length]))  # an earlier marker wins
+            item.add_marker(pytest.mark.timeout(TIMEOUTS_S[length]))  # a test's own timeout marker takes precedence
     if left_out := {item for item in scenarios if length == "short" and item.get_closest_marker("long")}:
         config.hook.pytest_deselected(items=list(left_out))
         items[:] = [item for item in items if item not in left_out]
@@ -71,13 +71,13 @@ def length(pytestconfig: pytest.Config) -> Length:
 
 @pytest.fixture
 def report(record_property: Callable[[str, object], None]) -> Callable[[object], None]:
-    """Takes a line of figures, which the summary shows whether the test passes or not."""
+    """Returns a function that adds a line of measurements to the test summary, whether the test passes or fails."""
     return lambda figures: record_property("figures", str(figures))
 
 
 @pytest.fixture
 def seed(pytestconfig: pytest.Config, length: Length, report: Callable[[object], None]) -> int:
-    """The value of `--seed`, or a new seed. The summary says how to repeat it."""
+    """The value of `--seed`, or a random seed. The test summary shows the options that reproduce the run."""
     given = pytestconfig.getoption("seed")
     chosen = random.randrange(1_000_000) if given is None else given
     report(f"repeat with --seed {chosen} --length {length.name}")
@@ -95,7 +95,7 @@ def _signals_interrupt() -> Iterator[None]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Shows what the tests have reported."""
+    """Prints the measurements that tests have passed to the `report` fixture."""
     for each in (*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")):
         if lines := [text for name, text in getattr(each, "user_properties", ()) if name == "figures"]:
             terminalreporter.write_sep("-", each.nodeid)

@@ -1,7 +1,7 @@
-"""The pytest plugin that decides which tests run, and what they may use. `pyproject.toml` explains each marker.
+"""The pytest plugin that selects tests and restricts the programs they may use. `pyproject.toml` explains each marker.
 
-Without a path, pytest runs the *core*: the folders of `testpaths`, except the tests with a marker of NOT_CORE. With a
-path, it runs every test there.
+Without a path argument, pytest runs the *core*: the directories in `testpaths`, except tests with a marker in
+`NOT_CORE`. With a path argument, pytest runs every test under that path.
 """
 
 import os
@@ -16,11 +16,12 @@ import pytest
 from tests.support import external_tools, macos
 
 NOT_CORE = {"long", "needs", "slow", "timed"}
-#: The other tiers exist to use further tools, which `.ci/with` installs.
+#: The directories in which the program guard applies. The other tiers need extra tools, which `.ci/with` installs.
 GUARDED = ("tests/unit", "tests/integration", "tests/system", "tests/guarantees", "tests/stress/helper_tests")
-#: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
+#: Each of these variables makes the standard fixtures use an external program, so setting one disables the program
+#: guard.
 VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
-#: Tests of whole replicas often wait, so it takes four workers to fill two cores.
+#: Tests with real replicas spend much of their time waiting, so it takes four workers to keep two cores busy.
 WORKERS = 4
 
 _PROGRAMS = pytest.StashKey[Path]()
@@ -57,7 +58,7 @@ def _is_linux() -> bool:
 
 
 def _refuse_skip(node: Node, report: pytest.TestReport | pytest.CollectReport) -> None:
-    """Under CI on Linux, turns a skip in the core into a failure, since `make test` skips nothing there."""
+    """Turns a skipped core test into a failure in CI on Linux, where `make test` must not skip anything."""
     if report.skipped and os.environ.get("CI") and _is_linux() and _is_core(node) and _is_guarded(node):
         report.outcome = "failed"
         report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `slow`: {report.longrepr}"
@@ -69,12 +70,12 @@ def _has_no_path(config: pytest.Config) -> bool:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """A path runs in one process unless `-n` says otherwise, since it may measure something."""
+    """Runs explicit paths in a single process unless `-n` is given, because those tests may measure performance."""
     return WORKERS if _has_no_path(config) else 0
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Creates this process's folder of allowed programs, and begins to simulate macOS if that is asked for."""
+    """Creates this process's directory of allowed programs, and enables the macOS simulation if requested."""
     if macos.IS_SIMULATED:
         patch = pytest.MonkeyPatch()
         config.add_cleanup(patch.undo)
@@ -87,7 +88,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, object]:
-    """Guards the import of a file, which happens whatever its markers are."""
+    """Applies the program guard during collection, because a test file is imported regardless of its markers."""
     with _guard(collector):
         report = yield
     _refuse_skip(collector, report)
@@ -95,7 +96,7 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Marks a test with its tier, and with `core`, so that `-m` can choose both."""
+    """Marks each test with its tier, and with `core` if applicable, so that `-m` can select by either."""
     if not item.nodeid.startswith("tests/"):
         return
     item.add_marker(item.nodeid.split("/")[1])
@@ -104,7 +105,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keeps only the core, unless a path chooses the tests."""
+    """Deselects all tests outside the core, unless a path was given."""
     if _has_no_path(config):
         config.hook.pytest_deselected(items=[item for item in items if "core" not in _markers(item)])
         items[:] = [item for item in items if "core" in _markers(item)]
@@ -112,14 +113,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Guards the test and its fixtures."""
+    """Applies the program guard to a test and its fixtures."""
     with _guard(item, _needed(item)):
         return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Ends a test for which the machine lacks something, before its fixtures are built."""
+    """Skips or fails a test before its fixtures are set up if it needs Linux or a program that is missing."""
     if "linux" in _markers(item) and not _is_linux():
         pytest.skip("needs Linux")
     for name in _needed(item):

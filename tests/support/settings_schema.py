@@ -1,6 +1,6 @@
-"""The JSON schema of the settings, with the text below each key as its description.
+"""Builds the settings' JSON schema, using each field's docstring as its description.
 
-pydantic could add these texts itself, but would read the source for them at the start of every command.
+Pydantic could add these descriptions itself, but it would then parse the source at the start of every command.
 """
 
 import ast
@@ -14,7 +14,7 @@ from relay.config.sections import Section
 
 
 def schema_with_descriptions() -> dict[str, Any]:
-    """Returns the schema."""
+    """Returns the JSON schema of `Settings`, with a description for each documented key."""
     schema, waiting = Settings.model_json_schema(), Section.__subclasses__()
     while waiting:
         section = waiting.pop()

@@ -1,4 +1,4 @@
-"""A job, and a destination that signs it in the ways that a test names."""
+"""A sample job, and a destination with configurable request signatures."""
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination
@@ -12,7 +12,7 @@ JOB = Job(
 
 
 def signing_destination(loaded: Load, *signatures: str, more: str = "") -> Destination:
-    """A destination with these signatures; `{env: K}` is SECRET."""
+    """Returns a destination with the given YAML `signatures` entries, in which `{env: K}` resolves to `SECRET`."""
     text = f"destinations: {{shop: {{url: 'https://shop.example', signatures: [{', '.join(signatures)}]{more}}}}}"
     [destination] = loaded(text, K=SECRET).resolved_destinations()
     return destination

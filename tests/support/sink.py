@@ -1,8 +1,8 @@
-"""A receiver that costs a fraction of any client's CPU time: `listening` in this process, or as a process of its own.
+"""A minimal HTTP receiver that uses far less CPU than any client. Run it with `listening`, or as its own process.
 
-The process answers each POST with 204 after `delay_ms`. It counts what arrives by Idempotency-Key, so that a side that
-delivers less, or twice, cannot win. `GET /` answers with the counts and forgets them; `GET /count` only answers. After
-a POST to a path that begins with /close, the client has to close the connection.
+The process responds to each POST with 204 after `delay_ms`. It counts requests and distinct Idempotency-Key values, so
+that a benchmark can detect missing and duplicate deliveries. `GET /` returns the counts and resets them. `GET /count`
+returns them without a reset. A POST to a path that starts with /close gets a `Connection: close` response.
 """
 
 import argparse
@@ -22,21 +22,22 @@ RESPONSE = b"HTTP/1.1 204 No Content\r\n\r\n"
 RESPONSE_WITH_LENGTH = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
 CLOSING_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 
-#: Gets the connection, on which it writes the answer; the head in lower case; and the whole request as it was sent.
+#: Called with the connection to respond on, the request's header section in lowercase, and the whole raw request.
 RequestHandler = Callable[["Sink", bytes, bytes], None]
 
 
 class Sink(asyncio.Protocol):
-    """One connection. It reads just enough HTTP/1.1 for a client that sends Content-Length.
+    """One connection, with a minimal HTTP/1.1 parser that requires Content-Length for request bodies.
 
-    `at_s` is when the last bytes arrived, by the monotonic clock. `is_new` holds until a request has been taken.
+    `at_s` is the monotonic time at which data last arrived. `is_new` is true until the first request has been handled.
     """
 
     def __init__(self, take: RequestHandler) -> None:
         self.at_s = 0.0
         self.is_new = True
         self._take = take
-        self._pieces: list[bytes] = []  # of an incomplete request; joined late, so that a long body is copied once
+        # The chunks of an incomplete request. They are joined at the end, so that a large body is copied only once.
+        self._pieces: list[bytes] = []
         self._missing = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -54,7 +55,7 @@ class Sink(asyncio.Protocol):
         while data:
             start = data.find(b"\r\n\r\n") + 4
             head = data[:start].lower()
-            _, found, rest = head.partition(b"\r\ncontent-length:")  # faster than `header`
+            _, found, rest = head.partition(b"\r\ncontent-length:")  # faster than calling `header`
             end = start + int(rest[: rest.index(b"\r")]) if found else start
             if start < 4 or len(data) < end:
                 self._pieces, self._missing = [data], end - len(data)
@@ -64,13 +65,13 @@ class Sink(asyncio.Protocol):
 
 
 def header(head: bytes, name: bytes) -> bytes:
-    """The value of a header, or nothing."""
+    """Returns the value of a header, or empty bytes if the header is missing."""
     start = head.find(b"\r\n%b:" % name)
     return head[start + len(name) + 3 : head.index(b"\r\n", start + 2)].strip() if start >= 0 else b""
 
 
 def split_request(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
-    """The first line, the headers in order, and the body. Split by hand, so that no library hides what was in them."""
+    """Splits a request into request line, headers and body without an HTTP library, which might normalize them."""
     head, _, body = request.partition(b"\r\n\r\n")
     first, *lines = head.split(b"\r\n")
     return first, [(name, value) for name, _, value in (line.decode("latin-1").partition(": ") for line in lines)], body
@@ -80,7 +81,7 @@ def split_request(request: bytes) -> tuple[bytes, list[tuple[str, str]], bytes]:
 async def listening(
     take: RequestHandler, tls: ssl.SSLContext | None = None, *, backlog: int = 1024
 ) -> AsyncIterator[int]:
-    """Calls `take` for each request to a port of 127.0.0.1, and yields the port."""
+    """Listens on a free port of 127.0.0.1, calls `take` for each request, and yields the port."""
     loop = asyncio.get_running_loop()
     server = await loop.create_server(lambda: wrap_tls(Sink(take), tls), "127.0.0.1", 0, backlog=backlog)
     with contextlib.closing(server):
@@ -88,7 +89,7 @@ async def listening(
 
 
 class Counter:
-    """What has arrived at the process since it was last asked."""
+    """Responds to requests, and counts requests, idempotency keys and TLS handshakes since the last reset."""
 
     def __init__(self, delay_s: float) -> None:
         self._delay_s = delay_s
@@ -124,20 +125,20 @@ class Counter:
 
 
 def raise_open_file_limit() -> None:
-    """Raises the soft limit of open files, since a receiver has the other end of thousands of connections."""
+    """Raises the soft limit on open files to the hard limit, because a receiver may have thousands of connections."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 async def serve(delay_ms: float, tls: ssl.SSLContext | None) -> None:
-    """Serves until its standard input ends; the first line of output is the port."""
+    """Prints the port, and serves until standard input is closed."""
     async with listening(Counter(delay_ms / 1000).take, tls, backlog=4096) as port:
         print(port, flush=True)  # noqa: T201
         await asyncio.to_thread(sys.stdin.read)
 
 
 def main() -> None:
-    """Serves as the command line says."""
+    """Parses the command line, and runs the receiver."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("delay_ms", type=float)
     parser.add_argument("--certificate", type=Path, help="serve TLS with the key and the certificates in this file")

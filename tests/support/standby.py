@@ -1,4 +1,4 @@
-"""A streaming standby of a test's PostgreSQL, and the DSN that finds whichever of the two takes writes."""
+"""A PostgreSQL primary with a streaming standby, and a multi-host DSN that selects the writable server."""
 
 import asyncio
 import os
@@ -20,28 +20,28 @@ _STREAMING = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'
 
 @dataclass
 class ReplicationPair:
-    """A primary, and the standby that follows it. `far_ports` has the port at which each is reached by the other."""
+    """A primary and its streaming standby. `far_ports` maps each server to the port that the other one connects to."""
 
     primary: Postgres
     standby: Postgres
     far_ports: dict[Postgres, int]
 
     def dsn(self, database: str) -> str:
-        """The DSN of `database` on whichever of the two is the primary."""
+        """Returns a multi-host DSN for `database` that connects to the current primary."""
         hosts = f"127.0.0.1:{self.primary.port},127.0.0.1:{self.standby.port}"
         return f"postgresql://postgres@{hosts}/{database}?target_session_attrs=read-write"
 
     def fail_over(self) -> None:
-        """The primary crashes and does not come back; the standby takes over."""
+        """Crashes the primary permanently, and promotes the standby."""
         self.primary.kill()
         with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
             connection.execute("SELECT pg_promote()")
 
     def switch_over(self) -> None:
-        """The two change their roles, as planned maintenance does it. The new standby is synchronous."""
+        """Swaps the primary and the standby, as in planned maintenance. The new standby is synchronous."""
         self.primary.stop()
         with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
-            # Set first, so that no commit is acknowledged without a standby.
+            # Set this before promoting, so that no commit is acknowledged without a standby.
             _make_synchronous(connection)
             connection.execute("SELECT pg_promote()")
         self.primary, self.standby = self.standby, self.primary
@@ -50,7 +50,7 @@ class ReplicationPair:
         _await_streaming(self.primary, "sync")
 
     def cut(self) -> None:
-        """The standby hears nothing more of its primary."""
+        """Stops replication, so that the standby receives no more WAL from the primary."""
         with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
             connection.execute("ALTER SYSTEM SET primary_conninfo = ''")
             connection.execute("SELECT pg_reload_conf()")
@@ -60,8 +60,8 @@ class ReplicationPair:
 
 @contextmanager
 def replication_pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[ReplicationPair]:
-    """Both servers, streaming; with `synchronous` every commit that asks for it waits for the standby's disk."""
-    # A crash of the primary must not forget what the standby has: these two keep their promises.
+    """Yields a streaming pair. With `synchronous`, synchronous commits wait for the standby's WAL flush."""
+    # Enable fsync and full-page writes, so that a crashed primary cannot lose WAL that the standby has received.
     options = {**OPTIONS, "fsync": "on", "full_page_writes": "on", "hot_standby": "on", "wal_keep_size": "64MB"}
     with (
         Sandbox() as one,
@@ -112,5 +112,5 @@ def _copy(port: int, standby: Postgres, sandbox: Sandbox) -> None:
 
 
 async def fail_over(pair: ReplicationPair) -> None:
-    """`ReplicationPair.fail_over`, without holding up the test's loop."""
+    """Runs `ReplicationPair.fail_over` in a thread, so that it does not block the event loop."""
     await asyncio.to_thread(pair.fail_over)

@@ -1,4 +1,4 @@
-"""A stand-in for the poolers that manage prepared statements, written from their source. It shares no session."""
+"""Imitates how poolers manage prepared statements, based on their source code. It does not share server sessions."""
 
 import asyncio
 import contextlib
@@ -13,11 +13,11 @@ _PARSED = b"1\0\0\0\4"
 
 
 class StatementCache(TcpProxy):
-    """Makes up a process id, renames statements, and ends a connection that prepares a name twice.
+    """A proxy that fakes the backend PID, renames prepared statements, and disconnects if a name is prepared twice.
 
-    PgBouncer answers each Parse in its turn. The others do so only if the statement is new to the session, which here
-    it never is: PgCat answers before all other replies, and the rest just before the next Parse or Sync is answered.
-    Clients must ask for neither TLS nor GSS.
+    PgBouncer sends each ParseComplete in order. The other poolers do so only if the server session has not yet prepared
+    the statement, and this proxy always acts as if it had. PgCat then sends ParseComplete before all other replies, and
+    the remaining poolers send it just before the reply to the next Parse or Sync. Clients must disable TLS and GSS.
     """
 
     def __init__(self, to: int, pooler: Pooler) -> None:
@@ -26,7 +26,7 @@ class StatementCache(TcpProxy):
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         replies, server = await asyncio.open_connection("127.0.0.1", self.to)
-        # For each Parse that is under way, whether it is answered out of turn.
+        # For each pending Parse, whether its ParseComplete is sent out of order.
         parses: list[bool] = []
         answering = asyncio.create_task(self._answer(replies, writer, parses))
         with contextlib.closing(writer), contextlib.closing(server), contextlib.suppress(OSError, EOFError):

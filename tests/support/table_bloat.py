@@ -1,9 +1,9 @@
-"""Statements that age the job table, with as few rows as its finding needs."""
+"""Statements that bloat the job table, with just enough rows to trigger the corresponding findings."""
 
 from tests.support.databases import connected
 
 AUTOVACUUM_OFF = "ALTER TABLE outbox.job SET (autovacuum_enabled = off)"
-#: Rows that are rolled back are dead too. Without the triggers, they cost little.
+#: Creates dead tuples by rolling back an insert, which is cheap with the triggers disabled.
 DEAD_ROWS = (
     "BEGIN",
     "SET LOCAL session_replication_role = replica",
@@ -11,7 +11,7 @@ DEAD_ROWS = (
        SELECT 't', 'shop', 'key', '1' FROM generate_series(1, 51000)""",
     "ROLLBACK",
 )
-#: Jobs with the longest entity keys, which cannot be compressed. They take over 10 MB in the indexes.
+#: Inserts jobs with incompressible entity keys of maximum length, which take more than 10 MB in the indexes.
 WIDE_ROWS = """
     INSERT INTO outbox.job (topic, destination, entity_key, payload, run_at)
     SELECT 't', 'shop', (SELECT string_agg(md5(n || '-' || part), '') FROM generate_series(1, 16) part), '1',
@@ -20,7 +20,7 @@ WIDE_ROWS = """
 
 
 async def execute(dsn: str, *statements: str) -> None:
-    """Runs the statements one by one in a session, since VACUUM and REINDEX refuse to run among others."""
+    """Runs the statements one by one in one session, as VACUUM and REINDEX cannot run in a multi-statement query."""
     async with connected(dsn) as connection:
         for each in statements:
             await connection.execute(each.encode())

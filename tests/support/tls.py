@@ -1,4 +1,4 @@
-"""The server's side of TLS for `tests.support.sink`."""
+"""Server-side TLS for `tests.support.sink`."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ _GROUPS = {23: "P-256", 24: "P-384", 25: "P-521", 29: "X25519", 4588: "X25519MLK
 
 
 def server_context(certificate: Path, *, resumes: bool) -> ssl.SSLContext:
-    """A context for TLS 1.3. Unless it `resumes` sessions, it issues no tickets, and every handshake is full."""
+    """Returns a TLS 1.3 server context. Without `resumes`, it issues no tickets, so every handshake is a full one."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -22,7 +22,7 @@ def server_context(certificate: Path, *, resumes: bool) -> ssl.SSLContext:
 
 
 def key_shares(hello: bytes) -> list[str]:
-    """The groups for which a ClientHello has keys (RFC 8446, section 4.2.8). They decide much of a handshake's cost."""
+    """Returns the key share groups of a ClientHello (RFC 8446, 4.2.8), which largely determine a handshake's cost."""
 
     def vector(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
         end = length_bytes + int.from_bytes(data[:length_bytes])
@@ -34,22 +34,22 @@ def key_shares(hello: bytes) -> list[str]:
             value, data = vector(data[2:], 2)
             yield kind, value
 
-    rest = hello[43:]  # after the headers of the record and the message, the version and the random bytes
-    for length_bytes in (1, 2, 1):  # the session's id, the cipher suites, and the methods of compression
+    rest = hello[43:]  # skip the record header, the message header, the version and the random bytes
+    for length_bytes in (1, 2, 1):  # skip the session id, the cipher suites and the compression methods
         _, rest = vector(rest, length_bytes)
     shares, _ = vector(dict(entries(vector(rest, 2)[0])).get(_KEY_SHARE, b""), 2)
     return [_GROUPS.get(group, str(group)) for group, _ in entries(shares)]
 
 
 def wrap_tls(above: asyncio.Protocol, context: ssl.SSLContext | None) -> asyncio.Protocol:
-    """`above`, with TLS if there is a context."""
+    """Wraps the protocol `above` in TLS, or returns it unchanged if `context` is None."""
     return above if context is None else TlsServerProtocol(above, context)
 
 
 class TlsServerProtocol(asyncio.Protocol, asyncio.Transport):
-    """The server's side of TLS, below a protocol that only writes. It takes less CPU time than asyncio's.
+    """A minimal server-side TLS layer that uses less CPU than asyncio's. As a transport, it supports only `write`.
 
-    A client that begins without TLS is served without it, so a benchmark can ask for counts at no cost.
+    A client that does not start with a TLS handshake is served in plaintext, so a benchmark can fetch counts cheaply.
     """
 
     def __init__(self, above: asyncio.Protocol, context: ssl.SSLContext) -> None:

@@ -1,4 +1,4 @@
-"""The one way to wait for what raises no event here, such as a change by another process."""
+"""Polling helpers for conditions that a test cannot await directly, such as a change made by another process."""
 
 import asyncio
 import inspect
@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-#: This ends a hang. It is far above what a wait takes on a busy machine.
+#: This timeout only stops a hung test. It is far longer than any wait takes, even on a busy machine.
 WAIT_TIMEOUT_S = 60.0
 _EVERY_S = 0.02
 
@@ -14,9 +14,9 @@ _EVERY_S = 0.02
 async def eventually(
     look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
-    """Calls `look`, which may be async, until its result is true, and returns that result.
+    """Calls `look`, which may be async, until its result is truthy, and returns that result.
 
-    Raises TimeoutError after `within_s`, also if a call hangs. `what` names the awaited thing in that error.
+    Raises TimeoutError after `within_s`, even if a call hangs. `what` describes the condition in the error message.
     """
     try:
         async with asyncio.timeout(within_s) as limit:
@@ -34,7 +34,7 @@ async def eventually(
 def eventually_sync(
     look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
-    """`eventually` for code that has no event loop."""
+    """Like `eventually`, but blocking, for code without an event loop."""
     began_s = time.monotonic()
     while not (found := look()):
         if within_s is not None and time.monotonic() - began_s > within_s:

@@ -1,4 +1,4 @@
-"""Many jobs that wait, and the buffers that replicas read beside them."""
+"""Creates large backlogs of waiting jobs, and counts the buffers that replicas read while those jobs wait."""
 
 from tests.support.queries import Connection, rows
 
@@ -23,7 +23,7 @@ SELECT sum(heap_blks_read + heap_blks_hit + coalesce(idx_blks_read + idx_blks_hi
 
 
 async def add_waiting(connection: Connection, name: str, jobs: int, *, due_in: str = "0 s") -> None:
-    """Adds jobs, three quarters of them in lanes of their own. Autovacuum ends, since its reads would be counted."""
+    """Adds waiting jobs, 75% with a unique entity key. Disables autovacuum, whose reads would be counted too."""
     await connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
@@ -32,12 +32,12 @@ async def add_waiting(connection: Connection, name: str, jobs: int, *, due_in: s
 
 
 async def deliver(connection: Connection, name: str, jobs: int) -> None:
-    """Leaves the rows and the dead index entries of so many delivered jobs."""
+    """Simulates the delivery of `jobs` jobs, leaving their rows and dead index entries behind."""
     for statement in _DELIVERY:
         await connection.execute(statement, {"name": name, "jobs": jobs})
 
 
 async def buffers_read(connection: Connection) -> int:
-    """The buffers of the relay's tables and indexes that all sessions have reported, which may take them 10 s."""
+    """Returns the total buffer accesses to the outbox tables and indexes. Sessions may report them up to 10 s late."""
     [(read,)] = await rows(connection, _READ)
     return int(read)

@@ -1,4 +1,4 @@
-"""A fixture that tells whether an action of the relay wakes the replicas."""
+"""A fixture that checks whether an operation wakes the replicas with a NOTIFY."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.queries import Connection
 
-# A deferred trigger fires at the commit, so its NOTIFY follows all others of its transaction.
+# A deferred trigger fires at commit, so its NOTIFY comes after all other notifications of the transaction.
 _MARK_COMMITS = """
 CREATE FUNCTION public.mark_commit() RETURNS trigger LANGUAGE plpgsql
     AS $$ BEGIN NOTIFY outbox, 'commit'; RETURN NULL; END $$;
@@ -25,9 +25,9 @@ Wakes = Callable[..., Awaitable[bool]]
 
 @pytest.fixture
 async def wakes(connection: Connection) -> AsyncIterator[Wakes]:
-    """Returns whether an action sends a NOTIFY with a payload, by default for the destination `a`.
+    """Returns a function that runs an action and reports whether it sent a NOTIFY with `payload` (default: `a`).
 
-    It fails if the transaction of that NOTIFY has changed a row.
+    The function fails unless the NOTIFY was sent after the action's row changes were committed.
     """
     await connection.execute(_MARK_COMMITS)
 

@@ -1,4 +1,4 @@
-"""Stops PostgreSQL's WAL writer, so that a crash loses the commits that did not wait for the disk."""
+"""Suspends PostgreSQL's WAL writer, so that a crash loses all asynchronous commits."""
 
 import os
 import signal
@@ -15,9 +15,9 @@ SELECT pid, wait_event IS NOT DISTINCT FROM 'WalWriterMain' FROM pg_stat_activit
 
 
 async def stop_wal_writer(connection: AsyncConnection) -> int:
-    """Stops the writer between two writes, and returns its process id. The connection must be in autocommit.
+    """Suspends the WAL writer while it is idle, and returns its PID. The connection must be in autocommit mode.
 
-    During a write it holds a lock for which every commit would wait for ever.
+    If suspended during a write, the WAL writer would hold a lock that blocks every commit indefinitely.
     """
     while True:
         [(pid, _)] = await (await connection.execute(_WRITER)).fetchall()

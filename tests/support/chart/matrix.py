@@ -1,4 +1,4 @@
-"""The values that the chart is rendered with, by what they show."""
+"""Named sets of Helm values with which the tests render the chart."""
 
 from typing import Any
 
@@ -30,12 +30,12 @@ BACKLOG: Values = {
 
 
 def secret(name: str) -> Values:
-    """Return a reference to the connection string in a Secret."""
+    """Returns a reference to the connection string in a Kubernetes Secret."""
     return {"secretKeyRef": {"name": name, "key": "dsn"}}
 
 
 def sidecar(name: str) -> Values:
-    """Return another container, which meets the restricted profile too."""
+    """Returns an extra container that satisfies the `restricted` Pod Security Standard."""
     return {
         "name": name,
         "image": f"images.example/{name}:1",
@@ -50,7 +50,7 @@ def sidecar(name: str) -> Values:
     }
 
 
-# Every key of the chart that changes what is rendered, in some row.
+# Every chart value that affects the rendered manifests appears in at least one entry.
 MATRIX: dict[str, Values] = {
     "smallest": DATABASE,
     "one destination": DATABASE | {"destinations": {"billing": BILLING}},

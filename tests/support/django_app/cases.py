@@ -99,7 +99,7 @@ class Helper(TestCase):
 
 
 class Isolation:
-    """Whichever test runs second would see the rows of the first."""
+    """Mixin that checks test isolation: without it, the second test to run would see the rows of the first."""
 
     def test_the_outbox_starts_empty(self):
         assert column("SELECT topic FROM outbox.job UNION ALL SELECT topic FROM outbox.timer") == []

@@ -55,7 +55,7 @@ def _cluster() -> Iterator[Postgres]:
 
 @pytest.fixture
 def server(_cluster: Postgres) -> Postgres:
-    """Has an empty database `shop`, whose login `owner` can create databases but not roles."""
+    """A server with an empty database `shop`, whose owner `owner` can create databases but not roles."""
     with psycopg.connect(_cluster.dsn(), autocommit=True) as admin:
         for (name,) in admin.execute("SELECT datname FROM pg_database WHERE datname !~ '^(template|postgres)'"):
             admin.execute(sql.SQL("DROP DATABASE {} WITH (FORCE)").format(sql.Identifier(name)))
@@ -67,7 +67,7 @@ def server(_cluster: Postgres) -> Postgres:
 
 @dataclass
 class Project:
-    """Runs commands with `python`, which also imports from the directories in `path`."""
+    """A Django project whose commands run with the interpreter `python`, with `path` added to PYTHONPATH."""
 
     folder: Path
     server: Postgres

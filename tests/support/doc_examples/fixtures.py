@@ -1,4 +1,4 @@
-"""The database of a shop: its user has the role `outbox_producer` and a table of its own."""
+"""Fixtures for the example shop's database, whose user has the `outbox_producer` role and an `orders` table."""
 
 import psycopg
 import pytest
@@ -6,7 +6,7 @@ from psycopg.conninfo import make_conninfo
 
 from tests.support.postgres import Postgres
 
-# Roles belong to the whole server, and other tests create the role `shop` of the pages.
+# Roles are cluster-wide, and other tests create the documented role `shop`, so this role is named `shop_app`.
 SHOP = b"""
 CREATE ROLE shop_app LOGIN IN ROLE outbox_producer;
 ALTER DATABASE shop SET search_path = shop;
@@ -62,7 +62,7 @@ def _shop(postgres: Postgres, template: str) -> str:
 
 @pytest.fixture
 def shop_owner(_shop: str) -> str:
-    """The superuser's DSN of the shop's database."""
+    """Resets the shop database, and returns its superuser DSN."""
     with psycopg.connect(_shop, autocommit=True) as connection:
         connection.execute(EMPTY)
     return _shop

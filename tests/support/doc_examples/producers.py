@@ -1,4 +1,7 @@
-"""The scenario for every page: order 42 is paid, order 13 is refused at COMMIT, three orders are created at once."""
+"""Assertions for the scenario that every producer example in the docs runs.
+
+Order 42 is paid, the payment of order 13 fails at COMMIT, and three orders are created in one batch.
+"""
 
 import psycopg
 from psycopg.rows import TupleRow
@@ -10,19 +13,19 @@ JOBS = b"SELECT destination, topic, entity_key, payload::text, traceparent FROM 
 
 
 def jobs(owner: str) -> list[TupleRow]:
-    """Returns every job in the order of ids."""
+    """Returns all jobs, ordered by id."""
     with psycopg.connect(owner) as connection:
         return connection.execute(JOBS).fetchall()
 
 
 def tenants(owner: str) -> list[str | None]:
-    """Returns the tenant of every job in the order of ids."""
+    """Returns the tenant of each job, ordered by job id."""
     with psycopg.connect(owner) as connection:
         return [tenant for (tenant,) in connection.execute("SELECT tenant FROM outbox.job ORDER BY id")]
 
 
 def assert_paid(owner: str, job_id: object, *, compact: bool = False) -> None:
-    """Checks that order 42 is paid and has a job for each subscriber, first `job_id`, and that order 13 has none."""
+    """Asserts that order 42 is paid and has one job per subscriber, starting at `job_id`, and order 13 has no job."""
     assert jobs(owner) == _paid(compact=compact)
     with psycopg.connect(owner) as connection:
         assert connection.execute("SELECT min(id) FROM outbox.job").fetchall() == [(int(str(job_id)),)]
@@ -31,7 +34,7 @@ def assert_paid(owner: str, job_id: object, *, compact: bool = False) -> None:
 
 
 def assert_created(owner: str, *, compact: bool = False) -> None:
-    """Checks also that each order created at once has its jobs, in the order of creation."""
+    """Asserts that the jobs of the paid order are followed by the jobs of the batch of new orders, in order."""
     created = [
         (destination, "order.created", f"order-{order}", _payload(f'{{"order_id": {order}}}', compact=compact), None)
         for order in CREATED

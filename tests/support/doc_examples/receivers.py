@@ -1,4 +1,4 @@
-"""Runs the receivers of docs/receive: a replica delivers to them, and then come copies and forged requests."""
+"""Tests the example receivers in docs/receive with real deliveries, duplicates and forged requests."""
 
 import asyncio
 import contextlib
@@ -36,18 +36,18 @@ BACKLOG = """
 INSERT INTO outbox.job (topic, destination, payload)
 SELECT 'order.paid', 'shop', json_build_object('order_id', id, 'total', '19.99') FROM generate_series(%s::int, %s) AS id
 """
-# Requests pile up only if their work takes some time.
+# Slow down the handler so that requests queue up in the receiver.
 SLOW_PAYMENTS = """
 CREATE FUNCTION slowly() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.1); RETURN NEW; END';
 CREATE TRIGGER slowly BEFORE INSERT ON payment FOR EACH ROW EXECUTE FUNCTION slowly()
 """
-# The circuit breaker and the retries have their default waits.
+# Recovery is slow because the circuit breaker and the retries use their default delays.
 RECOVERY_S = 150
 
 
 @dataclass(frozen=True)
 class Program:
-    """How to run one page's code: a command in `folder`, in which `{port}` stands for the port."""
+    """The command that runs an example receiver in `folder`. `{port}` in the command is replaced with the port."""
 
     folder: Path
     command: tuple[str, ...]
@@ -55,7 +55,10 @@ class Program:
 
 
 def write_page_code(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
-    """Write the code of a page to files, each with the name of its block; locks are waited for only 0.3 s."""
+    """Writes a docs page's code to files, and shortens its lock timeout to 300 ms.
+
+    `files` maps each file name to the name of a code block, or to None for the page's only code block.
+    """
     text = ROOT.joinpath(f"docs/receive/{name}.md").read_text()
     for file, block in files.items():
         code = snippet(f"docs/receive/{name}.md", block) if block else text.split("```")[1].partition("\n")[2]
@@ -67,7 +70,7 @@ def write_page_code(name: str, folder: Path, files: Mapping[str, str | None]) ->
 
 @contextlib.asynccontextmanager
 async def _running(programs: Mapping[str, Program], sandbox: Sandbox, dsn: str) -> AsyncIterator[dict[str, str]]:
-    """Starts the programs on the database `dsn`, and yields their URLs. Each must still run at the end."""
+    """Starts the receivers on the database `dsn`, and yields their URLs. Fails if a receiver exits early."""
     parts = {key: str(value) for key, value in conninfo_to_dict(dsn).items()}
     database = {
         "PGHOST": parts["host"],
@@ -99,7 +102,7 @@ async def _running(programs: Mapping[str, Program], sandbox: Sandbox, dsn: str) 
 async def check(
     programs: Mapping[str, Program], sandbox: Sandbox, installation: Installation, connection: Connection
 ) -> None:
-    """Start the programs and a replica, and check what each receiver answers and does."""
+    """Starts the receivers and a replica, and checks each receiver's responses and database writes."""
     await connection.execute("DROP TABLE IF EXISTS received, payment")
     await connection.execute(snippet("docs/receive/README.md", "tables").encode())
     async with _running(programs, sandbox, installation.dsn) as urls:
@@ -119,7 +122,7 @@ async def check(
 
 
 async def check_backlog_and_restart(program: Program, installation: Installation, connection: Connection) -> None:
-    """Two replicas with default settings send the program a backlog, and another while its own database restarts."""
+    """Checks that a receiver handles a backlog from two default replicas, and survives a restart of its database."""
     with Sandbox() as sandbox, Postgres(sandbox, options={**OPTIONS, "max_connections": "40"}, tcp=True) as server:
         dsn = server.create_database("shop")
         async with connected(dsn) as shop:
@@ -159,7 +162,7 @@ async def _answers(sender: Sender, destination: Destination, order: int, connect
     assert [await answer(job), await answer(job)] == [204, 204], destination
     ping = replace(job, topic="relay.ping", idempotency_key=f"ping-{order}", body=b'{"type": "relay.ping"}')
     assert await answer(ping) == 204, destination
-    # After an error, the key is free again.
+    # A failed request must not consume its idempotency key.
     second = replace(job, idempotency_key=f"key-{order + 1}", body=_payload(order + 1).encode())
     assert await answer(replace(second, body=b'{"order_id": 1, "total": null}')) == 500, destination
     async with connection.transaction():
@@ -170,5 +173,5 @@ async def _answers(sender: Sender, destination: Destination, order: int, connect
 
 
 def _payload(order: int) -> str:
-    # Bytes that no JSON library would write again.
+    # The unusual formatting does not survive reserialization, so a receiver must verify the raw body.
     return json.dumps({"order_id": order, "total": "19.99"}).replace(":", " :  ").replace("}", ', "name": "Grüße"}')

@@ -1,4 +1,4 @@
-"""The Django project of docs/produce/customer-webhooks.md, built from the page's blocks."""
+"""The Django project of docs/produce/customer-webhooks.md, built from the page's code blocks."""
 
 import contextlib
 import os
@@ -27,7 +27,7 @@ FILES = {
     "test_webhooks.py": "test",
 }
 
-# What the application has before the page begins.
+# The setup that the page assumes the application already has.
 _USERS = b"CREATE ROLE shop_owner LOGIN CREATEDB; CREATE ROLE shop LOGIN"
 _OWNER = b"""
 ALTER DATABASE shop OWNER TO shop_owner;
@@ -41,7 +41,7 @@ DATABASES["default"] = dict(ENGINE="django.db.backends.postgresql", NAME="shop",
 
 @dataclass(frozen=True)
 class Shop:
-    """The project's folder. `ports` has a free port for each one of the page."""
+    """The example project in `folder`. `ports` maps each port on the docs page to a free local port."""
 
     sandbox: Sandbox
     folder: Path
@@ -49,7 +49,7 @@ class Shop:
     environment: dict[str, str]
 
     def block(self, name: str) -> str:
-        """Returns a block of the page, with this test's addresses and files."""
+        """Returns a code block of the page, with this test's addresses and paths substituted."""
         ours = {
             "db.example": f"127.0.0.1:{self.ports[5432]}",
             "https://app.example": f"https://127.0.0.1:{self.ports[443]}",
@@ -57,11 +57,11 @@ class Shop:
             "/etc/ssl": str(self.folder),
             **{str(port): str(self.ports[port]) for port in (8000, 8080, 8081)},
         }
-        # In one pass, since a port of the test may contain one of the page.
+        # Replace in a single pass, because a substituted port number may contain a port number from the page.
         return re.sub("|".join(map(re.escape, ours)), lambda found: ours[found[0]], snippet(PAGE, name))
 
     def run(self, script: str) -> str:
-        """Runs a shell script in the project, and returns its output. Fails if one of its commands does."""
+        """Runs a shell script in the project, and returns its output. Fails if any command in the script fails."""
         done = subprocess.run(
             ["bash", "-ec", script], cwd=self.folder, env=self.environment, capture_output=True, text=True, check=False
         )
@@ -69,19 +69,19 @@ class Shop:
         return done.stdout
 
     def export(self, name: str) -> None:
-        """Runs a block of the page, and keeps the variables that it exports."""
+        """Runs a shell block of the page, and keeps the environment variables that the block exports."""
         variables = self.run(f"{self.block(name)}env -0").split("\0")[:-1]
         self.environment.update(each.split("=", 1) for each in variables)
 
     def start(self, command: str) -> None:
-        """Starts a process in the project, which ends with the sandbox."""
+        """Starts a background process in the project. Closing the sandbox stops the process."""
         argv = ["bash", "-c", f'cd "$0" && exec {command}', str(self.folder)]
         self.sandbox.start(argv, log=self.folder / "processes.log", env=self.environment)
 
 
 @contextlib.contextmanager
 def shop(folder: Path) -> Iterator[Shop]:
-    """Yields the project with its roles and files, but not migrated. Its roles need a cluster of their own."""
+    """Yields the unmigrated project with its roles and files, on a separate cluster because roles are cluster-wide."""
     with Sandbox() as sandbox, Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres:
         ports = {5432: postgres.port, **{port: free_port() for port in (443, 8000, 8080, 8081)}}
         environment = {

@@ -1,4 +1,4 @@
-"""One delivery as its bytes: what really arrives at a receiver's socket."""
+"""Captures the raw bytes of one delivery as they arrive at the receiver's socket."""
 
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
@@ -25,7 +25,7 @@ JOB = Job(
 
 @dataclass(frozen=True)
 class RawRequest:
-    """A request: its first line, its headers in order, its body."""
+    """An HTTP request: the request line, the headers in their original order, and the body."""
 
     line: str
     headers: list[tuple[str, str]]
@@ -38,7 +38,7 @@ class RawRequest:
 
 
 async def deliver(job: Job, destination: Destination) -> RawRequest:
-    """Delivers `job` to a raw socket in place of the destination's host, and returns what came out of it."""
+    """Delivers `job` to a local socket instead of the destination's host, and returns the received request."""
     requests: list[bytes] = []
 
     def take(sink: Sink, _head: bytes, request: bytes) -> None:

@@ -1,4 +1,4 @@
-"""A database with endpoints enabled and no replica, and the tenants acme and globex."""
+"""Fixtures for endpoint tests: a database with endpoints enabled, no replica, and the tenants acme and globex."""
 
 import dataclasses
 import re
@@ -20,7 +20,7 @@ from tests.support.queries import RESET_SQL
 
 @pytest.fixture
 async def database(with_indexes: str) -> str:
-    """The database with the indexes for endpoints, emptied, with the catalogue."""
+    """An emptied database that has the endpoint indexes and the topic catalog."""
     async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
         await connection.execute(re.sub(rb"DROP INDEX.*", b"", RESET_SQL))
     async with Database(with_indexes, name="test", pool_size=1) as connections:
@@ -30,7 +30,7 @@ async def database(with_indexes: str) -> str:
 
 @pytest.fixture
 async def acme(database: str) -> AsyncIterator[TenantScope]:
-    """A tenant for which Ada acts, with the privileges of the relay's role."""
+    """The scope of tenant `acme` with the actor Ada, connected with the privileges of `outbox_relay`."""
     dsn = psycopg.conninfo.make_conninfo(database, options="-c role=outbox_relay")
     async with Database(dsn, name="test", pool_size=4) as connections:
         yield TenantScope(connections, POLICY, "acme", "Ada")
@@ -38,13 +38,13 @@ async def acme(database: str) -> AsyncIterator[TenantScope]:
 
 @pytest.fixture
 def globex(acme: TenantScope) -> TenantScope:
-    """Another tenant."""
+    """The scope of a second tenant, `globex`."""
     return dataclasses.replace(acme, tenant="globex")
 
 
 @pytest.fixture
 async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Runs commands with a configuration that has only the section `endpoints`."""
+    """An installation whose configuration has the `endpoints` section and no destinations."""
     installation = Installation(sandbox, tmp_path, database)
     installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
     installation.configure({}, endpoints=SECTION)

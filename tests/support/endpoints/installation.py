@@ -1,4 +1,4 @@
-"""An installation with endpoints, whose receivers are on the loopback address."""
+"""Configures an installation with customer endpoints whose receivers listen on the loopback address."""
 
 import base64
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ async def enable(
     destinations: Mapping[str, Mapping[str, object]] = {},
     **groups: Mapping[str, object],
 ) -> None:
-    """Writes a configuration with `SECTION` and these keys of it, and runs `relay migrate` and `relay sync`."""
+    """Configures `endpoints` as `SECTION` overridden by `section`, and runs `relay migrate` and `relay sync`."""
     installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
     installation.configure(destinations, endpoints={**SECTION, **section}, **groups)
     for command in ("migrate", "sync"):

@@ -1,4 +1,4 @@
-"""Three tenants with an endpoint each: acme's fails, globex's is disabled, and initech's works. Five jobs wait."""
+"""Seeds an endpoint outage with five waiting jobs: acme's endpoint fails, globex's is disabled, initech's works."""
 
 from dataclasses import replace
 
@@ -12,7 +12,7 @@ SET_FAILING = "UPDATE outbox.endpoint SET failing_since = now() - interval '2 h'
 
 
 async def seed_outage(acme: TenantScope, connection: Connection) -> dict[str, str]:
-    """Returns the name of each tenant's endpoint."""
+    """Creates the outage's endpoints and jobs, and returns the endpoint names by tenant."""
     names = {each: await create_endpoint(replace(acme, tenant=each)) for each in ("acme", "globex", "initech")}
     await record_failure(
         connection, await job(connection, "acme", {"attempts": "1", "claims": "1"}, entity_key="order-42")
@@ -31,7 +31,7 @@ async def seed_outage(acme: TenantScope, connection: Connection) -> dict[str, st
 
 
 async def add_failing_endpoints(connection: Connection, tenants: int) -> None:
-    """Adds a failing endpoint for each of so many further tenants."""
+    """Adds `tenants` more tenants, each with one failing endpoint."""
     await connection.execute(
         "INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin, failing_since, failing_why)"
         " SELECT 'ep.' || lpad(n::text, 20, '0'), 't' || n, 1, '{*}', 'https://example.com', now(), 'no route to host'"

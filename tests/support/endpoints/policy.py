@@ -1,4 +1,4 @@
-"""The section `endpoints` of the tests as plain values."""
+"""The tests' `endpoints` configuration section, resolved to an `EndpointPolicy`."""
 
 import base64
 import dataclasses
@@ -12,7 +12,7 @@ KEY_BYTES, OTHER_KEY_BYTES = base64.b64decode(KEY), base64.b64decode(OTHER_KEY)
 
 
 def policy(**settings: object) -> EndpointPolicy:
-    """Returns the policy with these further keys of the section."""
+    """Returns the tests' endpoint policy, with `settings` overriding keys of the `endpoints` section."""
     section = EndpointsSection.model_validate({**SECTION, **settings, "keys": []})
     return dataclasses.replace(resolve_endpoints(section, []), keys=(KEY_BYTES,))
 

@@ -1,4 +1,4 @@
-"""Endpoints and their jobs, as a test adds and reads them."""
+"""Helpers that insert and read endpoints and their jobs."""
 
 import dataclasses
 from collections.abc import Mapping
@@ -10,7 +10,7 @@ from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints import changes
 from tests.support.queries import Connection, rows
 
-# Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
+# No request is sent to this URL: these tests start no replica, and test events go to a test receiver.
 URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
 DEAD = {"status": "'dead'", "claims": "3", "attempts": "3", "finished_at": "now()", "holds_lane": "false"}
 DONE = {**DEAD, "status": "'done'", "locked_by": "'204'"}
@@ -20,7 +20,7 @@ EARLY_TRY_DUE = {**BACKING_OFF, "run_at": "now() - interval '1 min'", "planned_a
 
 
 def with_policy(scope: TenantScope, **settings: Any) -> TenantScope:
-    """Returns the same tenant under other settings."""
+    """Returns a copy of the tenant scope with the given policy settings changed."""
     return dataclasses.replace(scope, policy=dataclasses.replace(scope.policy, **settings))
 
 
@@ -38,7 +38,7 @@ async def job(
     topic: str = "order.paid",
     destination: str | None = None,
 ) -> int:
-    """Inserts a job that has at most one subscriber, and returns its id. `state` has SQL expressions by column."""
+    """Inserts a job with at most one subscriber, and returns its id. `state` maps columns to SQL expressions."""
     [(job_id,)] = await rows(
         connection,
         "INSERT INTO outbox.job (tenant, topic, entity_key, destination, payload)"

@@ -1,4 +1,4 @@
-"""What the tests of endpoints do as an application would, in SQL."""
+"""Helpers that manage endpoints and insert jobs through SQL, as an application would."""
 
 import json
 
@@ -8,7 +8,7 @@ SECRET = "whsec_" + "ZW5k" * 8
 
 
 async def add(connection: Connection, tenant: str, url: str, topics: str = "{*}", on_dead: str | None = None) -> str:
-    """Adds an endpoint with SECRET; its name."""
+    """Adds an endpoint with the signing secret `SECRET`, and returns its name."""
     query = "SELECT outbox.add_endpoint(%s, %s, %s::text[], secret => %s, on_dead => %s)"
     return await value(connection, query, tenant, url, topics, SECRET, on_dead)
 
@@ -16,7 +16,7 @@ async def add(connection: Connection, tenant: str, url: str, topics: str = "{*}"
 async def insert(
     connection: Connection, tenant: str | None, number: int = 0, entity: str | None = None, topic: str = "order.paid"
 ) -> int:
-    """Inserts a job whose payload has `number`; its id."""
+    """Inserts a job whose payload contains `number`, and returns its id."""
     query = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, %s, %s) RETURNING id"
     return await value(connection, query, tenant, topic, entity, json.dumps({"n": number}))
 
@@ -26,7 +26,7 @@ async def set_state(connection: Connection, tenant: str, name: str, state: str) 
 
 
 async def wait_for_status(connection: Connection, job: int, status: str, reason: str | None = None) -> None:
-    """Waits until a job has this status and this reason for being discarded."""
+    """Waits until a job has the given status and discard reason."""
     query = "SELECT status = %s AND discard_reason IS NOT DISTINCT FROM %s FROM outbox.job WHERE id = %s"
     await until(connection, query, status, reason, job)
 

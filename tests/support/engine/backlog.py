@@ -1,8 +1,8 @@
-"""Fills the tables with jobs in every state, in any size but always in the same proportions."""
+"""Fills the outbox tables with jobs in every state. The size is variable, but the proportions are fixed."""
 
 import psycopg
 
-# With `claims` above zero the constraints on input do not apply, so a million rows take only seconds.
+# Input constraints are skipped for rows with `claims` > 0, so inserting a million rows takes only seconds.
 _FILL = """
 SET session_replication_role = replica;
 SET synchronous_commit = off;
@@ -71,14 +71,14 @@ SELECT indexdef, indexname FROM pg_catalog.pg_indexes
 
 
 def disable_autovacuum(connection: psycopg.Connection) -> None:
-    """Switches autovacuum off, since new statistics would change the plans in the middle of a test."""
+    """Disables autovacuum, because new statistics would change query plans in the middle of a test."""
     connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
     connection.execute("ALTER TABLE outbox.attempt SET (autovacuum_enabled = off)")
     connection.execute("ALTER TABLE outbox.operation SET (autovacuum_enabled = off)")
 
 
 def fill(dsn: str, many: int) -> None:
-    """Writes about fourteen times `many` jobs, ten times `many` of them pending, and analyses the tables."""
+    """Inserts about 14 * `many` jobs, of which 10 * `many` are pending, and analyzes the tables."""
     with psycopg.connect(dsn, autocommit=True) as connection:
         disable_autovacuum(connection)
         found = connection.execute(_SECONDARY.encode()).fetchall()
@@ -91,5 +91,5 @@ def fill(dsn: str, many: int) -> None:
 
 
 def fill_unanalyzed(connection: psycopg.Connection, many: int) -> None:
-    """Writes the same jobs without new statistics for the planner."""
+    """Inserts the same jobs as `fill`, but does not update the planner statistics."""
     connection.execute(_FILL.format(many=many).encode())

@@ -1,4 +1,4 @@
-"""Counts the pages that a claim of 64 touches in situations that slow other queues down."""
+"""Counts the buffer pages that a claim of 64 jobs accesses in situations that slow down other job queues."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -29,7 +29,7 @@ SITUATIONS = {
 }
 FROM_THE_FRONT = "churned, from the front"
 SMALL = {"hot": 200, "backoff": 20, "blocked": 5, "broken": 100, "refused": 50, "churned": 50}
-# With `claims` above zero the constraints on input do not apply; see tests/support/engine/backlog.py.
+# Input constraints are skipped for rows with `claims` > 0, which makes the insert fast.
 _FILL = """
 SET session_replication_role = replica;
 SET synchronous_commit = off;
@@ -72,7 +72,7 @@ Costs = dict[tuple[str, Mode, Statistics], int]
 
 
 def measure(planner: Planner, situation: str, scanned: Sequence[ClaimRange]) -> Costs:
-    """Returns the pages that the second of two equal claims touches, for each kind of plan and statistics."""
+    """Returns the buffer count of a claim for each plan mode and statistics state, measured after a warm-up run."""
     parameters = {
         **claim_parameters(scanned, single_row=False),
         "locked_by": "first",
@@ -89,7 +89,7 @@ def measure(planner: Planner, situation: str, scanned: Sequence[ClaimRange]) -> 
 
 
 async def costs(dsn: str, sizes: Mapping[str, int]) -> Costs:
-    """Returns the cost of a claim in each situation, in one table with all of them."""
+    """Returns the buffer count of a claim in each situation. One table contains the jobs of all situations."""
     with psycopg.connect(dsn, autocommit=True) as connection, closing(Planner(dsn)) as planner:
         disable_autovacuum(connection)
         connection.execute(_FILL.format(**sizes).encode())

@@ -1,4 +1,4 @@
-"""The pipeline's claimer for one destination with a given number of free slots. Nothing is delivered."""
+"""Runs the real `Claimer` for one destination with a given number of free slots, without delivering jobs."""
 
 import random
 import time
@@ -16,7 +16,7 @@ from tests.support.engine.store import Store
 
 
 class SlotClaimer:
-    """Claims into `jobs` while there are `free` slots."""
+    """A fake dispatcher that collects claimed jobs in `jobs` until its `free` slots are used up."""
 
     def __init__(self, store: Store, name: str, free: int = 0) -> None:
         self.name = name
@@ -54,14 +54,14 @@ class SlotClaimer:
         pass
 
     async def fill(self, free: int) -> None:
-        """Claims until this many slots are filled."""
+        """Claims jobs until `free` slots are filled."""
         self.free = free
         self._policy.wake(self.name)
         while self.free:
             await self.claimer.step()
 
     def next_ranges(self, free: int) -> list[ClaimRange]:
-        """How it would ask between two restarts, while vacuum is held back."""
+        """Returns the ranges that the next claim would scan when it resumes from its cursor to skip dead tuples."""
         search = self._policy._schedules[self.name].search
         search._first_due.clear()
         return search.next_ranges(self.name, Capacity(free, free), 1 << 40, skip_dead_tuples=True)

@@ -1,4 +1,4 @@
-"""A separate PostgreSQL whose crash loses every commit that did not wait for the disk."""
+"""A separate PostgreSQL server that loses all asynchronous commits when a test crashes it."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ from tests.support.queries import Connection, until
 from tests.support.waiting import eventually
 from tests.support.wal_writer import stop_wal_writer
 
-# Only the tested statements write to the disk or wait for it.
+# These settings prevent background WAL flushes, so that only the statements under test flush the WAL.
 QUIET = {
     "wal_writer_delay": "10s",
     "autovacuum": "off",
@@ -37,7 +37,7 @@ def crashable_postgres() -> Iterator[Postgres]:
 
 
 class CrashingDatabase:
-    """A database of that server."""
+    """A database on a `crashable_postgres` server that the test can crash."""
 
     def __init__(self, dsn: str) -> None:
         self.dsn = dsn
@@ -45,7 +45,7 @@ class CrashingDatabase:
 
     @contextlib.asynccontextmanager
     async def connect(self) -> AsyncIterator[Connection]:
-        """Connects in autocommit as soon as the server accepts connections."""
+        """Connects in autocommit mode as soon as the server accepts connections."""
 
         async def connected() -> Connection | None:
             with contextlib.suppress(psycopg.OperationalError):
@@ -56,12 +56,12 @@ class CrashingDatabase:
             yield connection
 
     async def pause_wal_writer(self) -> None:
-        """Stops the WAL writer, so that only commits which wait for the disk are written to it."""
+        """Suspends the WAL writer, so that only synchronous commits flush the WAL."""
         async with self.connect() as connection:
             self._writer = await stop_wal_writer(connection)
 
     async def crash(self) -> None:
-        """Kills the WAL writer, whereupon the server restarts all processes and recovers from the WAL."""
+        """Kills the WAL writer, which makes the server restart all processes and run crash recovery."""
         assert self._writer is not None
         async with self.connect() as connection:
             os.kill(self._writer, signal.SIGKILL)

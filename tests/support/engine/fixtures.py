@@ -1,4 +1,4 @@
-"""Stores that connect as roles with the least privileges and various defaults."""
+"""Fixtures for stores that connect as least-privilege roles with various session defaults."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
@@ -48,7 +48,7 @@ ROLES: dict[str, dict[str, str]] = {
 @pytest.fixture(scope="session")
 def _roles(migrated: str) -> None:
     with psycopg.connect(migrated, autocommit=True) as connection:
-        # Each conftest.py that imports this fixture runs it once.
+        # The roles may exist already, because this fixture runs once per conftest.py that imports it.
         if connection.execute("SELECT FROM pg_roles WHERE rolname = 'relay_plain'").rowcount:
             return
         for name, settings in ROLES.items():
@@ -68,7 +68,7 @@ def role(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 async def open_database(pooled: str, role: str, _roles: None) -> AsyncIterator[Callable[..., Awaitable[Database]]]:
-    """Opens a pool as this role, and closes it after the test."""
+    """Returns a function that opens a connection pool as `role`. The pools are closed after the test."""
     async with AsyncExitStack() as stack:
 
         async def open_(name: str = "test", **options: Any) -> Database:
@@ -82,7 +82,7 @@ async def open_database(pooled: str, role: str, _roles: None) -> AsyncIterator[C
 
 @pytest.fixture
 async def replica(open_database: Callable[..., Awaitable[Database]]) -> Callable[..., Awaitable[Store]]:
-    """Creates a store with this `locked_by`."""
+    """Returns a function that creates a store acting as the named replica."""
 
     async def start(name: str, *, lease_s: float = LEASE_S) -> Store:
         return Store(await open_database(name), locked_by=name, lease_s=lease_s)
@@ -92,7 +92,7 @@ async def replica(open_database: Callable[..., Awaitable[Database]]) -> Callable
 
 @pytest.fixture
 async def store(replica: Callable[..., Awaitable[Store]]) -> Store:
-    """The store that most tests use."""
+    """The store of the replica `first`, which most tests use."""
     return await replica("first")
 
 
@@ -104,13 +104,13 @@ async def other(replica: Callable[..., Awaitable[Store]]) -> Store:
 
 @pytest.fixture
 def jobs(connection: Connection) -> Jobs:
-    """Inserts and reads jobs."""
+    """A helper that inserts and reads jobs."""
     return Jobs(connection)
 
 
 @pytest.fixture
 async def connections(database: str) -> AsyncIterator[Database]:
-    """A replica's connections to the emptied database."""
+    """A replica's connection pool for the emptied database."""
     async with Database(database, name="relay stages") as connections:
         await connections.wait_until_connected(30)
         yield connections

@@ -1,4 +1,4 @@
-"""Replicas that compare their destinations, without waiting for beats or for the end of a rollout."""
+"""Helpers that create configuration mismatches between replicas without waiting for heartbeats or a rollout."""
 
 import time
 
@@ -13,7 +13,7 @@ SELECT n.name, '0.1.0', now(), now(), '{}',
 
 
 async def publish_fingerprints(*fleets, ago_s=ROLLOUT_S + 60):
-    """Beats until the fleets have published all fingerprints of one destination, as if that was `ago_s` ago."""
+    """Runs heartbeats until each fleet has published a destination's fingerprints, backdated by `ago_s` seconds."""
     for _ in range(5):
         for each in fleets:
             await each.heartbeat({}, idle=False)
@@ -21,5 +21,5 @@ async def publish_fingerprints(*fleets, ago_s=ROLLOUT_S + 60):
 
 
 async def add_mismatched_replicas(connection, destination):
-    """Adds the replicas `here` and `there`, which have long had different URLs for the destination."""
+    """Adds the replicas `here` and `there`, with a long-standing mismatch in the destination's URL."""
     await connection.execute(_DISAGREEING, (destination,))

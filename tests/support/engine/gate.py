@@ -1,4 +1,4 @@
-"""Pauses the relay's statements at a certain row change, so that a test can act meanwhile."""
+"""Pauses the relay's statements at a chosen job status change, so that a test can run concurrent statements."""
 
 import asyncio
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from psycopg import sql
 
 from tests.support.queries import Connection
 
-# The function has its own lock timeout, since a paused claim would give up after 100 ms.
+# The function disables `lock_timeout`, because a paused claim would otherwise time out after 100 ms.
 FUNCTION = """
 CREATE OR REPLACE FUNCTION public.gate() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET lock_timeout = 0 AS $$
 BEGIN
@@ -21,12 +21,12 @@ $$
 
 @dataclass(frozen=True)
 class Gate:
-    """Pauses updates that change a row's status: they wait for an advisory lock that `connection` has."""
+    """Pauses updates of a job's status by making them wait for an advisory lock that `connection` holds."""
 
     connection: Connection
 
     async def close(self, status: str, when: Literal["BEFORE", "AFTER"] = "BEFORE") -> None:
-        """Pauses every UPDATE that changes a row to `status`, with the locks it has."""
+        """Pauses every UPDATE that sets a job to `status`. A paused statement keeps its locks."""
         await self.connection.execute(FUNCTION.encode())
         await self.connection.execute(
             sql.SQL(
@@ -37,22 +37,22 @@ class Gate:
         await self.connection.execute("SELECT pg_advisory_lock(4711)")
 
     async def open(self) -> None:
-        """Lets all paused updates continue, and all later ones."""
+        """Resumes all paused updates, and stops pausing new ones."""
         await self.connection.execute("SELECT pg_advisory_unlock_all()")
 
     async def remove(self) -> None:
         """Opens the gate and drops its trigger."""
         await self.open()
-        # An open transaction of another session would let the test hang here.
+        # Without a timeout, an open transaction in another session would block DROP TRIGGER indefinitely.
         await self.connection.execute("SET lock_timeout = '10s'")
         await self.connection.execute("DROP TRIGGER IF EXISTS gate ON outbox.job")
 
     async def stopped(self, name: str) -> None:
-        """Waits until the replica `name` is paused."""
+        """Waits until a statement of the replica `name` is paused at the gate."""
         await self._wait(name, "advisory")
 
     async def waits(self, name: str, event: Literal["transactionid", "tuple"] = "transactionid") -> str:
-        """Waits until the replica `name` waits for another transaction. Returns when its own began."""
+        """Waits until another transaction blocks the replica `name`. Returns the blocked transaction's start time."""
         return await self._wait(name, event)
 
     async def _wait(self, name: str, event: str) -> str:

@@ -1,4 +1,4 @@
-"""Helpers that insert, claim and read jobs in the tests of the store."""
+"""Helpers that insert, claim and read jobs in the store tests."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -22,19 +22,19 @@ FAILURE = AttemptError(ErrorClass.STATUS, "answered 503", 0.25, status=503, resp
 
 @dataclass(frozen=True)
 class Jobs:
-    """Inserts and reads rows of `outbox.job` on a superuser's connection in autocommit."""
+    """Inserts and reads rows of `outbox.job` through a superuser connection in autocommit mode."""
 
     connection: Connection
 
     async def add(self, entity_key: str | None = None, destination: str | None = "a", **columns: object) -> int:
-        """Inserts one job, due at once unless `columns` say otherwise. Returns its id."""
+        """Inserts one job, due immediately unless `columns` sets another time. Returns its id."""
         [id_] = await self.add_many(1, entity_key, destination, **columns)
         return id_
 
     async def add_many(
         self, count: int, entity_key: str | None = None, destination: str | None = "a", **columns: object
     ) -> list[int]:
-        """Inserts `count` equal jobs in one statement. Returns their ids."""
+        """Inserts `count` identical jobs in one statement. Returns their ids."""
         values = {"destination": destination, "topic": "t", "entity_key": entity_key, **columns}
         if "body" not in values:
             values.setdefault("payload", "{}")
@@ -48,7 +48,7 @@ class Jobs:
         return [row[0] for row in await (await self.connection.execute(statement)).fetchall()]
 
     async def skip_id(self) -> int:
-        """Draws an id, like a transaction that has not committed yet."""
+        """Consumes and returns a job id, as an uncommitted insert would."""
         return int(await self.value("SELECT nextval('outbox.job_id_seq')"))
 
     async def change(self, id_: int, assignments: str) -> None:
@@ -62,12 +62,12 @@ class Jobs:
         return row
 
     async def replica(self, id_: int) -> str | None:
-        """Returns the name of the replica that runs a job, without the number of its statement."""
+        """Returns the replica name in a job's `locked_by`, without the statement number that follows the name."""
         found = await self.value("SELECT split_part(locked_by, ' ', 1) FROM outbox.job WHERE id = %s", id_)
         return None if found is None else str(found)
 
     async def forget(self, *ids: int) -> None:
-        """Undoes the last claim of these jobs, like a crash of the database."""
+        """Undoes the last claim of these jobs, as if a database crash had lost the commit."""
         await self.connection.execute(
             "UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL, claims = claims - 1,"
             " attempts = attempts - 1 WHERE id = ANY (%s)",
@@ -75,7 +75,7 @@ class Jobs:
         )
 
     async def statuses(self, *ids: int) -> list[str]:
-        """Returns the statuses of these jobs, or of all, ordered by id."""
+        """Returns the statuses of the given jobs, or of all jobs if none are given, ordered by id."""
         found = await self.connection.execute(
             "SELECT status FROM outbox.job WHERE id = ANY (%s) OR cardinality(%s::bigint[]) = 0 ORDER BY id",
             [list(ids), list(ids)],
@@ -92,7 +92,7 @@ class Jobs:
         return row and row[0]
 
     async def stranded(self) -> list[tuple[str, str]]:
-        """Returns stranded lanes: the first job is blocked and none runs. The protocol leaves none."""
+        """Returns the lanes whose first job is blocked while no job is running. A correct relay leaves none."""
         found = await self.connection.execute(
             """SELECT destination, entity_key
                  FROM (SELECT DISTINCT ON (destination, entity_key) destination, entity_key, status,
@@ -113,7 +113,7 @@ def ranges(
     priorities: Sequence[int] = (0, 1, 2, 3),
     after: Cursor = START,
 ) -> list[ClaimRange]:
-    """Returns the ranges of one destination, for first attempts and retries."""
+    """Returns one destination's claim ranges, for first attempts and for retries at each priority."""
     return [
         ClaimRange(destination, priority, free, width, after, retries=retries)
         for priority in priorities
@@ -133,34 +133,34 @@ async def claim_ids(store: Store, destination: str = "a", **where: Any) -> list[
 
 
 async def reclaim(store: Store, *destinations: Destination, limit: int = 10) -> list[ReclaimedJob]:
-    """Reclaims expired leases of these destinations, or of `a`, without the sweep's second look."""
+    """Reclaims the expired leases of `destinations` (default: `a`) immediately, without the sweeper's second check."""
     policies = destinations or (webhook(),)
     expired, _ = await store.expired_leases(policies, limit=limit)
     return await store.reclaim(policies, expired)
 
 
 def settled_ids(settled: SettleResult) -> set[int]:
-    """Returns the ids of the jobs that a settle has written."""
+    """Returns the ids of the jobs whose outcome was recorded."""
     return {id_ for id_, _, _ in settled.tokens}
 
 
 def done(job: Job, *, chain: bool = False) -> Settlement:
-    """Returns the outcome of a delivered job."""
+    """Returns the settlement for a delivered job."""
     return Settlement(job, "done", chain=chain)
 
 
 def retry(job: Job, delay_s: float = 60.0, *, chain: bool = False) -> Settlement:
-    """Returns the outcome of a failed attempt that is retried."""
+    """Returns the settlement for a failed attempt that will be retried."""
     return Settlement(job, "pending", delay_s=delay_s, failure=FAILURE, chain=chain)
 
 
 def dead(job: Job, *, blocks: bool, chain: bool = False) -> Settlement:
-    """Returns the outcome of a job without attempts left. It `blocks` its lane or not."""
+    """Returns the settlement for a job without attempts left. `blocks` sets whether the job blocks its lane."""
     return Settlement(job, "dead", holds_lane=blocks, failure=FAILURE, chain=chain)
 
 
 def release(job: Job) -> Settlement:
-    """Returns the release of a job that was not sent."""
+    """Returns the settlement that releases an unsent job without counting an attempt."""
     return Settlement(job, "pending", counts_as_attempt=False)
 
 
@@ -170,5 +170,5 @@ def webhook(name: str = "a", *, on_dead: Literal["block", "skip"] = "block", max
 
 
 def statement(name: str) -> bytes:
-    """Returns one of the relay's statements."""
+    """Returns the SQL text of the relay's statement `name`."""
     return SQL[name]

@@ -1,4 +1,4 @@
-"""Helpers: deliver due jobs, expire a lease, redrive a job."""
+"""Helpers for lane tests that deliver due jobs, expire a lease or redrive a job."""
 
 from relay.database.connection.pool import Database
 from relay.model.delivery import Job
@@ -12,7 +12,7 @@ EXPIRED = "locked_until = now() - interval '1 s'"
 
 
 async def deliver(store: Store, destination: str = "a") -> list[int]:
-    """Delivers a destination's jobs until none is due. Returns their ids in the order in which they started."""
+    """Claims and completes a destination's jobs until none is due. Returns their ids in start order."""
     order: list[int] = []
     running: list[Job] = []
     while running := running or await claim(store, destination):
@@ -22,5 +22,5 @@ async def deliver(store: Store, destination: str = "a") -> list[int]:
 
 
 async def redrive(database: Database, *ids: int, force: bool = False) -> Report:
-    """Redrives these jobs like an operator."""
+    """Redrives the given dead letters as an operator would."""
     return await DeadLetters(database, actor="ada").redrive(Selection(ids=ids), force=force)

@@ -1,4 +1,4 @@
-"""Explains the relay's prepared statements, and rolls back their effects."""
+"""Runs EXPLAIN on the relay's prepared statements, and rolls back their effects."""
 
 import json
 import re
@@ -17,7 +17,7 @@ Mode = Literal["custom", "generic"]
 Statistics = Literal["analysed", "never analysed", "analysed while empty"]
 Plan = Mapping[str, Any]
 
-# The planner's statistics are in these two catalogs. A transaction may change them and roll back.
+# The planner statistics are stored in these two catalogs, so a transaction can clear them and then roll back.
 _FORGET = """
 DELETE FROM pg_catalog.pg_statistic
  WHERE starelid IN ('outbox.job'::regclass, 'outbox.attempt'::regclass, 'outbox.operation'::regclass);
@@ -33,7 +33,7 @@ _SETTINGS = {"local": True, "lock_timeout": "2s", "statement_timeout": "30s", "t
 
 
 def numbered_statement(name: str) -> tuple[str, list[str]]:
-    """Returns a statement with $1, $2 … for its named parameters, and the names in that order."""
+    """Returns a statement with its named parameters replaced by $1, $2, ..., and the parameter names in that order."""
     text = statement(name).decode()
     names = list(dict.fromkeys(re.findall(r"%\((\w+)\)s", text)))
     text = re.sub(r"%\((\w+)\)s", lambda match: f"${names.index(match[1]) + 1}", text)
@@ -41,7 +41,7 @@ def numbered_statement(name: str) -> tuple[str, list[str]]:
 
 
 class Planner:
-    """One session. Every statement is prepared once, and runs with the relay's transaction settings."""
+    """A session that prepares each statement once, and explains it with the relay's transaction settings."""
 
     def __init__(self, dsn: str) -> None:
         self._connection = psycopg.connect(dsn, autocommit=True, cursor_factory=psycopg.ClientCursor)
@@ -54,7 +54,7 @@ class Planner:
 
     @contextmanager
     def use_statistics(self, statistics: Statistics) -> Iterator[None]:
-        """Opens a transaction with these planner statistics, and rolls it back at its end."""
+        """Opens a transaction with the given planner statistics, and rolls it back when the block ends."""
         with self._connection.transaction(force_rollback=True):
             self._connection.execute(statement("settings"), _SETTINGS)
             if statistics == "never analysed":
@@ -68,7 +68,7 @@ class Planner:
         return self._connection.execute(query.encode(), parameters or None).fetchall()
 
     def explain(self, name: str, parameters: Mapping[str, object], mode: Mode, *, analyze: bool = False) -> Plan:
-        """Returns the plan of a statement. With `analyze` the statement is executed, and the plan has its buffers."""
+        """Returns a statement's plan. With `analyze`, executes the statement and includes buffer counts."""
         if name not in self._names:
             text, self._names[name] = numbered_statement(name)
             self._connection.execute(f"PREPARE {name} AS {text}".encode())
@@ -93,7 +93,7 @@ def nodes(plan: Plan) -> Iterator[Plan]:
 
 
 def seq_scanned_tables(plan: Plan) -> set[str]:
-    """Returns the tables that the plan scans in full."""
+    """Returns the tables that the plan reads with a sequential scan."""
     return {node["Relation Name"] for node in nodes(plan) if node["Node Type"] == "Seq Scan"}
 
 
@@ -103,12 +103,12 @@ def indexes(plan: Plan) -> set[str]:
 
 
 def buffers(plan: Plan) -> int:
-    """Returns the number of pages that the execution touched."""
+    """Returns the number of shared buffers that the execution hit or read."""
     return int(plan["Shared Hit Blocks"]) + int(plan["Shared Read Blocks"])
 
 
 def named_indexes(name: str) -> set[str]:
-    """Returns the indexes that the header of a statement names."""
+    """Returns the indexes listed in the `-- index` header comment of a statement's SQL file."""
     header = re.search(r"^-- index(.*\n(?:--  .*\n)*)", statement(name).decode(), re.MULTILINE)
     assert header, f"{name}.sql does not say which indexes it uses"
     return set(re.findall(r"\w+_\w+", header[1]))

@@ -1,4 +1,4 @@
-"""Jobs and rows for the tests of several stages."""
+"""Job factories and row helpers shared by the tests of the engine's stages."""
 
 from relay.model.claim import ClaimRange
 from relay.model.delivery import Job
@@ -12,7 +12,7 @@ MIB = 1 << 20
 def job(
     number: int, *, destination: str = "shop", chained: int = 0, attempts: int = 1, locked_by: str = "one 1"
 ) -> Job:
-    """A claimed job with 10 bytes of body."""
+    """Returns a claimed job with a 10-byte body."""
     return Job(
         id=number,
         destination=destination,
@@ -30,7 +30,7 @@ def job(
 
 
 async def insert(connection: Connection, number: int, lane: str | None = None) -> None:
-    """Inserts `number` jobs for `shop`; with `{n}` in its name, each job has a lane of its own."""
+    """Inserts `number` jobs for `shop`. If `lane` contains `{n}`, each job gets its own entity key."""
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
         " SELECT 't', 'shop', replace(%s, '{n}', n::text), '{}' FROM generate_series(1, %s) n",
@@ -57,6 +57,6 @@ async def claim(store: Store, number: int) -> list[Job]:
 
 
 async def statuses(connection: Connection) -> list[str]:
-    """The status of each job, by id."""
+    """Returns the status of each job, ordered by id."""
     cursor = await connection.execute("SELECT status FROM outbox.job ORDER BY id")
     return [row[0] for row in await cursor.fetchall()]

@@ -11,7 +11,7 @@ from relay.model.delivery import NO_RECENT_RESULTS
 
 
 class StandaloneHost:
-    """The engine's `Host` in a replica that does not listen. With a `sampler`, it uses that sampler's results."""
+    """A fake engine `Host` for a replica without LISTEN. It uses the results of `sampler`, if one is given."""
 
     def __init__(self, database=None, sampler=None):
         self._database = database
@@ -33,7 +33,7 @@ class StandaloneHost:
 
 
 class SweepRecorder:
-    """Takes the engine's place for a `Sweeper`, and records the woken destinations and the reclaimed job ids."""
+    """Replaces the engine in tests of `Sweeper`, and records the woken destinations and the reclaimed job ids."""
 
     def __init__(self):
         self.woken = []

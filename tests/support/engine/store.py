@@ -1,4 +1,4 @@
-"""All statements of the lane protocol on one object, with which a test acts as a replica."""
+"""Combines the claim, settle and lease stores in one object, so that a test can act as a replica."""
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import ClaimStore

@@ -1,8 +1,8 @@
-"""Records which branches of `relay/` a Python takes, for `make coverage`.
+"""Records branch coverage of `relay/` in every Python process that the tests start, for `make coverage`.
 
-The variable TESTS_COVERAGE_FOLDER turns it on, and names the folder in which each process leaves a file. coverage.py
-saves only at an orderly exit, but most replicas of the tests are killed. So a measured process that sends SIGKILL to
-another first lets it save. What the kernel or a program in another language kills is lost.
+Setting TESTS_COVERAGE_FOLDER enables the hook, and each process writes a data file to that directory. coverage.py saves
+only on a normal exit, but the tests kill most replicas. A measured process therefore lets its target save before
+sending SIGKILL. Data is lost if the kernel or a non-Python program kills the process.
 """
 
 import atexit
@@ -18,14 +18,14 @@ from typing import Any
 
 VARIABLE = "TESTS_COVERAGE_FOLDER"
 ROOT = Path(__file__).parents[3]
-# Any other process ignores this signal.
+# SIGURG is ignored by default, so it is harmless to processes without this hook.
 SAVE_AND_DIE = signal.SIGURG
-# A process that is stopped, or hangs outside Python, never saves.
+# How long to wait for a process to save. A process that is stopped, or hangs in native code, never saves.
 PATIENCE_S = 3
 
 
 def start() -> None:
-    """Measures this process, its forks and its children. Does nothing in an environment without coverage.py."""
+    """Starts measuring this process, its forks and its subprocesses. Does nothing if coverage.py is not installed."""
     try:
         from coverage import Coverage  # noqa: PLC0415
     except ImportError:
@@ -33,9 +33,9 @@ def start() -> None:
     folder = Path(os.environ[VARIABLE])
     if not os.access(folder, os.W_OK):
         return
-    # With `source`, each save would search the tree for files that have not run.
+    # Use `include`, because with `source` every save would search the tree for files that never ran.
     coverage = Coverage(folder / "data", config_file=ROOT / "pyproject.toml", include=[f"{ROOT}/relay/*"])
-    # `Coverage.save` would also hash the whole file each time.
+    # Save with `get_data`, because `Coverage.save` would also hash the whole data file each time.
     save, kill, leave = coverage.get_data, os.kill, os._exit
 
     def begin() -> None:
@@ -43,7 +43,7 @@ def start() -> None:
             _unsaved(folder, os.getpid()).touch()
 
     def end() -> None:
-        # A test may have left the process without descriptors, or without its user.
+        # Saving can fail if a test has exhausted the process's file descriptors or changed its user.
         with contextlib.suppress(Exception):
             save()
         with contextlib.suppress(OSError):
@@ -61,7 +61,7 @@ def start() -> None:
     atexit.register(end)
     os._exit = save_and_leave
     os.kill, os.killpg = _patient(os.kill, folder), _patient(os.killpg, folder)
-    # Saving empties the record, so that no fork writes its parent's part again.
+    # Saving clears the collected data, so a forked child does not write its parent's data again.
     os.register_at_fork(before=save, after_in_child=begin)
     _pass_on(folder)
     begin()
@@ -69,7 +69,7 @@ def start() -> None:
 
 
 def _unsaved(folder: Path, pid: int) -> Path:
-    """The file that exists while this process has something to save."""
+    """Returns the marker file that exists while the process `pid` has unsaved coverage data."""
     return folder / f"unsaved-{pid}"
 
 
@@ -89,7 +89,7 @@ def _patient(kill: Callable[[int, int], None], folder: Path) -> Callable[[int, i
 
 
 def _pass_on(folder: Path) -> None:
-    """Gives the variable also to a child whose environment a test has chosen."""
+    """Passes TESTS_COVERAGE_FOLDER to every subprocess, even one with a custom environment."""
     start = subprocess.Popen.__init__
 
     @functools.wraps(start)

@@ -1,18 +1,19 @@
-"""Keeps the tests away from other hosts, so that even a broken egress policy would send no packet to one.
+"""Blocks network access to other hosts, so that tests send no external traffic even if the egress policy is broken.
 
-A process can connect only to loopback addresses, and no name but `localhost` resolves. In a network namespace that the
-tests have created, which has no route out, it can reach everything. The guard covers Python's sockets, and the
-connections of uvloop and psycopg. PYTHONPATH takes it into every Python that `subprocess` starts, except pip. It cannot
-see a program in another language, or a Python that ignores PYTHONPATH.
+A guarded process can connect only to loopback addresses, and resolve only `localhost`. Neither limit applies inside a
+network namespace created by the tests, which has no external route. The guard covers Python sockets, uvloop and
+psycopg. Through PYTHONPATH, it is installed in every Python process that `subprocess` starts, except pip. It does not
+cover non-Python programs, or a Python process that ignores PYTHONPATH.
 
-The variable NETWORK_GUARD_FOLDER can name a folder with these files, which are read whenever they are needed:
+NETWORK_GUARD_FOLDER can point to a directory with the following files. The guard rereads them on every use.
 
-- `names.json` has a list of results for each name, which take turns. Each result is a list of addresses.
-  A name without results goes to the system's resolver, for a test that makes the resolver hang before it asks anybody.
-- `ports.json` lists the only ports that may be connected to, at 127.0.0.1.
-- `refused` is written by the guard, with a line for each address that it has refused.
+- `names.json` maps each host name to a list of results, which are returned in rotation. Each result is a list of
+  addresses. A name without results goes to the system resolver, for a test that makes the resolver hang before it
+  sends a query.
+- `ports.json` lists the only ports on 127.0.0.1 that the process may connect to.
+- `refused` is written by the guard, with one line per blocked address.
 
-The guard imports no module that it changes, since tests check what the relay imports.
+The guard does not import the modules that it patches, because some tests check which modules the relay imports.
 """
 
 import errno
@@ -26,7 +27,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-# A child has this folder on its path, and not the package `tests`.
+# A subprocess has this directory on its import path, but not the `tests` package.
 if __package__:
     from tests.support.guard import program_guard
 else:
@@ -36,7 +37,7 @@ FOLDER = Path(__file__).parent
 SETTINGS_VARIABLE = "NETWORK_GUARD_FOLDER"
 BLOCKED_MESSAGE = "refused by the tests' network guard"
 _MACHINE = "NETWORK_GUARD_MACHINE"
-# These pass without a look-up of the guard's own, which would add to what a benchmark measures.
+# These hosts are allowed without an extra name lookup, which would distort benchmark results.
 _PLAINLY_LOCAL = ("127.0.0.1", b"127.0.0.1", "localhost", b"localhost")
 
 
@@ -45,7 +46,7 @@ def _namespace() -> str:
     return str(link.readlink()) if link.is_symlink() else "none"
 
 
-# The namespace in which the first guarded process began.
+# The network namespace of the first guarded process.
 _machine = os.environ.get(_MACHINE) or _namespace()
 _look_ups = Counter[str]()
 
@@ -68,7 +69,7 @@ def _setting(name: str) -> Any:
 
 
 def _addresses(host: str | bytes, family: int = 0) -> list[str]:
-    """Returns the addresses of a host without asking a name server. Raises gaierror for any name but `localhost`."""
+    """Returns a host's addresses without querying DNS. Raises gaierror for any host name other than `localhost`."""
     import _socket  # noqa: PLC0415
 
     flags = 0 if host in ("localhost", b"localhost") else _socket.AI_NUMERICHOST
@@ -144,7 +145,7 @@ def _guard_resolver(socket: ModuleType) -> None:
 
 
 def _guard_uvloop(uvloop: ModuleType) -> None:
-    """libuv looks names up and connects without Python's sockets."""
+    """Patches uvloop, because libuv resolves names and connects without Python's socket module."""
     resolve, connect = uvloop.Loop.getaddrinfo, uvloop.Loop.create_connection
 
     async def getaddrinfo(loop: Any, host: Any, port: Any, **hints: Any) -> Any:
@@ -160,14 +161,14 @@ def _guard_uvloop(uvloop: ModuleType) -> None:
 
 
 def _guard_psycopg(psycopg: ModuleType) -> None:
-    """libpq connects without Python's sockets. psycopg looks names up itself, so only addresses are left to check."""
+    """Patches psycopg, because libpq bypasses Python's sockets. Host names are already checked when resolved."""
     import ipaddress  # noqa: PLC0415
 
     def check(conninfo: str, options: dict[str, Any]) -> None:
         try:
             found = psycopg.conninfo.conninfo_to_dict(conninfo) | options
         except (psycopg.Error, ValueError):
-            return  # `connect` fails in the same way
+            return  # `connect` will raise the same error
         hosts = [found.get(key) or os.environ.get(f"PG{key.upper()}", "") for key in ("hostaddr", "host")]
         for host in str(hosts[0] or hosts[1]).split(","):
             try:
@@ -193,7 +194,7 @@ def _guard_psycopg(psycopg: ModuleType) -> None:
 
 
 def _guard_subprocess(subprocess: ModuleType) -> None:
-    """Many tests give a child exactly the variables that it may see, so the guard adds its own at the last moment."""
+    """Patches Popen to add the guard's variables, because many tests give a subprocess a custom environment."""
     start = subprocess.Popen.__init__
 
     @functools.wraps(start)
@@ -211,7 +212,7 @@ _GUARDS = {"socket": _guard_socket, "uvloop": _guard_uvloop, "psycopg": _guard_p
 
 
 class NetworkGuard:
-    """An entry of `sys.meta_path` that changes a module of _GUARDS as soon as it is imported."""
+    """A `sys.meta_path` finder that patches each module in `_GUARDS` as soon as the module is imported."""
 
     @staticmethod
     def find_spec(name: str, path: Any = None, _target: Any = None) -> ModuleSpec | None:
@@ -228,14 +229,14 @@ class NetworkGuard:
 
 
 def is_pip(argv: list[str]) -> bool:
-    """Whether this command line of Python runs pip, which may install packages."""
+    """Whether a Python command line runs pip, which is exempt from the guard so that it can install packages."""
     program = argv[2:3] if argv[1:2] == ["-m"] else argv[1:2]
     return any(Path(each).name in ("pip", "pip3", "__pip-runner__.py") for each in program)
 
 
 def install() -> None:
     """Guards this process and its children, unless it is pip or is guarded already."""
-    # A child has imported this file under another name, so the classes differ.
+    # Compare class names, because a subprocess imports this file under another module name, with a distinct class.
     if is_pip(sys.orig_argv) or any(type(each).__name__ == NetworkGuard.__name__ for each in sys.meta_path):
         return
     sys.meta_path.insert(0, NetworkGuard())

@@ -1,9 +1,10 @@
-"""Lets a test start only the programs that it would find on a bare machine, and those that it has asked for.
+"""Restricts a test to the programs of a bare machine, plus the programs that its `needs` marker declares.
 
-The variable TESTS_PROGRAMS turns the guard on. It names a folder with a link to each allowed program, which
-`tests.support.external_tools` fills. That folder replaces the machine's folders on every child's PATH, so shells are guarded
-too. `subprocess` also refuses a command line with the full path of another program. The guard cannot see a full path
-inside a script file, or one that is passed to a function of `os` or of uvloop; tools/bare.sh finds those.
+Setting TESTS_PROGRAMS enables the guard. The variable points to a directory with a link to each allowed program, which
+`tests.support.external_tools` fills. That directory replaces the system directories on every child's PATH, so shells
+are restricted too. `subprocess` also rejects a command line that contains the absolute path of any other program. The
+guard cannot detect an absolute path inside a script file, or one passed to `os` or uvloop functions. tools/bare.sh
+catches those cases.
 """
 
 import errno
@@ -27,7 +28,7 @@ _FULL_PATH = r"/[\w./+-]*bin/[\w.+-]+"
 
 
 def _is_own(path: str) -> bool:
-    """Whether the set-up has installed this file, or a test has written it. Downloads lie in `.cache`."""
+    """Whether a file belongs to the project, its virtualenv or a test. Downloads in `.cache` do not count."""
     real = Path(path).resolve()
     if real.is_relative_to(Path(sys.prefix).resolve()) or real == Path(sys.executable).resolve():
         return True
@@ -51,7 +52,7 @@ def guard_environment(environment: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _check(words: list[str], environment: Mapping[str, Any]) -> None:
-    """Raises FileNotFoundError, as a bare machine would, so code that can do without a program still works."""
+    """Raises FileNotFoundError for a blocked program, as a bare machine would, so that fallback code still works."""
     program = words[0]
     if _INSTALLERS & {Path(program).name, *(words[2:3] if words[1:2] == ["-m"] else ())}:
         raise FileNotFoundError(errno.ENOENT, INSTALLER_MESSAGE, program)
@@ -63,7 +64,7 @@ def _check(words: list[str], environment: Mapping[str, Any]) -> None:
 
 
 def guard_subprocess(subprocess: ModuleType) -> None:
-    """Makes the module check each command line."""
+    """Patches `subprocess.Popen` to check every command line."""
     start = subprocess.Popen.__init__
 
     @functools.wraps(start)

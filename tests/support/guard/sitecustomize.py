@@ -1,4 +1,4 @@
-"""Installs the network guard in a Python that a test has started. The guard puts this folder first on PYTHONPATH."""
+"""Installs the network guard in Python subprocesses of the tests. The guard puts this directory first on PYTHONPATH."""
 
 import importlib.machinery
 import importlib.util
@@ -15,7 +15,7 @@ if "TESTS_COVERAGE_FOLDER" in os.environ and not network_guard.is_pip(sys.orig_a
 
     coverage_hook.start()
 
-# Python imports only the first sitecustomize on its path, and a test or the system may have another.
+# Python imports only the first sitecustomize on its path, so also run one that a test or the system provides.
 _others = [each for each in sys.path if Path(each) != network_guard.FOLDER]
 if _spec := importlib.machinery.PathFinder.find_spec("sitecustomize", _others):
     _spec.loader.exec_module(importlib.util.module_from_spec(_spec))

@@ -1,8 +1,8 @@
-"""A record of every change of a job, and the queries that judge it."""
+"""SQL that records every change to a job, and queries that check the recorded history for violations."""
 
 from pathlib import Path
 
 #: Creates the table `chaos.history`, and the trigger that fills it.
 INSTALL_HISTORY = Path(__file__).with_name("history.sql").read_bytes()
-#: The claims that started a job while they could see a lower unfinished one of its lane.
+#: Finds ordering violations: claims that started a job while an earlier unfinished job of its lane was visible.
 OVERTAKEN = Path(__file__).with_name("overtaken.sql").read_bytes()

@@ -1,4 +1,4 @@
-"""A destination with all three rules, jobs for it, and what must hold of the jobs that the rules discard."""
+"""A destination with all three discard rules (expiry, `latest_only`, `filter`), its jobs, and invariant checks."""
 
 import json
 import random
@@ -9,12 +9,12 @@ from psycopg import AsyncConnection
 
 NAME = "rules"
 MAX_AGE_S = 8
-#: wrongly_unsent.sql knows these settings, and shares no code with the relay.
+#: wrongly_unsent.sql hard-codes these settings, so that it shares no code with the relay.
 SETTINGS = {"latest_only": ["state"], "filter": {"path": "$.wanted", "eq": True}}
 
 _ENQUEUE = b"SELECT outbox.enqueue_ordered(%s, %s, %s::json, expires_at => now() + %s::float8 * interval '1 s')"
 _ENTITIES = [f"state-{n}" for n in range(6)]
-# The newest state of each entity that passes the filter, if a rule other than expiry has ended it.
+# Finds each entity's latest `state` job that passes the filter but was discarded by a rule other than expiry.
 _LAST_STATES_SKIPPED = b"""
 SELECT id
   FROM (SELECT DISTINCT ON (entity_key) id, discard_reason
@@ -29,7 +29,7 @@ SELECT id FROM outbox.job WHERE (payload ->> 'wanted' = 'false' OR expires_at <=
 
 
 async def insert(connection: AsyncConnection, rng: random.Random) -> None:
-    """Inserts some jobs of one entity, or of none. Some have expired already, and some do so within seconds."""
+    """Inserts a few random jobs with the same entity key, or none. Some are expired, and some expire within seconds."""
     entity = rng.choice([*_ENTITIES, None])
     for _ in range(rng.choice((1, 1, 2, 5))):
         payload = json.dumps({"wanted": rng.random() < 0.8, "poison": rng.random() < 0.01})
@@ -40,14 +40,14 @@ async def insert(connection: AsyncConnection, rng: random.Random) -> None:
 
 
 async def wrongly_unsent(connection: AsyncConnection, ruled: Sequence[str], max_age_s: float) -> list[tuple[str, str]]:
-    """Returns the destination and a sentence for each job that a rule has discarded without applying."""
+    """Returns a (destination, message) pair for each job that was discarded by a rule that does not apply to it."""
     statement = Path(__file__).with_name("wrongly_unsent.sql").read_bytes()
     found = await connection.execute(statement, {"ruled": list(ruled), "max_age_s": max_age_s})
     return [(name, f"job {id_} of {name} was wrongly discarded as {why}") for id_, name, why in await found.fetchall()]
 
 
 async def find_skipped_last_states(connection: AsyncConnection) -> list[int]:
-    """Returns the jobs with an entity's last state that were superseded or filtered."""
+    """Returns the ids of jobs that were superseded or filtered although they carry an entity's latest state."""
     return [id_ for (id_,) in await (await connection.execute(_LAST_STATES_SKIPPED)).fetchall()]
 
 

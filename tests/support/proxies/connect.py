@@ -1,4 +1,4 @@
-"""An HTTP proxy for CONNECT that fails as a test says. It connects only to loopback addresses."""
+"""An HTTP CONNECT proxy with failure modes that a test can select. It connects only to loopback addresses."""
 
 import asyncio
 import base64
@@ -13,8 +13,9 @@ from tests.support.ports import free_port
 PASSWORD = "pr0xy-s3cret"
 CREDENTIALS = base64.b64encode(f"relay:{PASSWORD}".encode())
 
-#: `hangs up` closes after the CONNECT, and `drops` after its 200 and the client's first bytes. Smokescreen
-#: `forbids` a host with a 407 that asks for no password, and is `overloaded` with a 503 that has Retry-After.
+#: `hangs up` closes the connection after the CONNECT request. `drops` closes it after the 200 response and the client's
+#: first bytes. Two modes imitate Smokescreen: `forbids` returns 407 without an authentication challenge, and
+#: `overloaded` returns 503 with Retry-After.
 Behavior = Literal["silent", "hangs up", "drops", "forbids", "overloaded"] | int
 Outage = Literal["refused"] | Behavior
 OUTAGES: tuple[Outage, ...] = ("refused", "silent", "hangs up", "drops", 407, 403, 503)
@@ -22,7 +23,11 @@ OUTAGES: tuple[Outage, ...] = ("refused", "silent", "hangs up", "drops", 407, 40
 
 @dataclass
 class ConnectProxy:
-    """An async context manager. `asked` has each HOST:PORT, `for_host` exceptions, and `names` what it can resolve."""
+    """The proxy server, used as an async context manager.
+
+    `asked` records each requested HOST:PORT, `for_host` sets a failure mode per host, and `names` maps host names to
+    addresses.
+    """
 
     tls: ssl.SSLContext | None = None
     port: int = field(default_factory=free_port)
@@ -38,11 +43,11 @@ class ConnectProxy:
 
     @property
     def url(self) -> str:
-        """Its URL, with the password."""
+        """The proxy's URL, including its credentials."""
         return f"{'https' if self.tls else 'http'}://relay:{PASSWORD}@127.0.0.1:{self.port}"
 
     async def fail(self, outage: Outage) -> None:
-        """Cuts all connections, and fails in this way from now on."""
+        """Closes all connections, and switches to the failure mode `outage`."""
         if outage != "refused":
             self._behaviour = outage
         elif self._server is not None:
@@ -53,13 +58,13 @@ class ConnectProxy:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def work(self) -> None:
-        """Works from now on. Connections that it has left without an answer stay so."""
+        """Switches to normal operation. Connections that are already hanging still get no response."""
         self._behaviour = None
         if self._server is None:
             self._server = await asyncio.start_server(self._accept, "127.0.0.1", self.port, ssl=self.tls, backlog=1024)
 
     async def wait_for_requests(self, times: int) -> None:
-        """Waits until it has got so many requests."""
+        """Waits until the proxy has received at least `times` requests."""
         while len(self.asked) < times:
             self._more.clear()
             await self._more.wait()

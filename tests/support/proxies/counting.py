@@ -1,4 +1,4 @@
-"""Proxies to PostgreSQL: one that records each connection, and one that starts its server as a serverless host does."""
+"""PostgreSQL proxies: one records each connection, and one starts its server on demand like a serverless host."""
 
 import asyncio
 import contextlib
@@ -16,64 +16,64 @@ from tests.support.proxies.tcp import TcpProxy
 
 @dataclass
 class ProxiedConnection:
-    """One connection. `began` is the monotonic clock's time, and `sent` what the client has sent after its startup."""
+    """A proxied connection. `began` is a monotonic time, and `sent` is the client's data after the startup message."""
 
     dbname: str = ""
     began: float = field(default_factory=time.monotonic)
     open: bool = True
     sent: bytearray = field(default_factory=bytearray, repr=False)
-    #: The client's latest data.
+    #: The data that the client has sent since the last reply.
     request: bytes = field(default=b"", repr=False)
     round_trips: int = 0
 
     def count(self, statement: str) -> int:
-        """How often it has carried the text of a statement, which a prepared one needs only once."""
+        """Counts how often a statement's SQL text was sent. A prepared statement's text is sent only once."""
         return self.sent.count(number_parameters(SQL[statement])[0])
 
     @property
     def is_visit(self) -> bool:
-        """Whether it has recorded a visit, and has ended after at most two round trips."""
+        """Whether this connection only visited a sleeping database: one `visit` statement, at most two round trips."""
         return not self.open and self.round_trips <= 2 and self.count("visit") == 1
 
     @property
     def is_short_visit(self) -> bool:
-        """Whether it only looked for a change."""
+        """Whether this was a visit that only checked for changes, without running `visit_work`."""
         return self.is_visit and not self.count("visit_work")
 
 
-#: Is awaited before data is forwarded: with the connection, and whether the data is the server's reply.
+#: Awaited before data is forwarded. Its arguments are the connection and whether the data comes from the server.
 Hook = Callable[[ProxiedConnection, bool], Awaitable[None]]
 
 
 class CountingProxy(TcpProxy):
-    """Forwards everything, and records it in `links`."""
+    """Forwards all traffic, and records each connection in `links`."""
 
     def __init__(self, to: int) -> None:
         super().__init__(to)
         self.links: list[ProxiedConnection] = []
-        #: The highest number of connections that were open at once.
+        #: The maximum number of concurrently open connections.
         self.peak = 0
         self.hook: Hook | None = None
         self._tasks: set[asyncio.Task] = set()
 
     def dsn(self, direct: str) -> str:
-        """The DSN that leads through this proxy. Without encryption, the first message names the database."""
+        """Returns a DSN through this proxy. It disables encryption, so that the proxy can read the database name."""
         return make_conninfo(direct, port=self.port, sslmode="disable", gssencmode="disable")
 
     def of(self, *dbnames: str) -> list[ProxiedConnection]:
-        """The connections to these databases, or all."""
+        """Returns the connections to the given databases, or to all databases by default."""
         return [link for link in self.links if not dbnames or link.dbname in dbnames]
 
     def open(self, *dbnames: str) -> int:
-        """How many connections to these databases, or to any, are open."""
+        """Counts the open connections to the given databases, or to all databases by default."""
         return sum(link.open for link in self.of(*dbnames))
 
     def count(self, statement: str) -> int:
-        """`ProxiedConnection.count` of all connections."""
+        """Counts how often a statement's SQL text was sent, over all connections."""
         return sum(link.count(statement) for link in self.links)
 
     def traffic(self, *dbnames: str) -> tuple[int, int]:
-        """The connections that these databases, or all, have got so far, and the bytes."""
+        """Returns the number of connections and of client bytes so far, for the given databases or for all."""
         links = self.of(*dbnames)
         return len(links), sum(len(link.sent) for link in links)
 
@@ -93,7 +93,7 @@ class CountingProxy(TcpProxy):
                 startup = await reader.readexactly(int.from_bytes(length) - 4)
                 link.dbname = startup.partition(b"\0database\0")[2].partition(b"\0")[0].decode()
                 from_server, to_server = await self._reach()
-                # Counted only now, so that the end of a connection that this one replaces has been read.
+                # Count only now, so that the proxy has seen the close of any connection that this one replaces.
                 self.peak = max(self.peak, self.open())
                 to_server.write(length + startup)
                 await asyncio.gather(
@@ -128,18 +128,18 @@ class CountingProxy(TcpProxy):
 
 
 class ServerlessProxy(CountingProxy):
-    """Starts a suspended server at the first connection, which waits meanwhile."""
+    """Starts a suspended server when a client connects. The client waits until the server is up."""
 
     def __init__(self, postgres: Postgres) -> None:
         super().__init__(postgres.port)
         self.starts = 0
-        #: How much longer than PostgreSQL itself the host takes to start.
+        #: An extra cold start delay, in addition to PostgreSQL's own startup time.
         self.delay_s = 0.0
         self._postgres = postgres
         self._changing = asyncio.Lock()
 
     async def suspend(self) -> bool:
-        """Stops the server, unless it has a connection through this proxy."""
+        """Stops the server unless a connection through this proxy is open. Returns whether it was stopped."""
         async with self._changing:
             if self.open():
                 return False

@@ -1,4 +1,4 @@
-"""A proxy to PostgreSQL that can drop a connection when a transaction is committed."""
+"""A PostgreSQL proxy that can drop a connection during a commit."""
 
 import asyncio
 import contextlib
@@ -7,11 +7,11 @@ from typing import Literal
 
 from tests.support.proxies.tcp import TcpProxy
 
-# Messages of the client and the server, in version 3 of the protocol. A statement outside of BEGIN is committed by the
-# Sync behind it.
+# Client and server messages in version 3 of the wire protocol. Outside an explicit transaction, a statement is
+# committed by the Sync message that follows it.
 _BEGIN, _COMMIT, _SYNC = b"BEGIN ISOLATION", b"COMMIT\0", b"S\0\0\0\x04"
 _COMMITTED = re.compile(rb"C\0\0\0.[A-Z]+[ 0-9]*\0(?=Z\0\0\0\x05I$)", re.DOTALL)
-# Each new connection begins with these two statements.
+# Matches the two setup statements that the relay runs on every new connection.
 _SETUP = re.compile(rb"pg_backend_pid\(\)|default_transaction_isolation")
 # The ErrorResponse that PgBouncer sends if its server dies.
 _FIELDS = b"SFATAL\0VFATAL\0C08P01\0Mserver conn crashed?\0\0"
@@ -21,11 +21,13 @@ Loss = Literal["commit", "reply", "reply_with_error"]
 
 
 class DroppingProxy(TcpProxy):
-    """Forwards everything, except for one commit if `lose` is set.
+    """Forwards all traffic, but disrupts one commit and closes its connection if `lose` is set.
 
-    With `commit` the commit does not reach the server. With `reply` the server commits, but its reply does not reach
-    the client. With `reply_with_error` the client gets the reply together with an error. In each case the connection is
-    closed. The first `spared` commits are not affected.
+    - `commit`: the commit never reaches the server.
+    - `reply`: the server commits, but its reply never reaches the client.
+    - `reply_with_error`: the client receives the reply followed by an error.
+
+    The first `spared` commits pass through unaffected.
     """
 
     def __init__(self, to: int) -> None:
@@ -36,7 +38,7 @@ class DroppingProxy(TcpProxy):
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self.to)
-        # What happens to the reply of the commit that the server got last.
+        # How to disrupt the reply to the commit that was last forwarded to the server.
         losses: list[Loss] = []
         async with asyncio.TaskGroup() as group:
             group.create_task(self._carry_requests(reader, to_server, writer, losses))
@@ -61,7 +63,7 @@ class DroppingProxy(TcpProxy):
                     lost, self.lose = self.lose, None
                     self.lost += 1
                     if lost == "commit":
-                        # The server rolls back and closes the connection, and then the client notices.
+                        # Close only the server side, so that the rollback happens before the client notices.
                         server.write(data[:end])
                         server.write_eof()
                         return
@@ -72,7 +74,7 @@ class DroppingProxy(TcpProxy):
         client.close()
 
     def _loses(self) -> bool:
-        """Whether this commit is the one to lose."""
+        """Whether to disrupt the current commit."""
         if self.lose and self.spared:
             self.spared -= 1
             return False
@@ -88,7 +90,7 @@ class DroppingProxy(TcpProxy):
         with contextlib.suppress(ConnectionError):
             while data := await reader.read(1 << 16):
                 if losses and (reply := _COMMITTED.search(data)):
-                    # The data before the reply may be in the same segment, and must not be lost.
+                    # Replies to earlier statements may arrive in the same segment, and must still be forwarded.
                     client.write(data[: reply.start()])
                     if losses == ["reply_with_error"]:
                         client.write(reply[0] + _SERVER_CRASHED)

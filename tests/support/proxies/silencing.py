@@ -1,4 +1,4 @@
-"""A proxy that counts round trips and can silence connections: both ends stay connected, but no byte is forwarded."""
+"""A proxy that counts round trips and can blackhole connections: both ends stay connected, but no data is forwarded."""
 
 import asyncio
 import contextlib
@@ -8,23 +8,23 @@ from tests.support.proxies.tcp import TcpProxy
 
 
 class SilencingProxy(TcpProxy):
-    """Forwards everything until it is silenced.
+    """Forwards all traffic until `silence` is called.
 
-    A silenced connection still acknowledges what it receives. So neither keepalives nor `tcp_user_timeout` notice, as
-    behind a load balancer without its backend, or with a hung server.
+    A silenced connection still acknowledges TCP segments, so neither keepalives nor `tcp_user_timeout` detect the
+    failure. This resembles a hung server, or a load balancer that has lost its backend.
     """
 
     def __init__(self, to: int, port: int = 0) -> None:
         super().__init__(to, port)
         self.silenced = 0
-        #: How many times data was sent to the server after a reply, on all connections together.
+        #: How many times a client sent data after a server reply, over all connections.
         self.round_trips = 0
         self._answered = True
         self._carrying: set[asyncio.Task[None]] = set()
         self._ends: list[asyncio.StreamWriter] = []
 
     def silence(self) -> None:
-        """Silences the open connections. Later ones are not affected."""
+        """Stops forwarding data on all open connections. New connections are not affected."""
         self.silenced += len(self._carrying) // 2
         for task in self._carrying:
             task.cancel()

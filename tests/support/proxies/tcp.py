@@ -1,4 +1,4 @@
-"""A TCP proxy on 127.0.0.1, for tests of network faults."""
+"""The base class of the TCP proxies that simulate network failures."""
 
 import asyncio
 from types import TracebackType
@@ -6,9 +6,9 @@ from typing import Self
 
 
 class TcpProxy:
-    """Listens on `port`, or on a free one, for connections to the port `to`. An async context manager.
+    """An async context manager that listens on `port` (default: a free port) and proxies to the local port `to`.
 
-    A subclass forwards the data in `_connected`.
+    Subclasses implement the forwarding in `_connected`.
     """
 
     def __init__(self, to: int, port: int = 0) -> None:

@@ -1,4 +1,4 @@
-"""A database whose outbox, whose tables and whose writes belong to three users, none of them a superuser."""
+"""Fixtures for capture tests, in which three non-superusers own the outbox, own the tables and write the rows."""
 
 import json
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ DELETE FROM outbox.job; DELETE FROM outbox.snapshot; DELETE FROM outbox.truncati
 SET LOCAL ROLE capture_owner;
 CREATE TABLE app.orders (id serial PRIMARY KEY, status text, total int, account text);
 """
-#: Replaces `orders` by a table with the same columns and two partitions.
+#: Replaces `orders` with a table that has the same columns and two partitions.
 PARTITIONED = """
 DROP TABLE orders;
 CREATE TABLE orders (id serial PRIMARY KEY, status text, total int, account text) PARTITION BY RANGE (id);
@@ -55,7 +55,7 @@ class Event(NamedTuple):
 
 @dataclass
 class Shop:
-    """The database. Its schema `app` has the table `orders`, which is not captured yet."""
+    """The test database, with sessions for each user. Its table `app.orders` is not captured yet."""
 
     dsn: str
     sessions: list[Session] = field(default_factory=list)
@@ -67,12 +67,12 @@ class Shop:
         self.writer = self.connect("capture_writer")
 
     def connect(self, user: str | None = None) -> Session:
-        """Returns a new session in autocommit."""
+        """Returns a new session in autocommit mode."""
         self.sessions.append(psycopg.connect(self.dsn, user=user, autocommit=True, options="-c search_path=app"))
         return self.sessions[-1]
 
     def events(self) -> list[Event]:
-        """Returns the jobs since the last call, in their order."""
+        """Deletes and returns the jobs inserted since the last call, ordered by id."""
         query = """
             WITH gone AS (DELETE FROM outbox.job RETURNING *)
             SELECT topic, entity_key, tenant, destination, coalesce(payload::text, encode(body, 'escape'))
@@ -102,7 +102,7 @@ def fetch_value(session: Session, query: str, *parameters: object) -> Any:
 
 
 async def install_outbox(dsn: str) -> str:
-    """Migrates an empty database as `capture_outbox`, who may create schemas in it. The three roles must exist."""
+    """Creates the test users, and migrates an empty database as `capture_outbox`. The relay's roles must exist."""
     with psycopg.connect(dsn, autocommit=True) as admin:
         for user, options in USERS.items():
             if fetch_value(admin, "SELECT to_regrole(%s) IS NULL", user):
@@ -113,7 +113,7 @@ async def install_outbox(dsn: str) -> str:
 
 
 async def _copy_with_outbox(postgres: Postgres, name: str) -> str:
-    """Returns a new database as `install_outbox` leaves it. A copy is much quicker than the migrations."""
+    """Returns a new copy of a database prepared by `install_outbox`. Copying is much faster than migrating."""
     with psycopg.connect(postgres.dsn(), autocommit=True) as admin:
         if not fetch_value(admin, "SELECT count(*) FROM pg_database WHERE datname = 'captured'"):
             await install_outbox(postgres.create_database("captured"))
@@ -136,7 +136,7 @@ def shop(shop_dsn: str) -> Iterator[Shop]:
 
 @pytest.fixture
 async def new_shop(postgres: Postgres, template: str, _numbers: Iterator[int]) -> Any:  # noqa: ARG001
-    """A shop in a database where nothing was ever captured."""
+    """A `Shop` in a new database in which no table has ever been captured."""
     shop = Shop(await _copy_with_outbox(postgres, f"captured_{next(_numbers)}"))
     yield shop
     shop.close()

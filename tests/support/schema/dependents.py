@@ -1,10 +1,10 @@
-"""A user's own objects that depend on every documented function and column of the schema."""
+"""Creates user-owned database objects that depend on every documented function and column of the outbox schema."""
 
 from collections.abc import Iterator
 
 from tests.support.queries import Connection, column, value
 
-#: The arguments of a call of each documented function. The calls succeed in this order.
+#: Example arguments for each documented function. The calls succeed when run in this order.
 CALLS = {
     "enqueue_ordered": "'order.paid', 'o1', '{}', destination => 'archive', priority => 1::smallint",
     "schedule": "'order.reminder', 'o1', 'epoch', '{}'",
@@ -22,10 +22,10 @@ CALLS = {
 }
 #: The tables that have documented columns.
 TABLES = ("job", "endpoint", "topic")
-#: Has privileges of its own, and none of the relay's roles.
+#: The objects' owner, which has direct grants but is not a member of the relay's roles.
 USER = "application"
 
-# Each kind of object that binds to a function when it is created: its definition, and a statement that uses it.
+# The kinds of object that bind to a function at creation time, each as (definition, statement that uses it).
 _KINDS = {
     "view": ("CREATE VIEW {it} AS SELECT {call}::text AS result", "TABLE {it}"),
     "return": ("CREATE FUNCTION {it}() RETURNS text LANGUAGE sql RETURN {call}::text", "SELECT {it}()"),
@@ -53,7 +53,7 @@ _ENQUEUED = "SELECT count(*) FROM outbox.job WHERE (entity_key, destination, pri
 
 
 async def create_dependents(connection: Connection) -> list[str]:
-    """Creates the objects, for what the database's schema has. Returns a statement for each that uses it."""
+    """Creates objects that depend on the installed functions and columns. Returns a statement that uses each object."""
     await connection.execute(_PREPARE)
     existing = await column(connection, _FUNCTIONS)
     functions = [name for name in CALLS if name in existing]
@@ -71,7 +71,7 @@ async def create_dependents(connection: Connection) -> list[str]:
 
 
 async def assert_dependents_work(connection: Connection, uses: list[str]) -> None:
-    """Uses each object as its owner, and calls the function anew. Changes nothing."""
+    """Uses each object as its owner, and also calls `enqueue_ordered` directly. All changes are rolled back."""
     async with connection.transaction(force_rollback=True):
         await connection.execute(_ENABLE_ENDPOINTS)
         await connection.execute(f"SET LOCAL ROLE {USER}")
@@ -80,7 +80,7 @@ async def assert_dependents_work(connection: Connection, uses: list[str]) -> Non
         for use in (*others, f"SELECT outbox.enqueue_ordered({CALLS['enqueue_ordered']})"):
             await connection.execute(use.encode())
         assert await value(connection, _ENQUEUED) == len(_KINDS) + 1
-        # A capture needs the role itself.
+        # The capture functions require membership in `outbox_producer`, not only direct grants.
         await connection.execute(f"RESET ROLE; GRANT outbox_producer TO {USER}; SET LOCAL ROLE {USER}".encode())
         for use in of_capture:
             await connection.execute(use.encode())

@@ -1,4 +1,4 @@
-"""Dumps and restores with PostgreSQL's own programs."""
+"""Runs pg_dump and pg_restore."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ from tests.support.postgres import Postgres
 
 
 def run_pg_program(postgres: Postgres, name: str, *arguments: str, expected: int = 0) -> str:
-    """Runs a program of the server's version. Returns its standard error."""
+    """Runs a PostgreSQL client program of the server's version, checks its exit code, and returns its stderr."""
     done = subprocess.run(
         [postgres.binaries / name, *arguments],
         env={"PATH": os.environ["PATH"], "LC_ALL": "C"},
@@ -21,7 +21,7 @@ def run_pg_program(postgres: Postgres, name: str, *arguments: str, expected: int
 
 
 def dump(postgres: Postgres, dsn: str, file: Path, *options: str) -> None:
-    """Dumps the schema outbox of a database."""
+    """Dumps a database's `outbox` schema."""
     run_pg_program(postgres, "pg_dump", "--format=custom", "--schema=outbox", f"--file={file}", *options, dsn)
 
 

@@ -10,13 +10,13 @@ from tests.support.queries import Connection, value
 
 @contextlib.asynccontextmanager
 async def connected(dsn: str) -> AsyncIterator[Connection]:
-    """A connection in autocommit."""
+    """Yields a connection in autocommit mode."""
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         yield connection
 
 
 async def insert(connection: Connection, **columns: object) -> int:
-    """Inserts a job, for `shop` unless `columns` say otherwise. Returns its id. None writes NULL."""
+    """Inserts a job, by default for `shop`, and returns its id. A column value of None is written as NULL."""
     columns = {"destination": "shop", "topic": "order.paid"} | columns
     if not columns.keys() & {"payload", "body"}:
         columns["payload"] = "{}"

@@ -1,4 +1,4 @@
-"""A collector that receives OTLP over HTTP and keeps the spans."""
+"""A fake OpenTelemetry collector that receives OTLP over HTTP and records the spans."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -17,7 +17,7 @@ Attributes = dict[str, Any]
 
 @dataclass(frozen=True)
 class Link:
-    """A link of a span."""
+    """A span link."""
 
     trace_id: str
     span_id: str
@@ -43,7 +43,7 @@ class Span:
 
     @property
     def attempt(self) -> int:
-        """The number of the attempt."""
+        """The delivery attempt number."""
         return int(self.attributes["outbox.attempt"])
 
 
@@ -66,11 +66,11 @@ class Collector:
         return f"http://{self.host}:{self.port}"
 
     def named(self, name: str) -> list[Span]:
-        """Returns the spans with this name in the order of their start."""
+        """Returns the spans with this name, ordered by start time."""
         return sorted((span for span in self.spans if span.name == name), key=lambda span: span.began_ns)
 
     async def wait_until(self, enough: Callable[[], bool]) -> None:
-        """Waits until `enough` is true, for 30 s at most."""
+        """Waits up to 30 s until `enough` returns true."""
         async with asyncio.timeout(30), self._changed:
             await self._changed.wait_for(enough)
 

@@ -1,4 +1,4 @@
-"""Read the HTTP server of a replica, and parse its metrics."""
+"""A client for a replica's HTTP server, and a parser for its Prometheus metrics."""
 
 import asyncio
 import urllib.error
@@ -39,7 +39,7 @@ class Scrape:
 
 @dataclass(frozen=True)
 class ReplicaClient:
-    """The HTTP server of a replica."""
+    """A client for a replica's HTTP server."""
 
     port: int
 
@@ -55,7 +55,7 @@ class ReplicaClient:
             return refusal.code, refusal.read().decode()
 
     async def scrape(self) -> Scrape:
-        """Returns the metrics."""
+        """Fetches and parses `/metrics`."""
         status, text = await self.get("/metrics")
         assert status == 200, text
         return Scrape(text)

@@ -1,4 +1,4 @@
-"""Drives the dashboard and the portal in the machine's Chromium."""
+"""Drives the dashboard and the portal in the system's Chromium browser."""
 
 import contextlib
 import os
@@ -24,7 +24,7 @@ OpenWindow = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
 
 @contextlib.asynccontextmanager
 async def launch_chromium(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
-    """Runs the machine's Chromium, with these further options of Playwright."""
+    """Launches the system's Chromium. `options` are passed on to Playwright."""
     path = os.environ.get("CHROMIUM") or external_tools.require("chromium")
     async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
         yield browser
@@ -49,9 +49,9 @@ async def dashboard_window(
     dark: bool = False,
     expected: str = "\0",
 ) -> AsyncIterator[Page]:
-    """Opens a window, logged in with the token of `role` unless that is None.
+    """Opens a browser window, logged in with the token of `role`, or logged out if `role` is None.
 
-    An error or a warning on its console raises AssertionError, unless it contains `expected`.
+    Any console error or warning that does not contain `expected` raises AssertionError when the block ends.
     """
     context = await chromium.new_context(
         base_url=origin,
@@ -74,7 +74,7 @@ async def dashboard_window(
 
 @contextlib.asynccontextmanager
 async def portal_window(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
-    """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
+    """Opens a browser window. A script error or a Content-Security-Policy violation fails the test."""
     async with await chromium.new_context(
         viewport={"width": 1280, "height": 800},
         reduced_motion="reduce",
@@ -88,7 +88,7 @@ async def portal_window(chromium: Browser, **options: Any) -> AsyncIterator[Page
 
 
 async def enter_portal(page: Page, link: str) -> str:
-    """Opens a link as if it were pasted. Returns the session's address."""
+    """Opens a portal link as if it were pasted into the address bar. Returns the session's URL."""
     await page.goto(link)
     await page.get_by_role("button", name="Continue").click()
     await page.get_by_role("heading", name="Endpoints", exact=True).wait_for()

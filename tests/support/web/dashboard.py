@@ -1,4 +1,4 @@
-"""The dashboard and API on a real socket, in the tests' own loop, for one database or several."""
+"""Serves the dashboard and API for one or several databases on a real socket, in the test's event loop."""
 
 import contextlib
 import tempfile
@@ -41,7 +41,7 @@ class ServedDashboard:
     """The origin of the dashboard, and the destinations that its replica has configured."""
 
     origin: str = ""
-    #: The pool of a site with one database.
+    #: The connection pool, if the dashboard serves a single database.
     connections: Database | None = None
     counters: Counters = field(default_factory=lambda: Counters(["billing", "search"]))
     destinations: dict[str, Destination] = field(
@@ -60,7 +60,7 @@ class ServedDashboard:
         return client(self.origin) if token is None else client(self.origin, Authorization=f"Bearer {token}")
 
     def service(self, portal_url: str = _PORTAL_URL, **options: object) -> partial[AdminService]:
-        """Returns what makes the service of a database from its connections."""
+        """Returns a factory that creates an `AdminService` from a database's connection pool."""
         return partial(
             AdminService,
             replica=_REPLICA,
@@ -82,7 +82,7 @@ async def site(
     portal_url: str = _PORTAL_URL,
     trace_url: str | None = None,
 ) -> AsyncIterator[ServedDashboard]:
-    """Serves the dashboard of one database while the context is open."""
+    """Serves the dashboard of one database for the duration of the block."""
     found = ServedDashboard()
     async with Database(dsn, name="relay web", pool_size=2) as connections:
         found.connections = connections
@@ -103,7 +103,7 @@ async def multidb_site(
     wait_s: float = 60,
     sleep_view: SleepView | None = None,
 ) -> AsyncIterator[ServedDashboard]:
-    """Serves these named databases, and the `listed` ones, while the context is open."""
+    """Serves the dashboard of the named databases and the `listed` databases for the duration of the block."""
     found = ServedDashboard()
     services = DatabaseServices(
         await load_directory(dsns, listed, timeout_s, sleeps=sleep_view is not None),
@@ -123,7 +123,7 @@ async def multidb_site(
 async def load_directory(
     dsns: Mapping[str, str], listed: Mapping[str, str] | None = None, timeout_s: float = 60, *, sleeps: bool = False
 ) -> Directory:
-    """Returns a `SINGLE` database, or these named databases and the `listed` ones."""
+    """Returns a `Directory` of the `SINGLE` database, or of the named databases and the `listed` databases."""
     variables: dict[str, str] = {}
     content = database_settings(
         {name: dsn_reference(variables, dsn) for name, dsn in dsns.items()},

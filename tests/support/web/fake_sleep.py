@@ -1,4 +1,4 @@
-"""What the dashboard is told about sleeping databases, without a replica."""
+"""A fake source of information about sleeping databases, for dashboard tests without a replica."""
 
 from dataclasses import dataclass, field
 
@@ -10,7 +10,7 @@ from relay.telemetry.counters import Gauge
 
 @dataclass
 class FakeSleepSource:
-    """What a replica knows about its sleeping databases, and the names that it was asked to wake."""
+    """The state that a replica would keep about sleeping databases. `woken` records the requests to wake one."""
 
     states: dict[str, SleepState]
     samples: dict[str, list[Gauge]] = field(default_factory=dict)
@@ -18,7 +18,7 @@ class FakeSleepSource:
     woken: list[str] = field(default_factory=list)
 
     def sleep_view(self) -> SleepView:
-        """Returns it in the form that the dashboard takes."""
+        """Returns this state as the `SleepView` that the dashboard reads."""
         return SleepView(
             self.states.get,
             lambda name: self.samples.get(name, []),

@@ -1,9 +1,9 @@
-"""The rows of an incident: billing answers 500 to `order.paid` for seven minutes, with the default retries."""
+"""Seeds an incident in which `billing` returns 500 for `order.paid` for 7 minutes, with the default retry policy."""
 
 from tests.support.queries import Connection
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
-#: The seconds at which the payment of order-42 fails, and each request's Relay-Attempt.
+#: The failed requests for the payment of order-42, as (seconds since the start, Relay-Attempt header).
 FAILURES = ((0, 1), (5, 2), (15, 3), (25, 3), (35, 4), (47, 4), (62, 4), (83, 4), (105, 4), (140, 5), (187, 5))
 FAILURES += ((242, 5), (297, 5), (352, 5))
 _NEXT_S, _PLANNED_S, _DURING_S, _AFTER_S = 407, 425, 360, 900
@@ -43,9 +43,9 @@ INSERT INTO outbox.operation (at, actor, verb, destination, detail) VALUES
 
 
 async def record_incident(connection: Connection, *, repaired: bool, others: int = 0) -> dict[str, int]:
-    """Fills an empty outbox with order-42, and so many `others` that fail too. Returns the ids of its jobs for billing.
+    """Fills an empty outbox with order-42 and `others` more failing orders. Returns order-42's `billing` ids by topic.
 
-    Its replica needs `beating` to live longer than ALIVE_S.
+    The seeded replica row expires after `HEARTBEAT_TTL_S` unless the test uses `keep_replicas_alive`.
     """
     await connection.execute(_SETUP)
     ago = await connection.execute("SELECT now() - %s * interval '1 s'", (_AFTER_S if repaired else _DURING_S,))

@@ -1,4 +1,4 @@
-"""The portal on a real socket in the tests' own loop, and customers who use it as a browser would."""
+"""Serves the portal on a real socket in the test's event loop, with HTTP clients that act like customers' browsers."""
 
 import contextlib
 import html
@@ -28,7 +28,7 @@ _PROBE = "portal_probe=1"
 
 
 def policy(**settings: object) -> PortalPolicy:
-    """Returns the section `portal` with these keys."""
+    """Returns the tests' portal policy, with `settings` overriding keys of the `portal` section."""
     problems: list[Any] = []
     section = {"url": ORIGIN + BASE, "name": "Shop", "requests_per_minute": 100_000, **settings}
     found = resolve_portal(PortalSection.model_validate(section), problems)
@@ -39,7 +39,7 @@ def policy(**settings: object) -> PortalPolicy:
 
 @dataclass
 class Customer:
-    """A browser with a session. Paths are below the session's `home`."""
+    """A customer's browser with a portal session. Paths are relative to the session's `home`."""
 
     client: httpx.AsyncClient
     home: str
@@ -47,23 +47,23 @@ class Customer:
     form_token: str = ""
 
     async def get(self, path: str, **headers: str) -> httpx.Response:
-        """Asks for a page."""
+        """Requests a page."""
         sent = {"Cookie": f"{COOKIE}={self.token}", **_named(headers)}
         return await self.client.get(self.home + path.removeprefix(self.home), headers=sent)
 
     async def post(self, path: str, fields: dict[str, Any] | None = None, **headers: str) -> httpx.Response:
-        """Sends a form."""
+        """Posts a form, without following a redirect."""
         sent = {"Cookie": f"{COOKIE}={self.token}", "Origin": ORIGIN, **_named(headers)}
         data = {FORM_TOKEN: self.form_token, **(fields or {})}
         return await self.client.post(self.home + path, data=data, headers=sent)
 
     async def submit(self, path: str, fields: dict[str, Any] | None = None) -> httpx.Response:
-        """Sends a form, and returns the page on which a browser ends."""
+        """Posts a form, follows a redirect if there is one, and returns the resulting page."""
         answer = await self.post(path, fields)
         return await self.get(answer.headers["location"]) if answer.is_redirect else answer
 
     async def read(self, path: str) -> str:
-        """Returns the text of a page, which must exist."""
+        """Returns the visible text of a page, and asserts that its status is 200."""
         answer = await self.get(path)
         assert answer.status_code == 200, text(answer)
         return text(answer)
@@ -71,7 +71,7 @@ class Customer:
 
 @dataclass
 class ServedPortal:
-    """One process's portal, and a client that stands for the reverse proxy before it."""
+    """A running portal, and a client that takes the place of its reverse proxy."""
 
     portal: Portal
     sessions: PortalSessions
@@ -82,7 +82,7 @@ class ServedPortal:
         return (await self.sessions.create_link(tenant, **options)).url.partition("#")[2]
 
     async def use(self, token: str, cookie: str = _PROBE) -> httpx.Response:
-        """Sends a link's token, as the script of its page does."""
+        """Redeems a link's token, as the script on the link's landing page does."""
         return await _use(self.client, token, cookie)
 
     async def enter(self, tenant: str = "acme", **options: Any) -> Customer:
@@ -90,12 +90,12 @@ class ServedPortal:
         return await self.enter_with(await self.link(tenant, **options))
 
     async def enter_with(self, link_token: str) -> Customer:
-        """Returns the customer who has used this link."""
+        """Redeems a link's token, and returns the customer with the new session."""
         return await open_session(self.client, link_token)
 
 
 async def open_session(proxy: httpx.AsyncClient, link: str) -> Customer:
-    """Returns the customer who has used a link, or only its token, at the portal behind `proxy`."""
+    """Redeems a link or a bare link token through `proxy`, and returns the customer with the new session."""
     answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
     token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
     return Customer(proxy, answer.json()["home"].removesuffix("/"), token, derive_form_token(token))
@@ -109,7 +109,7 @@ async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Respo
 async def site(
     scope: TenantScope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
 ) -> AsyncIterator[ServedPortal]:
-    """Serves a portal with the connections and the policy of `scope`, and these keys of the section."""
+    """Serves a portal with the pool and endpoint policy of `scope`. `settings` override the `portal` section."""
 
     async def pool_of(_: str) -> Database:
         return scope.database
@@ -130,7 +130,7 @@ def event(job_id: int, tenant: str = "acme") -> str:
 
 
 def text(answer: httpx.Response) -> str:
-    """Returns what a page shows, on one line."""
+    """Returns the visible text of a page as a single line."""
     return " ".join(html.unescape(re.sub(r"<[^>]*>", "", answer.text)).split())
 
 

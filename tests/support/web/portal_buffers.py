@@ -24,7 +24,8 @@ INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
 SELECT 'ep.' || lpad(n::text, 20, '0'), 'tenant-' || n, 1, '{*}', '' FROM generate_series(1, %(endpoints)s) n
     ON CONFLICT DO NOTHING
 """
-# One job in `every` is acme's. Two thirds of those are dead, so that a short history fills every window of a scan.
+# One in `every` jobs belongs to acme. Two thirds of those are dead, so that even a short history fills every batch of a
+# scan.
 _JOBS = """
 INSERT INTO outbox.job (tenant, destination, entity_key, topic, payload, status, finished_at, holds_lane,
                         attempts, claims)
@@ -45,7 +46,7 @@ SELECT sum(heap_blks_read + heap_blks_hit + coalesce(idx_blks_read + idx_blks_hi
 
 
 class Meter:
-    """A portal with one connection, in a database that nobody else uses. It needs PostgreSQL 15."""
+    """Measures the buffer reads of a one-connection portal in an otherwise idle database. Needs PostgreSQL 15+."""
 
     def __init__(self, dsn: str, scope: TenantScope, portal: ServedPortal, endpoint: str) -> None:
         self._dsn, self._scope, self._portal, self._endpoint = dsn, scope, portal, endpoint
@@ -53,7 +54,7 @@ class Meter:
         self._newest = 0
 
     async def grow(self, *, endpoints: int, jobs: int, every: int) -> None:
-        """Adds endpoints and jobs until the database has so many."""
+        """Adds endpoints and jobs until the database has the given totals."""
         sizes = {"endpoints": endpoints, "every": every, "first": self._jobs + 1, "last": jobs, "name": self._endpoint}
         async with await psycopg.AsyncConnection.connect(self._dsn, autocommit=True) as connection:
             await connection.execute("SET session_replication_role = replica")
@@ -65,7 +66,7 @@ class Meter:
         self._jobs = jobs
 
     async def pages(self) -> dict[str, int]:
-        """Returns the buffers of every page, of searches that find little, and of the scan of a resend."""
+        """Returns the buffer count of every page, of searches with few matches, and of the scan for a resend."""
         customer, found = await self._portal.enter(), {}
         paths = [page.path for page in self._portal.portal.pages if page.method == "GET"]
         for each in [*paths, *(f"/events?{query}" for query in _SEARCHES), "POST /endpoints/{endpoint}/resend"]:
@@ -80,7 +81,7 @@ class Meter:
         return found
 
     async def _buffers(self) -> int:
-        """A session reports its counts late unless it is told otherwise, so the portal's own session is asked."""
+        """Returns the total buffer count, after forcing the portal's session to flush its pending statistics."""
         async with self._scope.database._connection() as connection:
             await connection.execute("SELECT pg_stat_force_next_flush()")
             [(buffers,)] = await (await connection.execute(_READ.encode())).fetchall()
@@ -89,10 +90,13 @@ class Meter:
 
 @contextlib.asynccontextmanager
 async def meter(dsn: str) -> AsyncIterator[Meter]:
-    """Prepares an empty or a migrated database. acme has as many endpoints as it may, and the first gets its jobs."""
+    """Yields a `Meter` on an empty or migrated database.
+
+    The tenant acme has the maximum number of endpoints, and all of its jobs go to the first endpoint.
+    """
     await migrate(dsn, endpoints=True)
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        for table in ("job", "endpoint"):  # its reads would be counted too
+        for table in ("job", "endpoint"):  # autovacuum's reads would be counted too
             await connection.execute(f"ALTER TABLE outbox.{table} SET (autovacuum_enabled = off)".encode())
     async with Database(dsn, name="test", pool_size=1) as database:
         await sync_catalog(database, POLICY, generation=0, actor="test")

@@ -1,4 +1,4 @@
-"""A portal in the caller's event loop, with a brand and a history of events to look at."""
+"""A branded portal with a sample event history, served in the caller's event loop."""
 
 import contextlib
 import dataclasses
@@ -36,20 +36,20 @@ SELECT j.id, n, n, j.created_at + n * interval '3 min', 'r1', 'status', '422 Unp
 
 @dataclasses.dataclass
 class History:
-    """A portal in which an event of acme holds back its entity."""
+    """A portal in which `blocking`, a dead event of the tenant acme, blocks the later events of its entity."""
 
     site: ServedPortal
     endpoint: str
     blocking: int
 
     async def link(self, tenant: str = "acme") -> str:
-        """Returns a new link."""
+        """Returns a new portal link for the tenant."""
         return (await self.site.sessions.create_link(tenant, label="Acme Ltd")).url
 
 
 @contextlib.asynccontextmanager
 async def portal_with_history(acme: TenantScope, connection: Connection) -> AsyncIterator[History]:
-    """No replica runs, so nothing is sent to the endpoints."""
+    """Yields a portal with sample endpoints and events. No replica runs, so nothing is sent to the endpoints."""
     await sync_catalog(acme.database, dataclasses.replace(acme.policy, topics=TOPICS), generation=0, actor="test")
     url = "https://erp.acme.example/webhooks/parcelry"
     endpoint = await create_endpoint(acme, url, description="Warehouse system", topics=["order.*"], on_dead="block")

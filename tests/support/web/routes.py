@@ -1,4 +1,4 @@
-"""Every route of the dashboard and the API, with an example of a request."""
+"""Every route of the dashboard and the API, each with an example request."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from starlette.staticfiles import StaticFiles
 
 @dataclass(frozen=True)
 class RouteCase:
-    """A route and an example of its URL and fields. `changes` needs the admin role, `open` needs no login."""
+    """A route with an example URL and form fields. `changes` means admin only, and `open` means no login is needed."""
 
     method: str
     path: str
@@ -94,7 +94,7 @@ API = [
         "POST", "/admin/api/v1/destinations/{name}/resume", "/admin/api/v1/destinations/shipping/resume", changes=True
     ),
 ]
-# The status for an empty body with the admin token.
+# The expected status when these routes get an empty body with the admin token.
 EMPTY_BODY = {
     "/admin/api/v1/dead/redrive": 400,
     "/admin/api/v1/dead/discard": 400,
@@ -108,7 +108,7 @@ EMPTY_BODY = {
 
 
 def is_for_endpoints(path: str) -> bool:
-    """Whether tests/integration/endpoints tries this route with each token."""
+    """Whether this route is for customer endpoints. tests/integration/endpoints checks those routes with each token."""
     return not {"tenants", "topics", "endpoints"}.isdisjoint(path.split("/"))
 
 

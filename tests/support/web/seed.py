@@ -21,7 +21,7 @@ VALUES ('relay-0-5e1f00d5', '0.1.0', now() - interval '1 d', now(), '{billing,se
                 'at', extract(epoch FROM now()), 'class', 'status', 'detail', 'answered 503 Service Unavailable',
                 'trace_id', NULL))))
 """
-# Three dead jobs that block their lanes, two dead letters without an entity key, and one that was overtaken.
+# Includes three dead letters that block their lanes, two without an entity key, and one that later jobs have skipped.
 _JOBS = """
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, status, holds_lane, attempts, claims,
                         created_at, finished_at, traceparent)
@@ -73,7 +73,7 @@ INSERT INTO outbox.replay (destination, since, until, rate_per_s, actor, collect
 VALUES ('billing', now() - interval '1 d', now(), 100, 'ada', now())
 """
 
-# Seven days of two destinations. Of the last hour, ten minutes are slow and mostly fail.
+# Seven days of traffic for two destinations. In 10 minutes of the last hour, requests are slow and mostly fail.
 _TRAFFIC = """
 INSERT INTO outbox.traffic (step, at, destination, delivered, failed, backlog, dead, durations)
 SELECT s.step, date_trunc(s.step, now(), 'UTC') - ago * ('1 ' || s.step)::interval, d.name,
@@ -95,7 +95,7 @@ async def record_traffic(connection: Connection) -> None:
 
 @dataclass(frozen=True)
 class Seeded:
-    """The ids of the jobs. `heads` and `loose` are dead letters of billing, `overtaken` is one of search."""
+    """The seeded job ids. `heads` and `loose` are dead letters of `billing`, and `overtaken` is one of `search`."""
 
     heads: list[int]
     loose: list[int]
@@ -108,7 +108,7 @@ class Seeded:
 
 
 async def seed(connection: Connection) -> Seeded:
-    """Fills an empty outbox. Its replica needs `beating` to live longer than ALIVE_S."""
+    """Fills an empty outbox. The replica row expires after `HEARTBEAT_TTL_S` unless `keep_replicas_alive` is used."""
     await connection.execute(_DESTINATIONS)
     await connection.execute(_REPLICA)
     await connection.execute(_REPLAY)

@@ -1,4 +1,4 @@
-"""A web application on a real socket in the tests' own loop, and clients for it or for a replica."""
+"""Serves a web application on a real socket in the test's event loop, and creates HTTP clients for it or a replica."""
 
 import contextlib
 import ssl
@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Callable
 
 import httpx
 
-# For a busy machine; the client's default is 5 s.
+# The client's default timeout of 5 s is too short for a busy machine.
 _TIMEOUT_S = 60.0
-# The servers speak plain HTTP. Without a context, each client would load all certificate authorities.
+# The servers use plain HTTP. Passing an empty TLS context keeps each client from loading all CA certificates.
 _TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
@@ -20,16 +20,16 @@ async def run_server(
     port: int = 0,
     **limits: float,
 ) -> AsyncIterator[str]:
-    """Serves the application with `serve` or `serve_portal` while the context is open. Yields its origin."""
+    """Serves the application with `serve` or `serve_portal` for the duration of the block. Yields its origin."""
     async with serve(application, host="127.0.0.1", port=port, **limits) as chosen:
         yield local_origin(chosen)
 
 
 def local_origin(port: int) -> str:
-    """The origin of a server on this machine."""
+    """Returns the origin of a local server on `port`."""
     return f"http://127.0.0.1:{port}"
 
 
 def client(origin: str, **headers: str) -> httpx.AsyncClient:
-    """A client that keeps cookies, and sends these headers with every request."""
+    """Returns a client that keeps cookies, and sends these headers with every request."""
     return httpx.AsyncClient(base_url=origin, headers=headers, timeout=_TIMEOUT_S, verify=_TLS, trust_env=False)
