@@ -1,7 +1,7 @@
-"""The measurements behind the published figures. They run behind the tests' network guard, which `tests` installs.
+"""The benchmarks that produce the published results. Importing `tests` puts them behind the tests' network guard.
 
-Each folder has one subject, and catalog.py has the names. ours.py, textbook.py and bare.py are programs that a
-benchmark starts. ours.py must keep its place, since `--against` also starts it in checkouts of earlier releases.
+Each subpackage covers one subject, and catalog.py lists the benchmarks by name. ours.py, textbook.py and bare.py are
+programs that benchmarks start. Do not move ours.py: `--against` also runs it in checkouts of earlier releases.
 """
 
 import tests  # noqa: F401

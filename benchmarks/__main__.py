@@ -1,19 +1,21 @@
-"""`python -m benchmarks [NAME] [OPTIONS]`: runs a benchmark of `catalog.py`, or lists them all.
+"""`python -m benchmarks [NAME] [OPTIONS]` runs a benchmark from `catalog.py`, or lists all benchmarks.
 
-A benchmark is a module with a function `measure`, which may be async. It prints its tables and returns its figures as
-a dict, which `--json` prints as the last line. Its keyword parameters are its options, and it has only those it needs:
+A benchmark is a module with a `measure` function, which may be async. The function prints its tables and returns its
+results as a dict, which `--json` prints as the last line. Its keyword parameters become command-line options, and it
+declares only the ones it needs:
 
     def measure(
         *,
-        length: Length,  # --length short|full; the default is full, the published method
-        seed: int,  # --seed N; the default is a new seed, which is printed
+        length: Length,  # --length short|full; the default is full, as used for published results
+        seed: int,  # --seed N; the default is a random seed, which is printed
         only: Sequence[str] = PARTS,  # --only PART...; the default is also the list of choices
-        jobs: Annotated[int, "of each turn"] = 5_000,  # any other is a size: an int, a float or a str
+        jobs: Annotated[int, "per round"] = 5_000,  # other parameters are int, float, str or bool options
         commit_ms: int | None = None,  # --commit-ms N
     ) -> Figures:
 
-A benchmark fails only for a wrong result, such as a lost job. It then raises, or returns a sentence for each fault
-under the key `faults`. The runner prints those sentences, adds the key `ok`, and exits with 1. Limits are tests.
+A benchmark fails only on incorrect behavior, such as a lost job. It then raises an exception, or returns a message for
+each problem under the key `faults`. The runner prints those messages, sets the key `ok` to false, and exits with 1.
+Performance limits belong in tests, not in benchmarks.
 """
 
 import argparse
@@ -31,7 +33,7 @@ from tests.support.scenario import Length, length_name
 
 
 def _option(parameter: inspect.Parameter) -> dict[str, Any]:
-    """The keywords of `add_argument` for a parameter of `measure`."""
+    """Returns the `add_argument` keyword arguments for a parameter of `measure`."""
     default, kind, about = parameter.default, parameter.annotation, ""
     match parameter.name:
         case "length":
@@ -63,7 +65,7 @@ def _options(parser: argparse.ArgumentParser, measure: Callable[..., object], wo
 
 
 def main(words: Sequence[str]) -> int:
-    """Returns the exit code: 1 for a wrong result, and 2 for a wrong command."""
+    """Runs a benchmark. Exits with 1 if it finds incorrect behavior, and with 2 for invalid arguments."""
     if not words or words[0].startswith("-"):
         print(listing())
         return 0

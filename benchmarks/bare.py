@@ -1,8 +1,9 @@
-"""Bare loops that only post, without a database: the yardstick (aiohttp alone) and the relay's own client.
+"""Baseline loops that only send HTTP requests, without a database, using plain aiohttp or the relay's own client.
 
     python -m benchmarks.bare CLIENT URL JOBS SLOTS BYTES
 
-posts a few, says `ready`, posts JOBS when a line comes in, says `done`, and ends with its input.
+The process sends a few warm-up requests and prints `ready`. After reading a line from stdin, it sends JOBS requests and
+prints `done`. It exits when stdin is closed.
 """
 
 import asyncio
@@ -63,7 +64,7 @@ CLIENTS = {"aiohttp": with_aiohttp, "sender": with_sender}
 
 
 def main(client: str, url: str, jobs: int, slots: int, payload_bytes: int) -> None:
-    """Speaks with who measures it."""
+    """Runs the loop, synchronizing with the measuring process through stdin and stdout."""
     body = b"x" * payload_bytes
     asyncio.run(CLIENTS[client](url, 4 * slots, slots, body))
     print("ready", flush=True)

@@ -1,15 +1,15 @@
-"""The names of the benchmarks. The modules are imported only when they run."""
+"""The list of benchmarks by name. A benchmark's module is imported only when it runs."""
 
 from dataclasses import dataclass
 from typing import Any
 
-#: What a benchmark returns.
+#: The results that a benchmark returns.
 Figures = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class Benchmark:
-    """A line for the list, and the module below `benchmarks`."""
+    """A benchmark's one-line description, and its module name relative to `benchmarks`."""
 
     line: str
     module: str
@@ -63,7 +63,7 @@ BENCHMARKS = {
     "many": Benchmark("what destinations without jobs cost", "replica.many"),
     "sizing": Benchmark("slow receivers, small batches, memory, and latency under load", "compare.sizing"),
 }
-#: Released pages name these as measurements. Each has the arguments of pytest that succeed it.
+#: Names that released docs describe as benchmarks but that are tests, with the pytest arguments that run them.
 TESTS = {
     "recovery": "tests/stress/recovery --length full",
     "incident": "tests/stress/incident --length full",
@@ -72,6 +72,6 @@ TESTS = {
 
 
 def listing() -> str:
-    """A line for each benchmark."""
+    """Returns the list of benchmarks, one per line."""
     heading = "make measure NAME=... runs one of these; ARGS=--help shows its sizes and other options"
     return "\n".join([heading, *(f"  {name:13} {each.line}" for name, each in BENCHMARKS.items())])

@@ -1,7 +1,7 @@
-"""The relay as a side of the benchmark: one replica with its defaults, claims, leases, signatures and metrics on.
+"""Runs the relay as a system under test: one replica with default settings, including leases, signing and metrics.
 
-In the environment, BENCH_SETTINGS are groups of settings, as JSON, and BENCH_PROGRAM is a module to run in the place of
-`relay`.
+The environment variable BENCH_SETTINGS adds configuration sections as JSON. BENCH_PROGRAM names a module to run instead
+of `relay`.
 """
 
 import asyncio
@@ -28,13 +28,13 @@ INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 'bench', 'bench', j.entity_key, j.payload::json
   FROM unnest(%s::text[], %s::text[]) AS j (payload, entity_key)
 """
-#: The INSERT of the README, for a destination that subscribes to the topic `bench`.
+#: The INSERT from the README, for a destination that subscribes to the topic `bench`.
 INSERT_BY_TOPIC = b"INSERT INTO outbox.job (topic, payload, entity_key) VALUES ('bench', %s, %s)"
 
 
 @asynccontextmanager
 async def producer(dsn: str) -> AsyncIterator[Put]:
-    """Inserts by SQL, as producers do."""
+    """Yields a function that inserts jobs with plain SQL, as an application does."""
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
 
         async def put(jobs: Sequence[Job]) -> None:
@@ -48,7 +48,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
 
 
 async def run(dsn: str, url: str, slots: int) -> None:
-    """Becomes the relay: what is measured is the process that a user starts."""
+    """Replaces this process with `relay run`, so that the measured process is the same one that users start."""
     destination = {"url": url, "topics": ["bench"], "secrets": [{"env": "BENCH_SECRET"}], "max_in_flight": slots}
     settings = {
         "database": {"dsn": dsn},
@@ -61,7 +61,7 @@ async def run(dsn: str, url: str, slots: int) -> None:
     relay = [sys.executable, "-m", "relay", "-c", str(config)]
     subprocess.run([*relay, "sync"], stdout=subprocess.DEVNULL, check=True)  # noqa: ASYNC221 - nothing else runs
     program = os.environ.get("BENCH_PROGRAM", "relay")
-    os.execv(sys.executable, [sys.executable, "-m", program, "-c", str(config), "run"])  # noqa: S606 - no shell is meant
+    os.execv(sys.executable, [sys.executable, "-m", program, "-c", str(config), "run"])  # noqa: S606 - needs no shell
 
 
 async def retain(dsn: str) -> None:

@@ -1,9 +1,10 @@
-"""The textbook design: each worker claims one row and completes one row, a transaction each.
+"""The textbook job queue, as a baseline: each worker claims one row and completes it, in two transactions.
 
-One UPDATE around SELECT … FOR UPDATE SKIP LOCKED LIMIT 1, one UPDATE by id, a shared pool of twenty connections. No
-lease, no lane, no signature, no batch. With BENCH_TABLE=ours it works on the relay's table, whose constraints and
-indexes serve more than that; else on one with no more columns than it needs, and one index of what is pending. Either
-way an index answers each claim.
+A claim is one UPDATE around SELECT ... FOR UPDATE SKIP LOCKED LIMIT 1, and a completion is one UPDATE by id. The
+workers share a pool of 20 connections. There are no leases, lanes, signatures or batches.
+
+With BENCH_TABLE=ours, the queue uses the relay's table, which has more constraints and indexes than this design needs.
+Otherwise it uses a minimal table with one index on pending jobs. In both cases, every claim uses an index.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ CREATE INDEX job_pending ON textbook.job (run_at, id) WHERE status = 'pending';
 
 @dataclass(frozen=True)
 class Statements:
-    """What is said to one table."""
+    """The SQL statements for one job table."""
 
     insert: bytes
     claim: bytes
@@ -61,7 +62,7 @@ OURS = Statements(
 INSERT INTO outbox.job (topic, destination, payload)
 SELECT 'bench', 'bench', payload::json FROM unnest(%s::text[]) AS payload
 """,
-    # PostgreSQL makes `attempts <= 0` of the constant false, and finds no index for it.
+    # With a literal `false`, PostgreSQL would rewrite the condition as `attempts <= 0`, which no index matches.
     claim=b"""
 UPDATE outbox.job SET status = 'running', locked_by = 'textbook', locked_until = now() + interval '1 minute',
                       claims = claims + 1, attempts = attempts + 1
@@ -80,7 +81,7 @@ SAID = OURS if os.environ.get("BENCH_TABLE") == "ours" else OWN
 
 
 async def prepare(dsn: str) -> None:
-    """The table."""
+    """Creates the job table."""
     if SAID is OURS:
         await migrate(dsn)
         return
@@ -90,7 +91,7 @@ async def prepare(dsn: str) -> None:
 
 @asynccontextmanager
 async def producer(dsn: str) -> AsyncIterator[Put]:
-    """Inserts by SQL."""
+    """Yields a function that inserts jobs with plain SQL."""
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
 
         async def put(jobs: Sequence[Job]) -> None:
@@ -100,7 +101,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
 
 
 async def work(pool: AsyncConnectionPool, http: aiohttp.ClientSession, url: str) -> None:
-    """One worker, for ever."""
+    """Runs one worker's claim, send and complete loop forever."""
     while True:
         async with pool.connection() as connection:
             row = await (await connection.execute(SAID.claim)).fetchone()
@@ -115,7 +116,7 @@ async def work(pool: AsyncConnectionPool, http: aiohttp.ClientSession, url: str)
 
 
 async def run(dsn: str, url: str, slots: int) -> None:
-    """So many workers, until SIGTERM ends the process: one that is cancelled in a query may go on."""
+    """Runs `slots` workers until SIGTERM kills the process. Canceling a worker during a query may not stop it."""
     async with (
         AsyncConnectionPool(dsn, min_size=20, max_size=20, kwargs={"autocommit": True}, timeout=120) as pool,
         session() as http,

@@ -1,1 +1,1 @@
-"""The relay beside its peers and the textbook queue."""
+"""Benchmarks that compare the relay with other job queues ("peers") and with a textbook queue."""

@@ -1,8 +1,8 @@
-"""The relay beside the textbook design, bare loops that only post, and its peers, in one run.
+"""Compares the relay with a textbook queue, bare HTTP loops and other job queues in one run.
 
-CPU seconds come from the operating system, for the client and for PostgreSQL apart: on a machine that others
-use too, time by the clock says little. Read the ratios; the figures belong to the machine they were made on.
-The short form does less of each and leaves out what sizing.py has: large payloads, load, replicas, memory.
+CPU times come from the operating system, separately for the client and for PostgreSQL, because wall-clock time is
+unreliable on a shared machine. Compare the ratios, since the absolute numbers depend on the machine. A short run uses
+smaller sizes, and omits the measurements in sizing.py: large payloads, load, replicas and memory.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from tests.support.scenario import Length
 
 
 def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
-    """What a claim touches in a large table, beside a small one."""
+    """Compares the buffer pages that a claim accesses in a large table and in a small table."""
     sizes = claim_pages.QUICK if quick else claim_pages.FULL
     found = asyncio.run(claim_pages.measure_claim_pages(postgres, sizes))
     print(f"\npages a claim of 64 touches, whatever the planner knows, with {sum(sizes.values()):,} jobs in trouble:")
@@ -36,7 +36,7 @@ def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
 
 
 def measure(*, length: Length, jobs: Annotated[int | None, "of the fastest side; 20,000, or 3,000"] = None) -> Figures:
-    """Runs everything and prints the tables."""
+    """Runs all comparisons and prints their tables."""
     quick, amounts = length.is_short, length(QUICK, FULL)
     if jobs:
         amounts = replace(amounts, jobs=jobs)

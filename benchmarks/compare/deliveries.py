@@ -1,4 +1,4 @@
-"""The relay beside bare loops, the textbook design and its peers: a table, and ratios."""
+"""Compares the relay's cost per delivery with bare HTTP loops, the textbook queue and other job queues."""
 
 import itertools
 import statistics
@@ -26,7 +26,7 @@ from relay.local.sandbox import Sandbox
 OTHERS = (ONE_JOB_PER_LANE, TWENTY_LANES, TEXTBOOK, LEAN_TEXTBOOK, *PEERS)
 _SYSTEMS = system_names(OTHERS)
 
-# A slow side needs fewer jobs for as many seconds of CPU time.
+# The fraction of the jobs that each slower system gets, so that all systems use a similar amount of CPU time.
 SHARES = {
     "textbook, our table": 0.2,
     "textbook, its own table": 0.2,
@@ -40,22 +40,22 @@ SHARES = {
 
 @dataclass(frozen=True)
 class Deliveries:
-    """Of each side the turn with the median of the client's time, and the relay beside the bare loop in each pair."""
+    """For each system, the round with the median client CPU time. `vs_bare` has the relay's ratio in each pair."""
 
     by_side: Mapping[str, DrainResult]
     vs_bare: Sequence[float]
 
     @property
     def relay_vs_bare(self) -> float:
-        """Deliveries for the bare loop's CPU time: the median of the pairs."""
+        """The relay's deliveries per CPU second relative to the bare loop, as the median of all pairs."""
         return statistics.median(self.vs_bare)
 
 
 def paired_ratios(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[float]:
-    """Each measurement of the relay beside the mean of the bare loop's just before it and just after it.
+    """Divides the mean of two consecutive baseline measurements by the relay measurement taken between them.
 
-    The speed of a machine that others share drifts by a third within minutes, so two figures a minute apart tell
-    more of the machine than of what was measured.
+    The speed of a shared machine drifts by a third within minutes, so measurements taken a minute apart are not
+    directly comparable.
     """
     around = itertools.pairwise(bare_ms)
     return [(before + after) / 2 / between for (before, after), between in zip(around, relay_ms, strict=True)]
@@ -68,7 +68,7 @@ def _median(turns: Sequence[DrainResult]) -> DrainResult:
 def measure_deliveries(
     drains: DrainRunner, jobs: int, payload_bytes: int, *, pairs: int, rounds: int, others: Sequence[Side] = OTHERS
 ) -> Deliveries:
-    """The relay and the bare loop by turns, so many pairs; then every other side, so many rounds."""
+    """Alternates the relay and the bare loop `pairs` times, and then runs each other system `rounds` times."""
     bare, relay = [drains.bare("aiohttp", jobs, payload_bytes)], []
     for _ in range(pairs):
         relay.append(drains.deliveries(RELAY, jobs, payload_bytes))
@@ -84,7 +84,7 @@ def measure_deliveries(
 
 
 def print_table(found: Deliveries, payload_bytes: int) -> None:
-    """Prints each side beside the bare loop and the textbook."""
+    """Prints each system's costs, with ratios to the bare loop and the textbook queue."""
     bare, textbook = found.by_side["bare aiohttp"], found.by_side.get(TEXTBOOK.name)
     print(f"\npayloads of {payload_bytes} bytes, {SLOTS} in flight, for each job:")
     print(
@@ -111,7 +111,7 @@ def print_table(found: Deliveries, payload_bytes: int) -> None:
 
 
 def ratios(found: Deliveries) -> dict[str, object]:
-    """What the last line says of deliveries."""
+    """Returns the delivery results for the JSON report."""
     by_side = found.by_side
     relay, textbook = by_side[RELAY.name], by_side[TEXTBOOK.name]
     return {
@@ -136,7 +136,7 @@ def ratios(found: Deliveries) -> dict[str, object]:
 
 
 def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
-    """The columns in which the relay is compared with its peers, by system."""
+    """Returns the metrics on which the relay is compared with its peers, each keyed by system."""
     by_system = {side.system: found.by_side[side.name] for side in (RELAY, *PEERS)}
     return {
         "jobs_per_s": {system: each.jobs / each.wall_s for system, each in by_system.items()},
@@ -147,14 +147,14 @@ def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
 
 
 def find_errors(found: Deliveries) -> list[str]:
-    """A sentence for each side that has delivered a job twice, although nothing was killed."""
+    """Returns an error message for each system that delivered a job twice, although no process was killed."""
     return [
         f"{each.side} made {each.duplicates} deliveries twice" for each in found.by_side.values() if each.duplicates
     ]
 
 
 def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = 3_000) -> Figures:
-    """Prints the table of these sides, beside the bare loops."""
+    """Measures the selected systems and the bare loops, and prints the table."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
         found = measure_deliveries(
             DrainRunner(sandbox, server, url), jobs, 500, pairs=3, rounds=1, others=select_sides(OTHERS, only)

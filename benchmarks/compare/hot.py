@@ -1,4 +1,4 @@
-"""One hot entity, whose jobs run one after the other, beside 2,000 others with a job each."""
+"""Measures the throughput of one hot entity, whose jobs run sequentially, among 2,000 entities with one job each."""
 
 import asyncio
 import json
@@ -14,17 +14,17 @@ from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 from benchmarks.peers.verbs import Job
 
 OTHERS = 2_000
-#: The relay, and the peers that have entity keys.
+#: The relay, and the peers that support per-key ordering.
 SIDES = tuple(replace(side, lanes="each") for side in (RELAY, *PEERS) if side.keys)
 _SYSTEMS = system_names(SIDES)
 _SETTLES_S = 1.0
-_MOST_PER_S = 2_000  # no side does more
+_MOST_PER_S = 2_000  # an upper bound for every system
 _AT_ONCE = 1_000
 
 
 @dataclass(frozen=True)
 class HotEntityResult:
-    """The hot entity's jobs per second and out of order, and PostgreSQL's CPU time per job of any entity."""
+    """The hot entity's throughput and out-of-order count, and PostgreSQL's CPU time per job over all entities."""
 
     side: str
     per_s: float
@@ -33,7 +33,7 @@ class HotEntityResult:
 
 
 async def measure_hot_entity(side: RunningSide, seconds: float) -> HotEntityResult:
-    """Counts arrivals for `seconds`, from a second after the side has started on the backlog."""
+    """Counts arrivals for `seconds`, starting 1 s after the system begins to process the backlog."""
     jobs = _jobs(round(_MOST_PER_S * (_SETTLES_S + seconds)))
     side.process.send_signal(signal.SIGSTOP)
     for start in range(0, len(jobs), _AT_ONCE):
@@ -52,20 +52,20 @@ async def measure_hot_entity(side: RunningSide, seconds: float) -> HotEntityResu
 
 
 def _jobs(number: int) -> list[Job]:
-    """The hot entity's jobs, numbered, with the other entities' jobs spread among them."""
+    """Returns the hot entity's numbered jobs, with the other entities' jobs spread evenly among them."""
     hot: list[tuple[float, Job]] = [(n / number, (str(n), "hot")) for n in range(number)]
     others: list[tuple[float, Job]] = [(n / OTHERS, ("null", f"other-{n}")) for n in range(OTHERS)]
     return [job for _, job in sorted(hot + others)]
 
 
 def find_errors(found: Sequence[HotEntityResult]) -> list[str]:
-    """A sentence if the relay has not kept the order."""
+    """Returns an error message if the relay delivered the hot entity's jobs out of order."""
     ours = (each for each in found if each.side == RELAY.system and each.out_of_order)
     return [f"the relay sent {each.out_of_order} jobs of the hot entity out of order" for each in ours]
 
 
 def print_table(found: Sequence[HotEntityResult]) -> None:
-    """Prints a row for each side."""
+    """Prints one row per system."""
     print(f"\none hot entity beside {OTHERS:,} others:\n{'':24}{'jobs/s':>8}{'PG ms':>8}{'out of order':>14}")
     for each in found:
         print(f"{each.side:24}{each.per_s:8.0f}{each.postgres_ms:8.2f}{each.out_of_order:14}", flush=True)
@@ -74,7 +74,7 @@ def print_table(found: Sequence[HotEntityResult]) -> None:
 async def measure(
     *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 10
 ) -> Figures:
-    """Prints a row for each side."""
+    """Measures each selected system, and prints the table."""
     found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_hot_entity(side, seconds))
     print_table(found)
     return {**{each.side: asdict(each) for each in found}, "faults": find_errors(found)}

@@ -1,4 +1,4 @@
-"""How long a job takes from its commit to its receiver when there is no other."""
+"""Measures the latency from commit to receiver on an otherwise idle system."""
 
 import asyncio
 import random
@@ -20,23 +20,23 @@ _UNCOUNTED = 5
 
 @dataclass(frozen=True)
 class Latency:
-    """Milliseconds from commit to receiver, sorted."""
+    """One system's commit-to-receiver latencies in milliseconds, in ascending order."""
 
     side: str
     ms: Sequence[float]
 
     def percentile(self, share: float) -> float:
-        """The value that so many of 100 do not exceed."""
+        """Returns the latency at the percentile `share`, from 0 to 100."""
         return self.ms[min(len(self.ms) - 1, int(share / 100 * len(self.ms)))]
 
     @property
     def median(self) -> float:
-        """Half of them are below."""
+        """The median latency in milliseconds."""
         return statistics.median(self.ms)
 
 
 async def measure_latency(side: RunningSide, probes: int) -> Latency:
-    """Commits one job at a time, each at a random time after the one before has arrived."""
+    """Commits one job at a time, each after a random delay from the arrival of the previous job."""
     rng, took_ms = random.Random(1), []
     for _ in range(_UNCOUNTED + probes):
         await asyncio.sleep(rng.uniform(*_PAUSE_S))
@@ -46,7 +46,7 @@ async def measure_latency(side: RunningSide, probes: int) -> Latency:
 
 
 def print_table(found: Sequence[Latency]) -> None:
-    """Prints the percentiles of each side."""
+    """Prints each system's latency percentiles."""
     print(f"\nfrom commit to receiver, one job at a time, {len(found[0].ms)} of each:")
     print(f"{'':24}{'p50 ms':>8}{'p90 ms':>8}{'p99 ms':>8}")
     for each in found:
@@ -56,7 +56,7 @@ def print_table(found: Sequence[Latency]) -> None:
 async def measure(
     *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", probes: int = 1_000
 ) -> Figures:
-    """Prints a row for each side."""
+    """Measures each selected system, and prints the table."""
     found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_latency(side, probes))
     print_table(found)
     return {each.side: {"p50_ms": each.median, "p99_ms": each.percentile(99)} for each in found}

@@ -1,7 +1,7 @@
-"""What the whole life of a job costs PostgreSQL: its INSERT, its delivery from a backlog, and its deletion.
+"""Measures PostgreSQL's cost over a job's whole lifecycle: insert, delivery from a backlog, and deletion.
 
-Each job is inserted by the side's own call for one job, with a commit of its own that waits for the disk. No worker
-runs meanwhile, so nobody listens for a NOTIFY. CPU time and WAL are those of the whole server, without vacuum.
+Each job is inserted through the system's own single-job API, in its own synchronous commit. No worker runs during the
+inserts, so nothing listens for NOTIFY. CPU time and WAL are measured for the whole server, with autovacuum disabled.
 """
 
 import statistics
@@ -32,14 +32,14 @@ _WAL = b"SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
 
 
 class Cost(NamedTuple):
-    """PostgreSQL's CPU time and WAL for each job."""
+    """PostgreSQL's CPU time and WAL volume per job."""
 
     cpu_ms: float
     wal_bytes: float
 
 
 class Life(NamedTuple):
-    """The costs of the three steps. `deletion` is nothing where the delivery deletes the job."""
+    """The cost of each lifecycle step. `deletion` is zero for systems that delete a job when it is delivered."""
 
     insert: Cost
     delivery: Cost
@@ -47,7 +47,7 @@ class Life(NamedTuple):
 
     @property
     def whole(self) -> Cost:
-        """Their sum."""
+        """The total cost of the three steps."""
         return Cost(*map(sum, zip(*self, strict=True)))
 
 
@@ -56,7 +56,7 @@ def _median(costs: Sequence[Cost]) -> Cost:
 
 
 def _cost(postgres: Postgres, watcher: psycopg.Connection, jobs: int, work: Callable[[], None]) -> Cost:
-    """What `work` costs for each of so many jobs."""
+    """Runs `work`, and returns its cost divided by `jobs`."""
     [(wal_before,)] = watcher.execute(_WAL).fetchall()
     meter = cpu.Meter(postgres, [])
     work()
@@ -80,7 +80,7 @@ def _deletion(postgres: Postgres, stage: SideRunner, jobs: int) -> Cost:
 
 
 def _inserts(postgres: Postgres, watcher: psycopg.Connection, stages: Sequence[SideRunner]) -> dict[str, list[Cost]]:
-    """The sides insert in short turns, so that other work on the machine weighs on all alike."""
+    """Measures insert costs in short alternating rounds, so that background load affects all systems equally."""
 
     def insert(stage: SideRunner, put: Callable[[Sequence[Job]], float]) -> None:
         for number in range(_INSERTS_A_TURN):
@@ -101,7 +101,7 @@ def _inserts(postgres: Postgres, watcher: psycopg.Connection, stages: Sequence[S
 def measure_lifecycles(
     sandbox: Sandbox, postgres: Postgres, url: str, jobs: int, rounds: int, sides: Sequence[Side] = SIDES
 ) -> dict[str, Life]:
-    """The median cost of each step, by side. In a round the sides deliver and delete one after the other."""
+    """Returns the median cost of each step by system. In each round, the systems run one after another."""
     drains, found = DrainRunner(sandbox, postgres, url), {side.name: ([], [], []) for side in sides}
     with psycopg.connect(postgres.dsn(), autocommit=True) as watcher, without_autovacuum(watcher):
         for _ in range(rounds):
@@ -111,14 +111,14 @@ def measure_lifecycles(
                 delivered = drains.deliver(stage, int(jobs * SHARES.get(stage.side.name, 1)), len(PAYLOAD))
                 deliveries.append(Cost(delivered.postgres_ms, delivered.wal_bytes / delivered.jobs))
                 deletions.append(_deletion(postgres, stage, WARM_UP * SLOTS + delivered.jobs))
-            # After the deliveries, because the relay's destination subscribes when its replica starts.
+            # Measure inserts after deliveries, because the relay's destination is registered when its replica starts.
             for name, costs in _inserts(postgres, watcher, stages).items():
                 found[name][0].extend(costs)
     return {name: Life(*map(_median, steps)) for name, steps in found.items()}
 
 
 def print_table(found: Mapping[str, Life]) -> None:
-    """Prints a row for each side."""
+    """Prints one row per system."""
     steps = "".join(f"{name:>10}" for name in ("INSERT", "delivery", "deletion", "whole"))
     print(f"\nthe life of a job in PostgreSQL:\n{'':24}{'CPU ms':>40}{'WAL B':>40}\n{'':24}{steps}{steps}")
     for name, life in found.items():
@@ -128,7 +128,7 @@ def print_table(found: Mapping[str, Life]) -> None:
 
 
 def columns(found: Mapping[str, Life]) -> dict[str, Mapping[str, float]]:
-    """The columns in which the relay is compared with its peers, by system."""
+    """Returns the metrics on which the relay is compared with its peers, each keyed by system."""
     whole = {side.system: found[side.name].whole for side in (RELAY, *PEERS)}
     return {
         "life_pg_cpu_ms": {system: round(cost.cpu_ms, 3) for system, cost in whole.items()},
@@ -137,7 +137,7 @@ def columns(found: Mapping[str, Life]) -> dict[str, Mapping[str, float]]:
 
 
 def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = 10_000) -> Figures:
-    """Prints the table of these sides."""
+    """Measures the selected systems, and prints the table."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
         found = measure_lifecycles(sandbox, server, url, jobs, 1, select_sides(SIDES, only))
     print_table(found)

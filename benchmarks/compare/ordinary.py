@@ -1,8 +1,8 @@
-"""The relay with default settings beside graphile-worker, with a distant database, slow commits and a slow receiver.
+"""Compares the default relay with graphile-worker under network latency, slow commits and a slow receiver.
 
-A proxy adds the distance, and `commit_delay` the time of a commit. Both sides have 64 requests in flight, and take
-turns on the same backlog. A turn ends after some seconds, since a peer can be too slow to finish it. The run fails if
-the relay has sent a job out of order. The short form has one turn with a twentieth of the jobs.
+A proxy adds latency to the database connection, and `commit_delay` slows down commits. Both systems have 64 requests in
+flight, and run alternately on identical backlogs. Each round has a time limit, because a peer may be too slow to drain
+the backlog. The run fails if the relay sends a job out of order. A short run has one round with 5% of the jobs.
 """
 
 import json
@@ -27,14 +27,14 @@ from tests.support.scenario import Length
 COMMIT_MS, ANSWER_MS = 4, 10
 _OPTIONS = OPTIONS | {"commit_delay": str(1000 * COMMIT_MS), "commit_siblings": "0"}
 _TURNS, _SECONDS = 5, 10.0
-# A tuning is tried for so long, on a backlog that is smaller in proportion.
+# The duration of the trial run for each entry of `TUNINGS`. The backlog shrinks in proportion.
 _TRIAL_S = 3.0
 _QUICK_SHARE = 20
-# graphile-worker does not wait for a job's completion before it fetches again. So it finds the next job of a named
-# queue only at a poll, which by default comes every 2 s.
+# graphile-worker fetches again without waiting for a job to complete. It therefore finds the next job of a named queue
+# only when it polls, which by default is every 2 s.
 _POLLS = {"pollInterval": 1}
-#: In each case it tries these options before its turns, and keeps the fastest.
-#: The sizes are those of its documentation.
+#: graphile-worker options. Each case tries all of them first, and uses the fastest for the measured rounds. The queue
+#: sizes come from graphile-worker's documentation.
 TUNINGS: Mapping[str, Mapping[str, object]] = {
     "local queue of 65": {"localQueue": {"size": SLOTS + 1}, **_POLLS},
     "local queue of 500": {"localQueue": {"size": 500}, **_POLLS},
@@ -44,9 +44,9 @@ TUNINGS: Mapping[str, Mapping[str, object]] = {
 
 @dataclass(frozen=True)
 class Case:
-    """A backlog of jobs of so many entities, or of unordered ones, and the round trip to the database.
+    """A backlog spread over `entities` entities (0 for unordered jobs), and the round-trip time to the database.
 
-    It has `jobs_per_s` jobs for each second of a turn, which is more than a side delivers on two cores.
+    The backlog has `jobs_per_s` jobs per second of a round, which is more than any system delivers on two cores.
     """
 
     title: str
@@ -60,7 +60,8 @@ class Case:
         return min(SLOTS, self.entities or SLOTS) * 1000 / ANSWER_MS
 
 
-# graphile-worker's documentation warns of many named queues, and a claim locks all idle ones. So entities recur.
+# Entities are reused, because graphile-worker's documentation warns against having many named queues, and its claim
+# locks all idle queues.
 CASES = {
     "ordered": Case("ordered jobs of 1,000 entities", 5_000, entities=1_000),
     "unordered": Case("unordered jobs", 5_000, entities=0),
@@ -71,7 +72,7 @@ CASES = {
 
 @contextmanager
 def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
-    """Each turn has a new server, with its data in memory if there is room, so that no disk adds to a commit."""
+    """Starts a system on a new server, whose data is in memory if possible so that commits have no disk latency."""
     with (
         new_sandbox() as sandbox,
         instrumented_postgres(sandbox, options=_OPTIONS) as postgres,
@@ -82,7 +83,7 @@ def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
 
 
 def compared(name: str, peer: Side, release: Side | None, *, quick: bool) -> tuple[dict[str, object], bool]:
-    """Prints the case as a table and a row of Markdown. Returns its figures, and whether the relay kept the order."""
+    """Measures and prints one case. Returns its results, and whether the relay preserved the order."""
     case = CASES[name]
     jobs_per_s = case.jobs_per_s / _QUICK_SHARE if quick else case.jobs_per_s
 
@@ -116,7 +117,7 @@ def compared(name: str, peer: Side, release: Side | None, *, quick: bool) -> tup
     print(f"| {case.title} | {rates} | {statistics.median(ratios):.2f} | {ratios[0]:.2f} to {ratios[-1]:.2f} |")
     print(f"{peer.system} with", "; ".join(f"{label}: {each.per_s:.0f}" for label, each in tried.items()), flush=True)
     figures = {system: asdict(each) for system, each in found.items()}
-    # What a turn leaves of its backlog is not lost.
+    # Jobs that remain in the backlog when a round ends are not lost, so do not report them as missing.
     for counts in figures.values():
         del counts["missing"]
     report = {**figures, "ratio": statistics.median(ratios), "ratios": ratios, "tuning": best}

@@ -1,4 +1,4 @@
-"""The relay beside its peers in one run: deliveries, a job's life, one job at a time, a trickle, and one hot entity."""
+"""Compares the relay with its peers on throughput, lifecycle cost, idle latency, low traffic and a hot entity."""
 
 import asyncio
 from collections.abc import Mapping
@@ -12,13 +12,13 @@ from benchmarks.kit.sides import PEERS, RELAY, Side
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
-# The values of each column, by system.
+# Maps each metric to its values by system.
 Columns = dict[str, Mapping[str, float]]
 
 
 @dataclass(frozen=True)
 class Amounts:
-    """How much of each is measured. With `race`, the relay and the fastest peer also run by turns."""
+    """The size of each measurement. With `race`, the relay and the fastest peer also run in alternating rounds."""
 
     jobs: int
     pairs: int
@@ -35,7 +35,7 @@ FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_
 
 
 def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) -> dict[str, Any]:
-    """Measures everything, prints the tables, and returns the figures for the last line."""
+    """Runs all comparisons, prints the tables, and returns the results for the JSON report."""
     drains = DrainRunner(sandbox, postgres, url)
     found = deliveries.measure_deliveries(drains, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
     deliveries.print_table(found, 500)
@@ -61,7 +61,7 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
 
 
 def _quiet(sandbox: Sandbox, postgres: Postgres, amounts: Amounts) -> tuple[dict[str, Any], Columns]:
-    """Measures each side with one job at a time, then with a trickle; the relay then also without jobs."""
+    """Measures each system's idle latency and low-traffic cost, and the relay's cost without any jobs."""
     latencies, trickles, rests = [], [], []
 
     async def measure(side: Side) -> None:
@@ -102,7 +102,7 @@ async def _hot(sandbox: Sandbox, postgres: Postgres, side: Side, seconds: float)
 
 
 def _vs_best_peer(columns: Columns) -> dict[str, float]:
-    """Prints and returns how many times better the relay is than the best peer of each column."""
+    """Prints and returns the relay's ratio to the best peer for each metric. Above 1, the relay is better."""
     ratios = {}
     for name, values in columns.items():
         relay, *peers = values.values()

@@ -1,4 +1,4 @@
-"""Deliveries a second of the relay and of a peer, by turns, with enough jobs for Node.js to warm up."""
+"""Compares the throughput of the relay and a peer in alternating rounds, with enough jobs for Node.js to warm up."""
 
 import statistics
 from collections.abc import Sequence
@@ -21,9 +21,9 @@ _SYSTEMS = system_names(PEERS)
 
 @dataclass(frozen=True)
 class Race:
-    """The medians of the relay and of the peer, and how many times faster the relay was in each turn, sorted.
+    """Medians as (relay, peer) pairs, and the relay's speedup in each round, in ascending order.
 
-    `key_shares` are the groups for which each offers a key in a TLS handshake.
+    `key_shares` lists the TLS key exchange groups that each client offers in its handshake.
     """
 
     per_s: tuple[float, float]
@@ -34,12 +34,12 @@ class Race:
 
     @property
     def ratio(self) -> float:
-        """The median of the turns."""
+        """The relay's median speedup over all rounds."""
         return statistics.median(self.ratios)
 
 
 def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, turns: int = TURNS, release: Side | None = None) -> Race:
-    """Prints and returns how many times faster the relay is than the peer just before and after it."""
+    """Prints and returns the relay's speedup over the peer, which runs just before and after each relay round."""
     theirs, ours, earlier = [drains.deliveries(peer, jobs, 500)], [], []
     for _ in range(turns):
         ours.append(drains.deliveries(RELAY, jobs, 500))
@@ -62,7 +62,7 @@ def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, turns: int = TURNS, 
 
 
 def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = JOBS) -> Figures:
-    """Races these peers."""
+    """Compares the relay's throughput with each selected peer."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres) as server, receiver(0) as url:
         return {
             peer.system: asdict(race(DrainRunner(sandbox, server, url), peer, jobs))

@@ -1,4 +1,4 @@
-"""What an idle side costs per minute."""
+"""Measures what each system costs per minute while there are no jobs."""
 
 import asyncio
 import time
@@ -12,7 +12,7 @@ from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 
 SIDES = (RELAY, *PEERS)
 _SYSTEMS = system_names(SIDES)
-_POLLS_QUICKLY_S = 2.0  # before it is idle
+_POLLS_QUICKLY_S = 2.0  # a system may poll quickly for this long after its last job
 
 
 @dataclass(frozen=True)
@@ -26,7 +26,7 @@ class Rest:
 
 
 async def measure_idle_cost(side: RunningSide, seconds: float) -> Rest:
-    """Measures a side for `seconds`, from 2 s after its last job."""
+    """Measures a system for `seconds`, starting 2 s after its last job."""
     await asyncio.sleep(_POLLS_QUICKLY_S)
     spending, began_s = side.spending(), time.monotonic()
     await asyncio.sleep(seconds)
@@ -40,7 +40,7 @@ async def measure_idle_cost(side: RunningSide, seconds: float) -> Rest:
 
 
 def print_table(found: Sequence[Rest]) -> None:
-    """Prints a row for each side."""
+    """Prints one row per system."""
     print(f"\nidle, per minute:\n{'':24}{'statements':>12}{'client ms':>11}{'PG ms':>7}")
     for each in found:
         print(f"{each.side:24}{each.statements:12.0f}{each.client_ms:11.0f}{each.postgres_ms:7.0f}", flush=True)
@@ -49,7 +49,7 @@ def print_table(found: Sequence[Rest]) -> None:
 async def measure(
     *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 60
 ) -> Figures:
-    """Prints a row for each side."""
+    """Measures each selected system, and prints the table."""
     found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_idle_cost(side, seconds))
     print_table(found)
     return {each.side: asdict(each) for each in found}

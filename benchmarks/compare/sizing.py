@@ -1,4 +1,4 @@
-"""The tables of the long form, each printed as soon as it is measured. The benchmark `sizing` has some of them."""
+"""Sizing tables for a full run of `bench`, each printed when measured. The `sizing` benchmark runs a subset."""
 
 import asyncio
 from collections.abc import Sequence
@@ -20,14 +20,14 @@ from tests.support.postgres import Postgres
 
 IN_FLIGHT = (64, 256, 1024)
 ANSWER_S = 0.1
-# Requests for each slot of the bare loop: enough that its start and its end hardly count.
+# Requests per slot for the bare loop. This is enough to make ramp-up and ramp-down negligible.
 BARE_ROUNDS = 150
 OLDER_MAJOR = "15"
 SECONDS = 4.0
 
 
 def old_backlog(drains: DrainRunner, jobs: int) -> dict[str, object]:
-    """The log of jobs that waited through a checkpoint."""
+    """Measures the WAL per job for a backlog inserted before the last checkpoint, which causes full-page writes."""
     old = drains.deliveries(RELAY, jobs, 500, checkpoint=True)
     print(f"\nof a backlog older than the last checkpoint: {old.wal_bytes / old.jobs:.0f} bytes of WAL a job, since "
           "the first change of each page logs it whole", flush=True)  # fmt: skip
@@ -35,7 +35,7 @@ def old_backlog(drains: DrainRunner, jobs: int) -> dict[str, object]:
 
 
 def under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> None:
-    """How long jobs are on their way at a part of what a replica can do."""
+    """Prints the commit-to-receiver latency at several fractions of a replica's maximum throughput."""
     print("\nfrom commit to receiver under load:")
     print(f"{'':28}{'of most':>8}{'jobs/s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9 ms':>10}")
     for loaded in load.measure_under_load(sandbox, postgres, seconds):
@@ -44,7 +44,7 @@ def under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> None:
 
 
 def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
-    """Receivers that take 100 ms, at several numbers in flight, beside the ideal and the bare aiohttp loop."""
+    """Compares throughput to a 100 ms receiver with the ideal and with bare aiohttp, at several concurrencies."""
     print("\nreceivers that take 100 ms:")
     print(f"{'in flight':>10}{'jobs/s':>8}{'of ideal':>10}{'of bare':>9}{'of a core':>11}")
     of_ideal, of_bare = {}, {}
@@ -59,7 +59,7 @@ def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict
 
 
 def memory(sandbox: Sandbox, postgres: Postgres) -> None:
-    """A replica beside a backlog, with many in flight, with large payloads."""
+    """Prints a replica's memory usage with a backlog, with many requests in flight, and with large payloads."""
     print(f"\nresident memory of a replica in MiB:\n{'':44}{'idle':>6}{'most':>6}")
     for sized in memory_usage.measure_memory(sandbox, postgres):
         print(f"{sized.case:44}{sized.idle_mib:6.0f}{sized.peak_mib:6.0f}", flush=True)
@@ -68,7 +68,7 @@ def memory(sandbox: Sandbox, postgres: Postgres) -> None:
 def run_on_shared_server(
     sandbox: Sandbox, postgres: Postgres, drains: DrainRunner, jobs: int, seconds: float
 ) -> dict[str, object]:
-    """What needs a server that is its own."""
+    """Runs the sizing measurements that can share the given PostgreSQL server."""
     report = old_backlog(drains, jobs)
     under_load(sandbox, postgres, seconds)
     report |= slow_receivers(sandbox, postgres, seconds)
@@ -78,14 +78,14 @@ def run_on_shared_server(
 
 
 def run_on_own_servers(seconds: float) -> None:
-    """What starts servers of its own."""
+    """Runs the sizing measurements that start their own PostgreSQL servers."""
     producers.print_table(asyncio.run(producers.notify()))
     workers.print_table(workers.measure_workers(seconds))
     replicas.table(seconds)
 
 
 def run_on_older_major() -> Figures:
-    """The relay beside its peers on an older PostgreSQL, with the amounts of the short form and the race."""
+    """Compares the relay with its peers on an older PostgreSQL, using the sizes of a short run plus `race`."""
     print(f"\n\nPostgreSQL {OLDER_MAJOR}")
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=OLDER_MAJOR) as postgres, receiver(0) as url:
         return compare(sandbox, postgres, url, replace(QUICK, race=True))
@@ -94,7 +94,7 @@ def run_on_older_major() -> Figures:
 def measure(
     *, only: Sequence[str] = ("slow", "batches", "memory", "load"), seconds: Annotated[float, "of each row"] = SECONDS
 ) -> Figures:
-    """Prints the tables that are no benchmark of their own. Only `slow` has figures beside its table."""
+    """Prints the sizing tables that have no benchmark of their own. Only the part `slow` also returns results."""
     figures: Figures = {}
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         parts = {

@@ -1,13 +1,13 @@
-"""Steady traffic beside graphile-worker: each job is committed alone, at a random time, and no backlog forms.
+"""Compares the relay with graphile-worker under steady traffic: single commits at random times, and no backlog.
 
-pgbench inserts the jobs. The relay's have entity keys unless `--unordered` is given, and graphile-worker's have no
-order. Each side has a server of its own, and they take turns. CPU times and statements are for one job, and are the
-medians of the turns. The latency is from the start of the INSERT to the receiver, so it includes the producer's commit;
-its percentiles are of all turns. The short form has one turn of a second.
+pgbench inserts the jobs. The relay's jobs have entity keys unless `--unordered` is given, and graphile-worker's jobs
+are unordered. Each system has its own server, and the systems run in alternating rounds. CPU times and statement counts
+are per job, as medians of the rounds. Latency is measured from the start of the INSERT to the receiver, so it includes
+the producer's commit. Latency percentiles cover all rounds. A short run has a single one-second round.
 
-Each side runs as one process, and as three. The column "in INSERTs" divides the CPU time of the senders and their
-backends by that of the INSERT in the same turn. It varies less with the machine's speed, so use it to compare two
-versions of the relay. It does not compare the relay with graphile-worker, whose INSERT is another.
+Each system runs with one process and with three. The column "in INSERTs" is the CPU time of the senders and their
+backends, divided by the CPU time of the INSERT in the same round. It depends less on machine speed, so use it to
+compare two versions of the relay. It cannot compare the relay with graphile-worker, which uses a different INSERT.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ _SCRIPTS = {
     "ours.py": "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('bench', :entity_key, :payload)",
     "peers/graphile.mjs": "SELECT graphile_worker.add_job('deliver', json_build_object('payload', :payload::text))",
 }
-# Whether so many processes have started. Replicas must also have read each other's rows.
+# Checks that the expected number of processes has started. Replicas must also have seen each other's heartbeats.
 _READY = {
     "ours.py": "SELECT count(joined_at) = %s AND min(seen_at) >= max(joined_at) FROM outbox.replica",
     "peers/graphile.mjs": "SELECT count(*) >= %s FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
@@ -63,7 +63,7 @@ _CPU_RATIO = (
 
 @dataclass(frozen=True)
 class Turn:
-    """What a job costs. `per_s` is the rate that arrived, which is too low if the producers or the sender lag."""
+    """The per-job costs in one round. `per_s` is the arrival rate, which drops if the producers or the sender lag."""
 
     per_s: float
     client_ms: float
@@ -81,7 +81,7 @@ def _is_ready(side: RunningSide) -> bool:
 
 @contextlib.asynccontextmanager
 async def start_side(side: Side, commit_ms: int, processes: int) -> AsyncIterator[RunningSide]:
-    """The server has its data in memory if there is room, so that no disk adds to a commit."""
+    """Starts a system on a new server, whose data is in memory if possible so that commits have no disk latency."""
     options = OPTIONS | {"commit_delay": str(1000 * commit_ms), "commit_siblings": "0"}
     with new_sandbox() as sandbox:
         async with (
@@ -95,7 +95,7 @@ async def start_side(side: Side, commit_ms: int, processes: int) -> AsyncIterato
 
 @contextlib.asynccontextmanager
 async def producing(side: RunningSide, rate_per_s: int, *, unordered: bool = False) -> AsyncIterator[None]:
-    """Lets pgbench commit jobs, and at the end waits until they are delivered."""
+    """Runs pgbench as the producer for the duration of the block, and then waits until all jobs are delivered."""
     options = ("--no-vacuum", "--protocol=prepared", f"--client={_PRODUCERS}", f"--rate={rate_per_s}", "--time=3600")
     dsn = side.stage.dsn.replace("//postgres@", "//producer@")
     pgbench = await asyncio.create_subprocess_exec(
@@ -120,7 +120,7 @@ async def run_round(side: RunningSide, rate_per_s: int, seconds: float, *, unord
     """Measures for `seconds`, after a warm-up."""
     async with producing(side, rate_per_s, unordered=unordered):
         await asyncio.sleep(_WARM_UP_S)
-        # In a thread, since the receiver must not wait for these queries.
+        # Use a thread, so that these queries do not block the receiver in this event loop.
         spending = await asyncio.to_thread(side.spending)
         side.arrived()
         await asyncio.sleep(seconds)
@@ -135,7 +135,7 @@ async def run_round(side: RunningSide, rate_per_s: int, seconds: float, *, unord
 
 
 def summary(side: Side, turns: Sequence[Turn]) -> dict[str, float]:
-    """The medians of the turns, and the percentiles of all their latencies."""
+    """Returns the medians of the rounds, and the latency percentiles over all rounds."""
     figures = [asdict(each) for each in turns]
     latency = Latency(side.name, sorted(ms for each in figures for ms in each.pop("latencies_ms")))
     medians = {name: statistics.median(each[name] for each in figures) for name in figures[0]}
@@ -144,7 +144,7 @@ def summary(side: Side, turns: Sequence[Turn]) -> dict[str, float]:
 
 
 def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
-    """A row below `_HEAD`."""
+    """Formats one row of the Markdown table whose header is `_HEAD`."""
     cells = (
         "{per_s:.0f} | {client_ms:.2f} | {postgres_ms:.2f} | {insert_ms:.2f} | {inserts:.1f} | {statements:.1f}"
         " | {p50_ms:.1f} | {p99_ms:.1f}"
@@ -155,7 +155,7 @@ def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapp
 async def compared(
     sides: Sequence[Side], commit_ms: int, processes: int, rates_per_s: Sequence[int], *, quick: bool, unordered: bool
 ) -> list[dict[str, object]]:
-    """Prints a row for each rate and side, and returns their figures."""
+    """Prints one row per rate and system, and returns the results."""
     report = list[dict[str, object]]()
     async with contextlib.AsyncExitStack() as stack:
         all_running = [await stack.enter_async_context(start_side(side, commit_ms, processes)) for side in sides]

@@ -1,4 +1,4 @@
-"""What a job costs at 5 jobs per second, too few to share a statement."""
+"""Measures the cost per job at 5 jobs per second, a rate too low for jobs to be batched."""
 
 import asyncio
 import time
@@ -19,9 +19,9 @@ _WARM_UP_S = 1.0
 
 @dataclass(frozen=True)
 class Trickle:
-    """CPU time of the client and of PostgreSQL, statements, and the claims among them, per job.
+    """Per-job costs: client and PostgreSQL CPU time, the number of statements, and how many of those are claims.
 
-    `pg_cpu_ms` leaves out the producer's INSERT, which took `insert_cpu_ms`.
+    `pg_cpu_ms` excludes the producer's INSERT, which is reported as `insert_cpu_ms`.
     """
 
     side: str
@@ -47,7 +47,7 @@ async def measure_trickle(side: RunningSide, seconds: float) -> Trickle:
 
 
 async def _drip(side: RunningSide, seconds: float) -> int:
-    """Commits a job every 200 ms; returns their number."""
+    """Commits one job every 200 ms for `seconds`, and returns the number of jobs."""
     began_s, jobs = time.monotonic(), round(seconds * RATE_PER_S)
     for number in range(1, jobs + 1):
         await side.put([PROBE])
@@ -57,7 +57,7 @@ async def _drip(side: RunningSide, seconds: float) -> int:
 
 
 def print_table(found: Sequence[Trickle]) -> None:
-    """Prints a row for each side."""
+    """Prints one row per system."""
     print(f"\n{RATE_PER_S} jobs per second, for each job:")
     print(f"{'':24}{'client ms':>11}{'PG ms':>8}{'INSERT ms':>11}{'statements':>12}{'claims':>8}")
     for each in found:
@@ -68,7 +68,7 @@ def print_table(found: Sequence[Trickle]) -> None:
 async def measure(
     *, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", seconds: float = 20
 ) -> Figures:
-    """Prints a row for each side."""
+    """Measures each selected system, and prints the table."""
     found = await measure_each(select_sides(SIDES, only), postgres, lambda side: measure_trickle(side, seconds))
     print_table(found)
     return {each.side: asdict(each) for each in found}

@@ -1,7 +1,7 @@
-"""The textbook queue by its number of workers, with PostgreSQL held to one core, and the relay with as many in flight.
+"""Compares the textbook queue with N workers to the relay with N requests in flight, with PostgreSQL on one core.
 
-As in the published experiments with SKIP LOCKED: work of 100 ms and of 0 ms, here a receiver that takes so long, and
-one pool of twenty connections for all workers, on a table of the textbook's own.
+The setup follows published SKIP LOCKED experiments. The work takes 100 ms or 0 ms, simulated by the receiver's response
+time. All workers share a pool of 20 connections, and use the textbook queue's own table.
 """
 
 from collections.abc import Iterable, Iterator
@@ -16,7 +16,7 @@ DELAYS_S = (0.1, 0.0)
 
 
 def measure_workers(seconds: float) -> Iterator[SteadyState]:
-    """Each number and each delay, for both. A server of its own for each, or the garbage of one would be the next's."""
+    """Measures both systems at each concurrency and delay. Each run gets a new server, free of earlier dead tuples."""
     for delay_s in DELAYS_S:
         for side in (LEAN_TEXTBOOK, RELAY):
             for number in WORKERS:
@@ -25,7 +25,7 @@ def measure_workers(seconds: float) -> Iterator[SteadyState]:
 
 
 def print_table(found: Iterable[SteadyState]) -> None:
-    """Prints deliveries a second, of what they could be, and what was used, as soon as each is known."""
+    """Prints throughput, its fraction of the ideal, and CPU usage, as soon as each result is available."""
     print(
         f"\nby loops, or in flight, PostgreSQL on one core:\n{'':24}{'answers':>9}{'loops':>9}{'jobs/s':>8}"
         f"{'of ideal':>10}{'its core':>10}{'PG core':>9}{'PG ms':>8}"

@@ -1,4 +1,4 @@
-"""The replica's CPU time for a job, by the kind of its connection, beside that of a bare loop with undici."""
+"""Measures the replica's CPU time per job for each kind of connection, compared with a bare undici loop."""
 
 import contextlib
 import statistics
@@ -15,7 +15,7 @@ from tests.support.postgres import Postgres
 
 @dataclass(frozen=True)
 class ConnectionKind:
-    """A kind of connection. A receiver that `closes` each makes every job open a new one."""
+    """A kind of HTTP or HTTPS connection. With `closes`, the receiver forces a new connection for every job."""
 
     name: str
     secure: bool = True
@@ -24,7 +24,7 @@ class ConnectionKind:
 
     @contextlib.contextmanager
     def bench(self, sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Iterator[DrainRunner]:
-        """A bench with such a receiver."""
+        """Yields a `DrainRunner` whose receiver uses this kind of connection."""
         with receiver(0, chain if self.secure else None, resumes=self.resumes) as url:
             yield DrainRunner(sandbox, postgres, url + "close" * self.closes, chain)
 
@@ -37,7 +37,7 @@ RESUMED = ConnectionKind("https_resumed", closes=True, resumes=True)
 
 @dataclass(frozen=True)
 class Cost:
-    """The medians of the turns. `handshakes` and `resumed` are for each job of the relay, by the receiver's count."""
+    """Medians of the rounds. `handshakes` and `resumed` are per relay job, as counted by the receiver."""
 
     ms: float
     handshakes: float
@@ -60,7 +60,7 @@ HEADING = (
 
 
 def measure_cost(bench: DrainRunner, jobs: int, turns: int, *, undici: bool) -> Cost:
-    """The relay and undici deliver so many jobs by turns."""
+    """Lets the relay and, optionally, undici deliver `jobs` jobs each, in `turns` alternating rounds."""
     ours, theirs, counts, their_shares = [], [], [], []
     for _ in range(turns):
         ours.append(bench.deliveries(RELAY, jobs, 500).client_ms)

@@ -1,4 +1,4 @@
-"""The README's table: the relay beside the fastest peer over HTTPS."""
+"""Produces the README's table, which compares the relay with the fastest peer over HTTPS."""
 
 import asyncio
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ _QUICK = _Sizes(500, 1, new_jobs=100, new_turns=1, probes=20)
 def headline(
     sandbox: Sandbox, postgres: Postgres, chain: CertChain, *, quick: bool, release: Side | None = None
 ) -> dict[str, object]:
-    """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
+    """Compares throughput with the fastest peer on warm and on new connections, and idle latency on warm ones."""
     sizes = _QUICK if quick else _FULL
     with WARM.bench(sandbox, postgres, chain) as bench:
         peer, _ = _fastest_first(bench, sizes.warm_jobs, "warm")[0]
@@ -40,8 +40,8 @@ def headline(
         ranked = _fastest_first(bench, sizes.new_jobs, "new")
         new_peer, _ = ranked[0]
         new = race.race(bench, new_peer, sizes.new_jobs, sizes.new_turns, release)
-        # The groups decide most of a handshake's cost. Those of Python come from the machine's configuration of
-        # OpenSSL, and Node.js has an OpenSSL of its own.
+        # The key exchange groups determine most of a handshake's cost. Python takes its groups from the system's
+        # OpenSSL configuration, while Node.js bundles its own OpenSSL.
         ours, _ = new.key_shares
         equal_peer = next((each for each, groups in ranked if ours and groups == ours), None)
         if equal_peer is None:
@@ -66,7 +66,7 @@ def headline(
 
 
 def _fastest_first(bench: DrainRunner, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
-    """Runs each peer once, and returns it with the groups for which it offers a key."""
+    """Runs each peer once, and returns the peers with their TLS key exchange groups, fastest first."""
     print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}  keys")
     found = []
     for peer in PEERS:

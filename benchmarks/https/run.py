@@ -1,10 +1,10 @@
-"""What HTTPS costs, and whom handshakes delay.
+"""Measures the cost of HTTPS, and how a storm of TLS handshakes delays other deliveries.
 
-The part `limits` has the costs and the storms, and `peers` the README's table. The receivers speak TLS 1.3 with a chain
-of RSA certificates. The run fails if a job is lost, or if no peer offers the relay's groups on new connections.
+The part `limits` measures costs and storms, and `peers` produces the README's table. The receivers use TLS 1.3 with an
+RSA certificate chain. The run fails if a job is lost, or if no peer offers the same key exchange groups as the relay.
 
-Every figure is the median of its turns. The short form has fewer jobs and turns, and neither undici nor the peers.
-With `--only peers` it shows that the comparison runs, but is too short for the peers on Node.js to warm up.
+Every result is the median of its rounds. A short run has fewer jobs and rounds, and omits undici and the peers. With
+`--only peers`, a short run shows that the comparison works, but is too brief for the Node.js peers to warm up.
 """
 
 import asyncio
@@ -26,13 +26,13 @@ from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 
 PARTS = ("limits", "peers")
-# The p99 of a quiet destination is compared with the CPU time of so many new connections.
+# The limit for a low-traffic destination's p99 latency is the CPU time of this number of new connections.
 _CONNECTIONS = 100
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The kinds of connection, the jobs of a turn on warm and on new connections, and the turns."""
+    """The connection kinds to measure, the jobs per round on warm and on new connections, and the round count."""
 
     kinds: tuple[costs.ConnectionKind, ...]
     warm_jobs: int
@@ -54,7 +54,7 @@ def _costs(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -
             jobs = plan.new_jobs if kind.closes else plan.warm_jobs
             found[kind.name] = cost = costs.measure_cost(bench, jobs, plan.turns, undici=plan.undici)
         print(f"{kind.name:24}{cost}", flush=True)
-        # The limit follows from this cost, so it must be that of a full handshake for each job.
+        # The p99 limit is derived from this cost, so every job must have needed a full handshake.
         assert kind is not costs.NEW or (cost.handshakes, cost.resumed) == (1, 0), cost
     return found
 
@@ -72,7 +72,7 @@ async def _storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: 
 
 
 def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> Figures:
-    """Measures what a job costs on each kind of connection, and how long quiet jobs wait beside storms."""
+    """Measures the cost per job on each kind of connection, and a low-traffic destination's latency during storms."""
     by_kind = _costs(sandbox, postgres, chain, plan)
     weather = asyncio.run(_storms(sandbox, postgres, chain, plan))
     limit_ms = _CONNECTIONS * by_kind[costs.NEW.name].ms
@@ -91,8 +91,8 @@ def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, pla
 
 
 def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOption = None) -> Figures:
-    """Prints the figures, and returns them."""
-    if only is PARTS and length.is_short:  # no part was chosen
+    """Runs the selected parts, and prints and returns their results."""
+    if only is PARTS and length.is_short:  # `--only` was not given
         only = ["limits"]
     figures: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
     print(f"Python {figures['python']}, {figures['openssl']}")

@@ -1,4 +1,7 @@
-"""The wait of a quiet destination beside a storm of handshakes. The storm's receiver is a process of its own."""
+"""Measures the latency of a low-traffic ("quiet") destination during a storm of TLS handshakes to other hosts.
+
+The receiver of the storm's requests runs in a separate process.
+"""
 
 import asyncio
 import contextlib
@@ -37,9 +40,9 @@ _FAILED = "SELECT (SELECT count(*) FROM outbox.attempt) + (SELECT count(*) FROM 
 
 @dataclass(frozen=True)
 class StormResult:
-    """One storm. The p99s are those of the quiet destination, from commit to receiver.
+    """The result of one storm. The p99 values are the quiet destination's commit-to-receiver latencies.
 
-    `failed` counts the failed attempts and the endpoints with a failure. The CPU time includes the quiet jobs.
+    `failed` counts failed attempts plus endpoints with a failure. The CPU time includes the quiet destination's jobs.
     """
 
     p99_ms: float
@@ -56,27 +59,29 @@ class StormResult:
 
 @dataclass(frozen=True)
 class Storms:
-    """A database with a destination whose receiver closes each connection, and with endpoints on hosts of their own."""
+    """Runs handshake storms, caused by a receiver that closes every connection or by endpoints on distinct hosts."""
 
     template: Template
     closing_url: str
     hosts_url: str
 
     async def of_a_destination(self, jobs: int) -> StormResult:
-        """One destination drains a backlog on new connections."""
+        """Runs a storm in which one destination drains a backlog, with a new connection per job."""
         return await self._storm(self.closing_url, _BACKLOG, jobs)
 
     async def of_endpoints(self) -> StormResult:
-        """Every endpoint gets one event."""
+        """Runs a storm in which every endpoint receives one event."""
         return await self._storm(self.hosts_url, EACH_HOST, HOSTS)
 
     async def _storm(self, url: str, insert: str, jobs: int) -> StormResult:
-        # Plain HTTP needs no authorities. The client's first request is slow, and stops this process's receivers.
+        # Plain HTTP needs no CA certificates. The client's first request is slow and blocks this process's receivers,
+        # so it is sent before the measurement.
         client = httpx.AsyncClient(trust_env=False, verify=False, timeout=WAIT_TIMEOUT_S)  # noqa: S501
         async with self.template.copy() as side, client:
             await side.start()
             await _check_health(client, side)
-            await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= 10)  # opens its connection
+            # Warm up the quiet destination's connection.
+            await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= 10)
             [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= _CALM_JOBS)
             await asyncio.to_thread(fetch_arrivals, url, forget=True)
             began_s, before_s = time.monotonic(), cpu.process_cpu_s(side.replica.process.pid)
@@ -102,7 +107,7 @@ class Storms:
 
 
 class _Watch:
-    """Samples what must stay on time, and the progress of the storm."""
+    """Samples health check latency, heartbeat age, remaining lease time and the storm's progress."""
 
     def __init__(self) -> None:
         self.arrived, self.last_s = 0, time.monotonic()
@@ -111,7 +116,7 @@ class _Watch:
         self.leases_s: list[float] = []
 
     async def until_arrived(self, client: httpx.AsyncClient, side: Tenants, url: str, jobs: int) -> None:
-        """Returns when all jobs have arrived, or none has for a long time."""
+        """Samples until all jobs have arrived, or until no job has arrived for `WAIT_TIMEOUT_S`."""
         counting = asyncio.create_task(
             eventually(lambda: self._is_over(url, jobs), within_s=None, every_s=_WATCHED_EVERY_S)
         )
@@ -132,7 +137,7 @@ class _Watch:
 
 @contextlib.asynccontextmanager
 async def storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> AsyncIterator[Storms]:
-    """The hosts issue tickets and keep their connections, as usual servers do, but get no second request."""
+    """Sets up the storms. The endpoint hosts support tickets and keep-alive, but each gets only one request."""
     with receiver(0, chain) as closing_url, receiver(0, chain, resumes=True) as hosts_url:
         async with receivers(chain) as served:
             served.hosts_port = httpx.URL(hosts_url).port or 0
@@ -142,7 +147,7 @@ async def storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Asyn
 
 
 def summarize(turns: Sequence[StormResult]) -> StormResult:
-    """The median of each figure, but the sum of each count."""
+    """Combines the rounds, using the sum for `lost` and `failed` and the median for all other fields."""
     columns = {name: [getattr(each, name) for each in turns] for name in StormResult.__dataclass_fields__}
     return StormResult(
         **{name: (sum if name in {"lost", "failed"} else statistics.median)(c) for name, c in columns.items()}
@@ -150,7 +155,7 @@ def summarize(turns: Sequence[StormResult]) -> StormResult:
 
 
 async def _check_health(client: httpx.AsyncClient, side: Tenants) -> float:
-    """Returns the milliseconds that a health check takes."""
+    """Returns the response time of `/livez` in milliseconds."""
     asked_s = time.monotonic()
     (await client.get(f"http://127.0.0.1:{side.port}/livez")).raise_for_status()
     return 1000 * (time.monotonic() - asked_s)

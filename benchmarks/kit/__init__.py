@@ -1,1 +1,1 @@
-"""What the benchmarks share: the systems that they run, receivers, jobs and meters."""
+"""Shared benchmark code: the systems under test ("sides"), receivers, jobs and CPU meters."""

@@ -1,4 +1,4 @@
-"""A receiver within the benchmark's own process: one clock tells when a job was committed and when it arrived."""
+"""A receiver inside the benchmark process, so that commit and arrival times come from the same clock."""
 
 from types import TracebackType
 from typing import Self
@@ -9,9 +9,9 @@ HANGING_PATH = "/hanging"
 
 
 class Arrivals:
-    """An async context manager. `at_s` has when each job (by its id) arrived first, by the monotonic clock.
+    """An async context manager. `at_s` maps each job id to the monotonic time of its first arrival.
 
-    What is sent to HANGING while `hang` is set is counted in `hung`, and is not answered until `release`.
+    While `hang` is set, requests to `HANGING_PATH` are counted in `hung`, and get no response until `release`.
     """
 
     def __init__(self) -> None:
@@ -21,11 +21,11 @@ class Arrivals:
         self._waiting: list[Sink] = []
 
     def url(self, path: str) -> str:
-        """Where `path` is served."""
+        """Returns the URL of `path` on this receiver."""
         return f"http://127.0.0.1:{self._port}{path}"
 
     def release(self) -> None:
-        """Answers what hangs, and all that follows."""
+        """Responds to the hanging requests, and stops delaying new ones."""
         self.hang = False
         for sink in self._waiting:
             if not sink.transport.is_closing():

@@ -1,4 +1,4 @@
-"""One turn of a sender on a backlog, bounded by time, with a receiver that sees which jobs came and in which order."""
+"""Runs one time-limited round of a sender on a backlog, with a receiver that checks for loss and ordering."""
 
 import asyncio
 import json
@@ -26,15 +26,15 @@ from tests.support.waiting import eventually_sync
 
 _PAYLOAD_BYTES = 500
 _AT_ONCE = 1_000
-# Senders wrap and reformat a payload, but none changes the inside of a string.
+# Senders may wrap or reformat a payload, but none changes the contents of a JSON string.
 _NUMBER = re.compile(rb'"job (\d+) ')
 
 
 @dataclass(frozen=True)
 class Sender:
-    """A system that has delivered a few jobs. `load` commits a backlog, which it does not touch until `release`.
+    """A running, warmed-up system. `load` commits a backlog, which the system does not process until `release`.
 
-    `left` is the query that counts its undelivered jobs. `clients` are its processes outside the database server.
+    `left` is a query that counts undelivered jobs. `clients` are the system's processes other than PostgreSQL.
     """
 
     postgres: Postgres
@@ -46,15 +46,15 @@ class Sender:
     is_relay: bool = False
 
 
-#: Starts a sender for the receiver at a URL.
+#: Starts a sender that delivers to the given URL.
 SenderFactory = Callable[[str], AbstractContextManager[Sender]]
 
 
 @dataclass(frozen=True)
 class RoundResult:
-    """Jobs a second, CPU time for each job, and counts of jobs.
+    """One round's throughput, CPU time per job and error counts.
 
-    `inversions` counts what is `out_of_order`.
+    `out_of_order` is computed by `count_inversions`.
     """
 
     per_s: float
@@ -67,7 +67,7 @@ class RoundResult:
 
 
 def summarize(turns: Sequence[RoundResult]) -> RoundResult:
-    """The medians of the rates and times, and the sums of the counts."""
+    """Combines the rounds, using the median for rates and times and the sum for counts."""
     return RoundResult(
         per_s=round(statistics.median(each.per_s for each in turns), 1),
         client_ms=round(statistics.median(each.client_ms for each in turns), 3),
@@ -80,18 +80,18 @@ def summarize(turns: Sequence[RoundResult]) -> RoundResult:
 
 
 def numbered_jobs(count: int, entities: int) -> list[Job]:
-    """Jobs that carry their number; unordered if there are no `entities`.
+    """Returns jobs whose payloads contain their index. The jobs are unordered if `entities` is 0.
 
-    The entity is random, so that some jobs of an entity are close together, where a sender could swap them.
+    Entities are chosen at random, so that some jobs of an entity are close enough for a sender to swap them.
     """
-    choose = random.Random(0).randrange  # every side gets the same jobs
+    choose = random.Random(0).randrange  # a fixed seed gives every system the same jobs
     payloads = (json.dumps(f"job {number} ".ljust(_PAYLOAD_BYTES - 2, "x")) for number in range(count))
     return [(payload, f"entity-{choose(entities)}" if entities else None) for payload in payloads]
 
 
 @contextmanager
 def start_sender(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: int = SLOTS) -> Iterator[Sender]:
-    """Starts a side in a database of its own. Its process is stopped while the backlog is inserted."""
+    """Starts a system in its own database. Its process is suspended while the backlog is inserted."""
     stage = SideRunner(sandbox, postgres, side)
     with stage.running(url, slots) as process, stage.connect() as connection:
 
@@ -129,7 +129,8 @@ def run_round(start: SenderFactory, jobs: Sequence[Job], *, answer_ms: float, se
             requests.clear()
             meter, end_s = cpu.Meter(sender.postgres, sender.clients), time.monotonic() + seconds
             sender.release()
-            # The database is asked only when enough has arrived, since the query counts as the sender's CPU time.
+            # Query the database only after enough requests have arrived, because the query's CPU time is charged to the
+            # sender.
             eventually_sync(
                 lambda: time.monotonic() >= end_s or (len(requests) >= len(jobs) and not _has_jobs(sender)),
                 within_s=None,
@@ -150,7 +151,7 @@ def _has_jobs(sender: Sender) -> bool:
 
 
 def count_inversions(numbers: Sequence[int], entity_of: Callable[[int], str | None], *, is_relay: bool) -> int:
-    """Counts the requests that came after a later job of their entity. Of a peer, only first arrivals count."""
+    """Counts requests that arrived after a later job of the same entity. For a peer, duplicates are ignored."""
     counted = numbers if is_relay else dict.fromkeys(numbers)
     return len(oracle.inversions(oracle.Request(number, entity_of(number)) for number in counted))
 

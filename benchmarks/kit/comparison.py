@@ -1,4 +1,4 @@
-"""A case and its baseline, which are measured by turns, since the machine's speed varies."""
+"""Compares a case with its baseline in alternating rounds, because the machine's speed varies over time."""
 
 import statistics
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -15,7 +15,7 @@ HEADING = f"{'':22}{'case':>10}{'baseline':>10}{'ratio':>12}"
 
 @dataclass(frozen=True)
 class Comparison:
-    """The medians of the case and of its baseline, and the median of the turns' `ratios`."""
+    """The medians of a case and its baseline. `ratio` is the median of the per-round `ratios`."""
 
     name: str
     unit: str
@@ -32,7 +32,7 @@ class Comparison:
 async def run_alternating(
     case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]
 ) -> list[tuple[T, T]]:
-    """Measures both sides in each turn. They go first in turn."""
+    """Returns a (case, baseline) measurement for each round, alternating which of the two runs first."""
     found = []
     for turn in range(turns):
         if turn % 2:
@@ -44,14 +44,14 @@ async def run_alternating(
 
 
 def compare_pairs(name: str, unit: str, turns: Sequence[tuple[float, float]]) -> Comparison:
-    """Compares pairs of case and baseline."""
+    """Builds a `Comparison` from (case, baseline) measurements."""
     case, baseline = map(statistics.median, zip(*turns, strict=True))
     ratios = [ours / other for ours, other in turns]
     return Comparison(name, unit, case, baseline, statistics.median(ratios), ratios)
 
 
 def as_figures(comparisons: Collection[Comparison]) -> Figures:
-    """The keys `ratios`, and `measured` with each case and its baseline."""
+    """Returns the comparisons for the JSON report: `ratios`, and `measured` with each [case, baseline] pair."""
     return {
         "ratios": {each.name: round(each.ratio, 3) for each in comparisons},
         "measured": {each.name: [round(each.case, 2), round(each.baseline, 2)] for each in comparisons},

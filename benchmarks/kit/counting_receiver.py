@@ -1,4 +1,4 @@
-"""The cheap receiver as a process of its own, and what it has counted."""
+"""Runs the lightweight receiver `tests.support.sink` in a separate process, and fetches its counts."""
 
 import subprocess
 import sys
@@ -11,12 +11,13 @@ import httpx
 from benchmarks.kit.tls import CertChain
 from tests.support.program import ROOT
 
-# A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
+# Reuse one client. Creating one loads all root certificates, which on every poll would take a third of a core away from
+# the system under test.
 _CLIENT = httpx.Client(trust_env=False, timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 def fetch_counts(url: str, *, forget: bool = False) -> dict[str, Any]:
-    """What a `receiver` has counted. With `forget` it starts again at 0."""
+    """Returns the counts of a `receiver`. With `forget`, also resets them."""
     counts: dict[str, Any] = _CLIENT.get(
         httpx.URL(url).copy_with(scheme="http", path="/" if forget else "/count")
     ).json()
@@ -24,14 +25,14 @@ def fetch_counts(url: str, *, forget: bool = False) -> dict[str, Any]:
 
 
 def fetch_arrivals(url: str, *, forget: bool = False) -> tuple[int, int]:
-    """How many requests, and how many different jobs, a `receiver` has counted."""
+    """Returns the number of requests and of distinct jobs that a `receiver` has counted."""
     counts = fetch_counts(url, forget=forget)
     return counts["requests"], counts["keys"]
 
 
 @contextmanager
 def receiver(delay_ms: float, chain: CertChain | None = None, *, resumes: bool = False) -> Iterator[str]:
-    """A receiver that answers after `delay_ms`; its URL. With a `chain` it speaks TLS, and may resume sessions."""
+    """Starts a receiver that responds after `delay_ms`, and yields its URL. With `chain`, the receiver uses TLS."""
     tls = ["--certificate", str(chain.certificate), *["--resumes"] * resumes] if chain else []
     process = subprocess.Popen(
         [sys.executable, "-m", "tests.support.sink", str(delay_ms), *tls],

@@ -1,4 +1,4 @@
-"""CPU seconds as the operating system counts them, for one process or for a server with its children."""
+"""Measures CPU time as the operating system reports it, for one process or for a server and its children."""
 
 import os
 import subprocess
@@ -14,7 +14,7 @@ _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 @dataclass(frozen=True)
 class CpuUsage:
-    """Seconds by the clock, and CPU seconds of the clients and of PostgreSQL apart."""
+    """Wall-clock seconds, and CPU seconds of the client processes and of PostgreSQL."""
 
     wall_s: float
     client_s: float
@@ -22,7 +22,7 @@ class CpuUsage:
 
 
 class Meter:
-    """Measures what clients and PostgreSQL spend from here on."""
+    """Measures the CPU time that the clients and PostgreSQL use from the moment of its creation."""
 
     def __init__(self, postgres: Postgres, clients: Sequence[subprocess.Popen[bytes]]) -> None:
         assert postgres.pid is not None
@@ -31,7 +31,7 @@ class Meter:
         self._before = self._now()
 
     def spent(self) -> CpuUsage:
-        """What was spent since."""
+        """Returns the usage since the meter was created."""
         before, now = self._before, self._now()
         return CpuUsage(now.wall_s - before.wall_s, now.client_s - before.client_s, now.postgres_s - before.postgres_s)
 
@@ -41,7 +41,7 @@ class Meter:
 
 
 def process_cpu_s(pid: int) -> float:
-    """User and system time of one process and its threads, to the microsecond; 0 once it has ended."""
+    """Returns a process's user and system CPU time with microsecond precision, or 0 if the process has exited."""
     try:
         return time.clock_gettime(~pid << 3 | 2)  # the clock that clock_getcpuclockid(3) returns
     except OSError:
@@ -49,11 +49,11 @@ def process_cpu_s(pid: int) -> float:
 
 
 def tree_s(pid: int) -> float:
-    """User and system time of a process, of its children, and of the children it has already waited for."""
+    """Returns the user and system CPU time of a process, its running children and its reaped children."""
     waited_for = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
     return sum(map(process_cpu_s, (pid, *child_pids(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
 
 
 def child_pids(pid: int) -> list[int]:
-    """The ids of the children of a process."""
+    """Returns the PIDs of a process's children."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

@@ -1,8 +1,8 @@
-"""What a number of deliveries costs a side: CPU of the client and of PostgreSQL apart, statements, pages, log, garbage.
+"""Measures the cost of draining a backlog: client and PostgreSQL CPU time, statements, buffers, WAL and dead tuples.
 
-Every side is measured alike. Its process has started, has opened its connections by delivering a few jobs, and is
-stopped (SIGSTOP) while the jobs are inserted; from SIGCONT on the operating system's count of its CPU seconds is
-taken, until the last job is delivered and recorded. What it took to import and to start is in no side's figures.
+Every system is measured in the same way. Its process starts, opens its connections by delivering a few jobs, and is
+suspended with SIGSTOP while the backlog is inserted. CPU time is measured from SIGCONT until the last job is delivered
+and recorded, so the results exclude import and startup time.
 """
 
 import signal
@@ -26,14 +26,14 @@ from tests.support.postgres import Postgres
 from tests.support.program import ROOT
 from tests.support.waiting import eventually_sync
 
-# An update or a delete leaves a dead version behind.
+# Every update or delete leaves one dead tuple.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"
 _CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
 
 
 @dataclass(frozen=True)
 class DrainResult:
-    """What one side used for `jobs` deliveries; nothing of a database where it has none."""
+    """The resources that one system used for `jobs` deliveries. The database fields are zero for a bare loop."""
 
     side: str
     jobs: int
@@ -49,17 +49,17 @@ class DrainResult:
 
     @property
     def client_ms(self) -> float:
-        """CPU time of the client for each job."""
+        """The client's CPU time per job."""
         return 1000 * self.client_s / self.jobs
 
     @property
     def postgres_ms(self) -> float:
-        """CPU time of PostgreSQL for each job."""
+        """PostgreSQL's CPU time per job."""
         return 1000 * self.postgres_s / self.jobs
 
 
 class DrainRunner:
-    """Lets one side after the other drain a backlog to `url`. They trust `chain`, if there is one."""
+    """Measures systems that drain a backlog to `url`, one at a time. The systems trust `chain`, if it is given."""
 
     def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str, chain: CertChain | None = None) -> None:
         self._sandbox = sandbox
@@ -68,7 +68,7 @@ class DrainRunner:
         self._chain = chain
 
     def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> DrainResult:
-        """A loop that posts and has no database."""
+        """Measures a bare loop, which only sends HTTP requests and has no database."""
         arguments = map(str, (self.url, jobs, slots, payload_bytes))
         program = [sys.executable, "-m", "benchmarks.bare", client]
         if client == "undici":
@@ -93,16 +93,16 @@ class DrainRunner:
         return figures
 
     def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
-        """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
+        """Measures `jobs` deliveries. `checkpoint` adds a checkpoint after the insert, to force full-page writes."""
         stage = SideRunner(self._sandbox, self._postgres, side.trusting(self._chain))
         return self.deliver(stage, jobs, payload_bytes, checkpoint=checkpoint)
 
     def deliver(self, stage: SideRunner, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
-        """Like `deliveries`, on a stage that the caller goes on using."""
+        """Like `deliveries`, but with a `SideRunner` that the caller can continue to use."""
         side = stage.side
         with stage.connect() as connection:
-            # A session reports its dead rows up to 10 s late. So they are counted while the side has no session, and
-            # include those of the warm-up.
+            # A session reports its row statistics up to 10 s late. So dead rows are counted only while the system has
+            # no sessions, which means that the count includes the warm-up jobs.
             dead_before = _dead_rows(connection)
             with stage.running(self.url) as process:
                 process.send_signal(signal.SIGSTOP)
@@ -125,7 +125,10 @@ class DrainRunner:
         )  # fmt: skip
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
-        """Waits for the receiver, not for the database, which would count as the side's; requests and keys."""
+        """Waits until all jobs have arrived, and returns the numbers of requests and of distinct keys.
+
+        Polls the receiver, because polling the database would add to the measured PostgreSQL CPU time.
+        """
 
         def counts() -> tuple[int, int] | None:
             requests, keys = fetch_arrivals(self.url)
@@ -138,11 +141,11 @@ class DrainRunner:
 
 
 def wait_for_disconnects(connection: psycopg.Connection) -> None:
-    """Returns when the database has no other session."""
+    """Waits until the database has no other sessions."""
     eventually_sync(lambda: fetch_row(connection, _CLIENTS) == (0,), "the end of the other sessions")
 
 
 def _dead_rows(connection: psycopg.Connection) -> int:
-    """Waits until all other sessions have ended; returns the row versions that they have left behind."""
+    """Waits until all other sessions have ended, and returns the total number of dead tuples created so far."""
     wait_for_disconnects(connection)
     return fetch_row(connection, _DEAD)[0]

@@ -1,7 +1,7 @@
-"""`python -m benchmarks.kit.hosts ARGUMENTS`: the command `relay`, with every name of tls.py at 127.0.0.1.
+"""`python -m benchmarks.kit.hosts ARGUMENTS` runs `relay` with every host name under `DOMAIN` resolved to 127.0.0.1.
 
-A look-up still takes its thread and a call of the system's resolver, which is asked for `localhost` instead. So
-thousands of hosts need neither a name server nor root.
+Each lookup still uses a thread and calls the system resolver, but for `localhost`. A benchmark can thus use thousands
+of hosts without a name server or root privileges.
 """
 
 import socket

@@ -1,4 +1,4 @@
-"""The installation that a benchmark measures."""
+"""Creates and runs the relay installation that a benchmark measures."""
 
 import sys
 import tempfile
@@ -20,7 +20,7 @@ _SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE '
 
 
 def make_installation(sandbox: Sandbox, dsn: str = "", *, release: str | None = None) -> Installation:
-    """This tree or the commit of a `release`, as a user runs it: with default settings, and in real interpreters."""
+    """Returns an installation of the working tree or a `release`, with default settings and without the fork server."""
     folder = Path(tempfile.mkdtemp(dir=sandbox.path))
     made = (
         release_installation(release, sandbox, folder, dsn)
@@ -32,7 +32,7 @@ def make_installation(sandbox: Sandbox, dsn: str = "", *, release: str | None = 
 
 
 async def create_migrated_db(postgres: Postgres, database: str) -> str:
-    """Creates a database with the schema, and returns its DSN."""
+    """Creates and migrates a database, and returns its DSN."""
     dsn = postgres.create_database(database)
     await migrate(dsn)
     return dsn
@@ -40,7 +40,7 @@ async def create_migrated_db(postgres: Postgres, database: str) -> str:
 
 @asynccontextmanager
 async def installation_on(sandbox: Sandbox, postgres: Postgres, database: str) -> AsyncIterator[Installation]:
-    """An installation with a new database on this server. Its replicas log only errors."""
+    """Yields an installation with a new database on this server. Its replicas log only errors."""
     async with make_installation(sandbox, await create_migrated_db(postgres, database)) as installation:
         installation.base_settings = {"log": {"level": "error"}}
         yield installation
@@ -48,7 +48,7 @@ async def installation_on(sandbox: Sandbox, postgres: Postgres, database: str) -
 
 @asynccontextmanager
 async def temp_installation(options: Mapping[str, str] | None = None) -> AsyncIterator[Installation]:
-    """An installation on a server of its own, which waits for the disk unless `options` say otherwise."""
+    """Yields an installation on a new server, whose commits are durable unless `options` change that."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
         async with installation_on(sandbox, postgres, "bench") as installation:
             yield installation
@@ -58,12 +58,12 @@ async def temp_installation(options: Mapping[str, str] | None = None) -> AsyncIt
 async def running_replica(
     installation: Installation, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]
 ) -> AsyncIterator[Replica]:
-    """One replica with this configuration, from its first connection on. It must stop cleanly at the end."""
+    """Starts a replica, and yields it once it has connected. Asserts that the replica shuts down cleanly."""
     installation.configure(destinations, **groups)
     await installation.succeed("sync")
     replica = await installation.spawn()
     with connect(installation.dsn) as connection:
-        # `replica_started` is below the level of its log.
+        # Wait for a database session, because the configured log level suppresses `replica_started`.
         await eventually(
             lambda: not replica.is_alive or fetch_row(connection, _SESSIONS) != (0,), "the replica's start"
         )
@@ -75,7 +75,7 @@ async def running_replica(
 
 
 async def wait_until_drained(connection: psycopg.Connection, replica: Replica, every_s: float = 0.05) -> None:
-    """Returns when every job is delivered."""
+    """Waits until every job is delivered."""
     await eventually(
         lambda: not replica.is_alive or fetch_row(connection, COUNT_UNDELIVERED) == (0,), within_s=None, every_s=every_s
     )

@@ -1,4 +1,4 @@
-"""What was committed and what has arrived, for a receiver in the benchmark's process. One clock times both."""
+"""Tracks committed and received jobs for a receiver inside the benchmark process, using one clock for both."""
 
 import asyncio
 import time
@@ -11,56 +11,57 @@ from tests.support import oracle
 from tests.support.installation import Replica
 from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
-#: A scope, such as a database, and a number that is unique within it and rises within a lane.
+#: A job's identity: a scope, such as a database, and a number that is unique in the scope and increases within a lane.
 Job = tuple[str, int]
 
 
 class Ledger:
-    """The jobs of one measurement. `at_s` has the time at which each arrived first, and `last_s` the latest of them."""
+    """The jobs of one measurement. `at_s` has each job's first arrival time, and `last_s` is the latest such time."""
 
     def __init__(self) -> None:
-        #: A wait fails if one of these has ended.
+        #: Waiting fails if one of these replicas has exited.
         self.replicas: list[Replica] = []
         self.at_s: dict[Job, float] = {}
         self.last_s = 0.0
         self._committed: set[Job] = set()
         self._awaited: set[Job] = set()
         self._excused: set[Job] = set()
-        # The garbage collector stops tracking plain tuples. With a million objects, its pauses would spoil a p99.
+        # The garbage collector does not track plain tuples. With a million tracked objects, its pauses would distort
+        # the p99 latency.
         self._requests: list[tuple[Job, bytes | None, float]] = []
 
     @property
     def arrived(self) -> int:
-        """How many different jobs have arrived."""
+        """The number of distinct jobs that have arrived."""
         return len(self.at_s)
 
     @property
     def awaited(self) -> int:
-        """How many expected jobs have not arrived."""
+        """The number of expected jobs that have not arrived yet."""
         return len(self._awaited)
 
     def expect(self, jobs: Iterable[Job]) -> None:
-        """These jobs must arrive. Some may have done so."""
+        """Registers jobs that must arrive. Some of them may have arrived already."""
         for job in jobs:
             self._committed.add(job)
             if job not in self.at_s:
                 self._awaited.add(job)
 
     def excuse(self, jobs: Iterable[Job]) -> None:
-        """These jobs need not arrive, since they were unfinished when the measurement ended."""
+        """Exempts jobs from the loss check, because they were still unfinished when the measurement ended."""
         self._excused.update(jobs)
 
     def record(self, job: Job, lane: bytes | None, at_s: float) -> None:
-        """Takes note of an accepted request. `lane` is None for a job without order."""
+        """Records an accepted request. `lane` is None for an unordered job."""
         self._requests.append((job, lane, at_s))
         if job not in self.at_s:
             self.at_s[job] = self.last_s = at_s
             self._awaited.discard(job)
 
     async def until(self, holds: Callable[[], bool], within_s: float | None = None) -> bool:
-        """Waits until `holds`, and returns whether it does.
+        """Waits until `holds` returns true, and returns its final result.
 
-        It gives up after `within_s`, or without that, when nothing has arrived for a long time.
+        Stops waiting after `within_s`. Without `within_s`, stops when no job has arrived for `WAIT_TIMEOUT_S`.
         """
         began_s = time.monotonic()
 
@@ -78,14 +79,14 @@ class Ledger:
         return await self.until(lambda: not self.awaited, within_s)
 
     async def waits_s(self, committed: Mapping[Job, float], within_s: float | None = None) -> dict[Job, float]:
-        """Waits for these jobs. Returns their times from commit to receiver; that of a lost one ends now."""
+        """Waits for these jobs, and returns their commit-to-receiver latencies. A lost job counts as arriving now."""
         await self.until(lambda: committed.keys() <= self.at_s.keys(), within_s)
         now_s = time.monotonic()
-        # A job may arrive before this process has seen the end of its commit.
+        # A job may arrive before this process has seen its commit return.
         return {job: max(0.0, self.at_s.get(job, now_s) - began_s) for job, began_s in committed.items()}
 
     def counts(self) -> dict[str, int]:
-        """The number of jobs `delivered`. Each other count is a kind of wrong result."""
+        """Returns the number of `delivered` jobs, and the counts of each kind of error."""
         requests, committed = defaultdict(list), defaultdict(list)
         for (scope, number), lane, at_s in self._requests:
             requests[scope].append(oracle.Request(number, lane, at_s))
@@ -102,9 +103,9 @@ class Ledger:
 async def commit_at_rate(
     commit: Callable[[str], Awaitable[Job]], targets: Sequence[str], per_s: float, *, until: Callable[[int], bool]
 ) -> dict[Job, float]:
-    """Commits `per_s` jobs a second, for the targets in turn, and returns the time of each.
+    """Commits `per_s` jobs per second, round-robin over `targets`, and returns each job's commit time.
 
-    `until` is asked after each commit, and gets the number of jobs so far.
+    After each commit, calls `until` with the number of jobs so far, and stops if it returns true.
     """
     committed, next_s = {}, time.monotonic()
     for target in cycle(targets):
@@ -118,7 +119,7 @@ async def commit_at_rate(
 
 
 def report_totals(totals: Counter[str]) -> Figures:
-    """Prints the summed `counts` of ledgers, and returns them with their faults."""
+    """Prints the summed `Ledger.counts`, and returns them with a `faults` message for each nonzero error count."""
     print("  ".join(f"{name} {number}" for name, number in totals.items()))
     faults = [f"{name}: {number}" for name, number in totals.items() if number and name != "delivered"]
     return {"faults": faults, **totals}

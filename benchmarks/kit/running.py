@@ -1,4 +1,4 @@
-"""A running side with a receiver in this process and a producer: the base of trickle, traffic, idle, rest and hot."""
+"""Runs a system with a producer and an in-process receiver, for the trickle, traffic, idle, rest and hot benchmarks."""
 
 import asyncio
 import contextlib
@@ -32,9 +32,9 @@ class Arrival(NamedTuple):
 
 @dataclass(frozen=True)
 class Cost:
-    """CPU seconds of the side's processes and of PostgreSQL, and what the side used there.
+    """CPU seconds of a system's processes and of PostgreSQL, and the system's database usage.
 
-    `postgres_s` leaves out the producer's INSERTs, which took `inserting_s`.
+    `postgres_s` excludes the producer's INSERTs, which are reported as `inserting_s`.
     """
 
     client_s: float
@@ -45,9 +45,9 @@ class Cost:
 
 @dataclass(frozen=True)
 class RunningSide:
-    """A side that has delivered a few jobs. `put` commits jobs and returns the monotonic time of the commit.
+    """A running, warmed-up system. `put` commits jobs, and returns the monotonic time of the commit.
 
-    `others` are its further processes, if it has several.
+    `others` are the system's additional processes, if it has several.
     """
 
     postgres: Postgres
@@ -63,7 +63,7 @@ class RunningSide:
         return [self.arrivals.get_nowait() for _ in range(self.arrivals.qsize())]
 
     def spending(self) -> Callable[[], Cost]:
-        """Starts to measure; the returned function ends it."""
+        """Starts a measurement, and returns a function that reports the cost since then."""
         producers = [pid for (pid,) in self.connection.execute(_PRODUCERS)]
         before = self.stage.used(self.connection)
         inserted_s = sum(map(cpu.process_cpu_s, producers))
@@ -89,7 +89,7 @@ async def running_side(
     answer_ms: float = 0,
     processes: int = 1,
 ) -> AsyncIterator[RunningSide]:
-    """Starts a side in a database of its own. With a `chain`, its receiver speaks TLS."""
+    """Starts a system in its own database. With `chain`, the receiver uses TLS."""
     async with receiver(chain, answer_ms) as (url, arrivals), contextlib.AsyncExitStack() as stack:
         stage = await asyncio.to_thread(SideRunner, sandbox, postgres, side.trusting(chain))
         process, *others = [
@@ -107,7 +107,7 @@ async def running_side(
 
 
 async def measure_each(sides: Sequence[Side], major: str, measure: Callable[[RunningSide], Awaitable[_T]]) -> list[_T]:
-    """Measures one side after the other while it runs, on a new server of this version."""
+    """Starts and measures each system in sequence, on a new server of the given PostgreSQL major version."""
     found = []
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=major) as postgres:
         for side in sides:
@@ -118,7 +118,7 @@ async def measure_each(sides: Sequence[Side], major: str, measure: Callable[[Run
 
 @contextlib.asynccontextmanager
 async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
-    """Enters and leaves a blocking context manager in a thread."""
+    """Enters and exits a blocking context manager in a thread."""
     value = await asyncio.to_thread(context.__enter__)
     try:
         yield value
@@ -130,7 +130,7 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 async def receiver(
     chain: CertChain | None = None, answer_ms: float = 0
 ) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
-    """Serves a receiver that answers after `answer_ms`; its URL and its arrivals."""
+    """Runs a receiver that responds after `answer_ms`, and yields its URL and its queue of arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
 
     def take(sink: Sink, head: bytes, request: bytes) -> None:

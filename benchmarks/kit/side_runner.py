@@ -1,4 +1,4 @@
-"""A side in a database of its own, on a server that counts its statements."""
+"""Runs a system under test (a "side") in its own database, on a server with pg_stat_statements."""
 
 import json
 import os
@@ -25,21 +25,21 @@ from tests.support.program import ROOT
 from tests.support.waiting import eventually_sync
 
 ENVIRONMENT = {
-    # The relay refuses a variable with its prefix that names no setting.
+    # The relay rejects any RELAY_* variable that is not a known setting.
     **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_TEST_")},
     "BENCH_SECRET": "whsec_c2VjcmV0LWZvci10aGUtYmVuY2htYXJrLW9ubHk=",
     "PYTHONPATH": str(ROOT),
 }
-# A server that waits for the disk. Checkpoints come when the benchmark wants them, not when it happens to last longer.
+# Commits are durable. Checkpoints occur only when a benchmark requests one, regardless of how long it runs.
 OPTIONS = {
     "shared_preload_libraries": "pg_stat_statements",
-    "pg_stat_statements.max": "50000",  # each database adds hundreds; above the limit counts are lost
+    "pg_stat_statements.max": "50000",  # each database adds hundreds; excess entries lose their counts
     "max_wal_size": "8GB",
     "checkpoint_timeout": "1h",
     "max_connections": "300",
 }
-# Only the side connects as postgres. BEGIN, SET and COMMIT count as statements. The check of a foreign key does not: it
-# runs as the table's owner, even for the producer's INSERT.
+# Only the system under test connects as postgres. BEGIN, SET and COMMIT count as statements. Foreign key checks are
+# excluded, because they run as the table's owner even for the producer's INSERT.
 _USED = b"""
 SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.query ILIKE %s), 0)::bigint,
        coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint,
@@ -49,13 +49,13 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.
    AND s.userid = 'postgres'::regrole AND s.query NOT LIKE 'SELECT %% FROM ONLY %%'
 """
 MajorOption = Annotated[str, "a major version of PostgreSQL, or the demo's"]
-WARM_UP = 4  # jobs for each slot
+WARM_UP = 4  # warm-up jobs per slot
 _JOBS_AT_ONCE, _BYTES_AT_ONCE = 1_000, 16 << 20
 
 
 @dataclass(frozen=True)
 class DatabaseUsage:
-    """A side's statements, the claims among them, and its pages; and the WAL of the whole server."""
+    """A system's statement, claim and buffer counts, and the WAL volume of the whole server."""
 
     statements: int
     claims: int
@@ -63,7 +63,7 @@ class DatabaseUsage:
     wal_bytes: int
 
     def since(self, before: "DatabaseUsage") -> "DatabaseUsage":
-        """The difference."""
+        """Returns the usage since the earlier reading `before`."""
         return DatabaseUsage(
             self.statements - before.statements, self.claims - before.claims, self.buffers - before.buffers,
             self.wal_bytes - before.wal_bytes,
@@ -71,7 +71,7 @@ class DatabaseUsage:
 
 
 class SideRunner:
-    """One side in a fresh database, with what it takes to fill it, start it and look at it."""
+    """Creates a new database for one system, and inserts its jobs, runs it and reads its statistics."""
 
     def __init__(self, sandbox: Sandbox, postgres: Postgres, side: Side) -> None:
         self.side = side
@@ -86,7 +86,7 @@ class SideRunner:
         subprocess.run([*side.program(), "prepare", self.dsn], env=self.environment, cwd=side.root, check=True)
 
     def insert(self, jobs: int, payload_bytes: int) -> None:
-        """Commits jobs with payloads of this size."""
+        """Commits `jobs` jobs, each with a payload of `payload_bytes`."""
         payload = json.dumps("x" * (payload_bytes - 2))
         at_once = max(1, min(_JOBS_AT_ONCE, _BYTES_AT_ONCE // payload_bytes))
         with self.producer() as put:
@@ -94,13 +94,13 @@ class SideRunner:
                 put([(payload, self.key(number)) for number in range(start, min(jobs, start + at_once))])
 
     def key(self, number: int) -> str | None:
-        """The entity key of the job with this number."""
+        """Returns the entity key for the job with this index, or None for unordered jobs."""
         lanes = self.side.lanes
         return f"entity-{uuid.uuid4() if lanes == 'each' else number % int(lanes)}" if lanes else None
 
     @contextmanager
     def producer(self) -> Iterator[Callable[[Sequence[Job]], float]]:
-        """Starts a process that inserts as the side's users do. A call commits jobs and returns the monotonic time."""
+        """Starts the system's producer process. Yields a function that commits jobs and returns the monotonic time."""
         dsn = self.dsn.replace("//postgres@", "//producer@")
         argv = [*self.side.program(), "put", dsn]
         with subprocess.Popen(
@@ -119,21 +119,21 @@ class SideRunner:
         assert process.returncode == 0, f"the producer of {self.side.name} failed"
 
     def retain(self) -> None:
-        """Deletes what the deliveries have left behind."""
+        """Runs the system's retention, which deletes the rows that deliveries have left behind."""
         subprocess.run([*self.side.program(), "retain", self.dsn], env=self.environment, cwd=self.side.root, check=True)
 
     def connect(self) -> psycopg.Connection:
-        """A connection in autocommit of a superuser that is not the side's own."""
+        """Opens an autocommit connection as the superuser `watcher`, whose statements are not counted."""
         return psycopg.connect(self.dsn, autocommit=True, user="watcher")
 
     def used(self, connection: psycopg.Connection) -> DatabaseUsage:
-        """Returns the counts until now."""
+        """Returns the system's cumulative database usage."""
         [counts] = connection.execute(_USED, (self.side.claim,)).fetchall()
         return DatabaseUsage(*counts)
 
     @contextmanager
     def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
-        """The side's process, once it has delivered `warm_up` times its slots, and has nothing to do."""
+        """Starts the system, and yields its process once it has delivered `warm_up` jobs per slot and is idle."""
         self.insert(warm_up * slots, 500)
         dsn = self.dsn if self.side.port is None else re.sub(r":\d+/", f":{self.side.port}/", self.dsn)
         argv = [*self.side.program(), "run", dsn, url, str(slots)]
@@ -150,7 +150,7 @@ class SideRunner:
         assert code in {0, -signal.SIGTERM}, f"{self.side.name} failed with {code}: {self._log.read_text()[-2000:]}"
 
     def drained(self, connection: psycopg.Connection, process: subprocess.Popen[bytes]) -> None:
-        """Returns when every job is delivered and recorded."""
+        """Waits until every job is delivered and recorded."""
 
         def is_drained() -> bool:
             if connection.execute(self.side.left.encode()).fetchone() == (0,):
@@ -170,14 +170,15 @@ def instrumented_postgres(
     binaries: Path | None = None,
     options: Mapping[str, str] = OPTIONS,
 ) -> Iterator[Postgres]:
-    """A durable PostgreSQL that counts statements and has roles for producers and for whoever watches.
+    """Starts a durable PostgreSQL server with pg_stat_statements and the roles `producer` and `watcher`.
 
-    On one `core` where named; `major` is another version than the demo's, and `binaries` another build.
+    `core` pins the server to one CPU core. `major` selects a version other than the embedded one, and `binaries`
+    selects a custom build.
     """
     with Postgres(
         sandbox, tcp=True, options=options, binaries=binaries or postgres_versions.binaries(major)
     ) as postgres:
-        # What is in template1 is in every database that is made.
+        # Every new database is a copy of template1, so it inherits the extension.
         with psycopg.connect(postgres.dsn("template1"), autocommit=True) as connection:
             connection.execute("CREATE ROLE watcher SUPERUSER LOGIN")
             connection.execute("CREATE ROLE producer SUPERUSER LOGIN")
@@ -185,15 +186,15 @@ def instrumented_postgres(
         if core is not None:
             assert postgres.pid is not None
             for child in (postgres.pid, *cpu.child_pids(postgres.pid)):
-                with suppress(ProcessLookupError):  # one may have ended meanwhile
-                    os.sched_setaffinity(child, {core})  # those that come later inherit it
+                with suppress(ProcessLookupError):  # a child may have exited in the meantime
+                    os.sched_setaffinity(child, {core})  # later children inherit the affinity
         yield postgres
-        postgres.kill()  # its files are removed next, so there is nothing to write out
+        postgres.kill()  # the data is deleted next, so skip the shutdown checkpoint
 
 
 @contextmanager
 def without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
-    """Autovacuum also visits the databases of earlier sides. One visit can cost as much as a whole measurement."""
+    """Disables autovacuum, whose work on earlier systems' databases can cost as much as a whole measurement."""
     connection.execute("ALTER SYSTEM SET autovacuum = off")
     connection.execute("SELECT pg_reload_conf()")
     try:

@@ -1,4 +1,4 @@
-"""The systems that deliver jobs: the relay, the textbook design, and peers."""
+"""The systems under test, called "sides": the relay, the textbook queue, and other job queues (peers)."""
 
 import sys
 from collections.abc import Collection, Mapping, Sequence
@@ -16,14 +16,17 @@ _TEXTBOOKS_LEFT = "SELECT count(*) FROM textbook.job WHERE status <> 'done'"
 
 @dataclass(frozen=True)
 class Side:
-    """One system: the file with its commands, the query that counts its undelivered jobs, and their table.
+    """One system under test, in one configuration.
 
-    `claim` is an ILIKE pattern that matches only its claims in pg_stat_statements. `lanes` is the number of entity keys
-    of its jobs: `each` for one per job, empty for unordered jobs. `keys` says whether the system has entity keys.
-    `kept` counts the rows that its deliveries leave for retention to delete, and is empty if they leave none.
-    With a `port`, its process reaches the database there; its producer still connects directly.
-    `python` replaces the interpreter of a peer that needs an environment of its own. `root` is the checkout whose code
-    it runs, with the packages of this one.
+    - `file` implements the system's benchmark commands.
+    - `left` is a query that counts its undelivered jobs, which are stored in `table`.
+    - `claim` is an ILIKE pattern that matches only its claim statements in pg_stat_statements.
+    - `lanes` is the number of entity keys: "each" for one per job, or empty for unordered jobs.
+    - `keys` is true if the system supports entity keys.
+    - `kept` is a query that counts the rows left for retention to delete. It is empty if deliveries leave none.
+    - `port` overrides the database port for the system's process. Its producer still connects directly.
+    - `python` overrides the interpreter, for a peer that needs its own environment.
+    - `root` is the checkout whose code runs, using this checkout's installed packages.
     """
 
     name: str
@@ -41,20 +44,20 @@ class Side:
 
     @property
     def system(self) -> str:
-        """The name of the system, which several sides may share."""
+        """The system's name without the configuration suffix. Several sides may share it."""
         return self.name.partition(",")[0]
 
     @property
     def is_relay(self) -> bool:
-        """Whether it is the relay, of this checkout or another."""
+        """Whether this system is the relay, from this checkout or another."""
         return self.file == "ours.py"
 
     def trusting(self, chain: CertChain | None) -> "Side":
-        """The same side, which trusts the root of `chain` if there is one."""
+        """Returns this side configured to trust the root certificate of `chain`, if one is given."""
         return replace(self, environment={**self.environment, **chain.environment}) if chain else self
 
     def program(self) -> list[str]:
-        """The command line before the verb. The first call for a peer installs it."""
+        """Returns the command line without the subcommand. For a peer, the first call installs its dependencies."""
         if self.file.endswith(".mjs"):
             return [str(runtimes.node()), str(ROOT / "benchmarks" / self.file)]
         python = self.python or (runtimes.python() if self.file.startswith("peers/") else sys.executable)
@@ -103,10 +106,10 @@ SKIPPED_PEERS_NOTICE = (
 
 
 def system_names(sides: Sequence[Side]) -> tuple[str, ...]:
-    """The names by which `--only` chooses among these sides."""
+    """Returns the distinct system names of these sides, which are the choices of `--only`."""
     return tuple(dict.fromkeys(side.system for side in sides))
 
 
 def select_sides(sides: Sequence[Side], only: Collection[str]) -> list[Side]:
-    """The sides of these systems."""
+    """Returns the sides whose system name is in `only`."""
     return [side for side in sides if side.system in only]

@@ -1,4 +1,4 @@
-"""What a side does a second while more is due than it can send, and what it and PostgreSQL use for that."""
+"""Measures a system's throughput and CPU usage in steady state, while it has more due jobs than it can send."""
 
 import signal
 import time
@@ -12,13 +12,13 @@ from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
 _SETTLES_S = 1.0
-# No side here does more.
+# An upper bound on the throughput of every system.
 _MOST_PER_S = 15_000
 
 
 @dataclass(frozen=True)
 class SteadyState:
-    """Deliveries a second to receivers that answer after `delay_s`, and how much of a core was used for them."""
+    """Deliveries per second to a receiver that responds after `delay_s`, and the fraction of a core used."""
 
     side: str
     in_flight: int
@@ -29,19 +29,19 @@ class SteadyState:
 
     @property
     def of_ideal(self) -> float:
-        """Of in flight ÷ the time of an answer."""
+        """Throughput as a fraction of the ideal, which is concurrency divided by response time."""
         return self.per_s * self.delay_s / self.in_flight
 
     @property
     def postgres_ms(self) -> float:
-        """CPU time of PostgreSQL for each job."""
+        """PostgreSQL's CPU time per job."""
         return 1000 * self.postgres_core / self.per_s
 
 
 def measure_steady_state(
     sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, delay_s: float, seconds: float
 ) -> SteadyState:
-    """Counts what arrives in so many seconds, a second after a backlog that lasts longer was let go."""
+    """Counts arrivals for `seconds`, starting 1 s after the release of a backlog that outlasts the measurement."""
     stage = SideRunner(sandbox, postgres, side)
     most_per_s = in_flight / delay_s if delay_s else _MOST_PER_S
     with receiver(1000 * delay_s) as url, stage.running(url, in_flight) as process, stage.connect() as connection:
@@ -53,6 +53,6 @@ def measure_steady_state(
         before, meter = fetch_arrivals(url)[0], cpu.Meter(postgres, [process])
         time.sleep(seconds)
         jobs, spent = fetch_arrivals(url)[0] - before, meter.spent()
-        connection.execute(f"TRUNCATE {side.table}".encode())  # it is not to deliver the rest before it ends
+        connection.execute(f"TRUNCATE {side.table}".encode())  # discard the rest of the backlog before shutdown
     per_s, client_core, postgres_core = (each / spent.wall_s for each in (jobs, spent.client_s, spent.postgres_s))
     return SteadyState(side.name, in_flight, delay_s, per_s, client_core, postgres_core)

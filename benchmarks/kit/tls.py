@@ -1,7 +1,7 @@
-"""TLS for the receivers of benchmarks: a chain of RSA certificates as a public authority issues them.
+"""TLS for benchmark receivers, with an RSA certificate chain like one from a public certificate authority.
 
-The leaf is valid for 127.0.0.1 and for every name of `host`. Nothing here is installed as trusted: a client is given
-the root through `CertChain.environment`.
+The leaf certificate is valid for 127.0.0.1 and for every name that `hostname` returns. Nothing is added to the system's
+trust store: clients get the root certificate through `CertChain.environment`.
 """
 
 import ssl
@@ -16,19 +16,19 @@ from tests.support.tls import server_context
 
 
 def hostname(number: int) -> str:
-    """The name of one of any number of hosts; see `benchmarks.kit.hosts`."""
+    """Returns a distinct host name for each number. `benchmarks.kit.hosts` resolves these names to 127.0.0.1."""
     return f"h{number}.{DOMAIN}"
 
 
 @dataclass(frozen=True)
 class CertChain:
-    """The files of a root, and of a server that sends its certificate and an intermediate one. All have 2,048 bits."""
+    """The PEM files of a root certificate, and of a server certificate with its intermediate. Keys have 2,048 bits."""
 
     folder: Path
 
     @classmethod
     def issue(cls, folder: Path) -> Self:
-        """Writes new files into `folder`."""
+        """Generates a new chain, and writes its files to `folder`."""
         chain, rsa = cls(folder), trustme.KeyType.RSA
         root = trustme.CA(key_type=rsa)
         leaf = root.create_child_ca(key_type=rsa).issue_cert("127.0.0.1", f"*.{DOMAIN}", key_type=rsa)
@@ -43,7 +43,7 @@ class CertChain:
 
     @property
     def certificate(self) -> Path:
-        """The server's key and certificates."""
+        """The file with the server's private key and certificate chain."""
         return self.folder / "server.pem"
 
     @property
@@ -52,5 +52,5 @@ class CertChain:
         return {"SSL_CERT_FILE": str(self.root), "NODE_EXTRA_CA_CERTS": str(self.root)}
 
     def server(self, *, resumes: bool = True) -> ssl.SSLContext:
-        """The context of a receiver with this chain."""
+        """Returns a server TLS context that uses this chain."""
         return server_context(self.certificate, resumes=resumes)

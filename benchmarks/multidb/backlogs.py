@@ -8,7 +8,7 @@ from psycopg import AsyncConnection
 from benchmarks.kit.jobs import DESTINATION
 from benchmarks.kit.ledger import Ledger
 
-# Each entity has four jobs, and 250 entities take turns. All databases have the same entities.
+# Each entity has four jobs, interleaved in groups of 250 entities. All databases use the same entity keys.
 JOBS = """
 INSERT INTO outbox.job (topic, destination, entity_key, created_at, run_at, payload)
 SELECT %(database)s, %(destination)s, n / 1000 || '-' || n %% 250, now(), now(), to_json(repeat('x', 498))
@@ -22,7 +22,7 @@ RETURNING id
 async def uncommitted_backlogs(
     connections: Mapping[str, AsyncConnection], ledger: Ledger, jobs: int
 ) -> AsyncIterator[int]:
-    """Divides jobs equally among the databases, and yields their number. They are committed at once at the end."""
+    """Inserts `jobs` evenly across the databases, and yields the total. The jobs commit when the block ends."""
     share = jobs // len(connections)
     async with contextlib.AsyncExitStack() as transactions:
         for name, connection in connections.items():

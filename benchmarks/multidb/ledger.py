@@ -1,4 +1,4 @@
-"""A receiver that keeps the jobs of each database apart, although their ids are the same."""
+"""A receiver that tracks jobs per database, because different databases reuse the same job ids."""
 
 import asyncio
 import contextlib
@@ -9,15 +9,15 @@ from tests.support.sink import RESPONSE, Sink, header, listening
 
 
 class DatabaseLedger(Ledger):
-    """A job is its database and its id. Its topic is the name of the database into which it was inserted."""
+    """Identifies a job by (database, id). Each job's topic is the name of the database it was inserted into."""
 
     def __init__(self, *, named: bool) -> None:
         super().__init__()
         self._named = named
-        #: How long the receiver takes for a request.
+        #: The receiver's response time.
         self.delay_s = 0.0
         self.in_flight = self.most_in_flight = 0
-        #: Requests whose Relay-Database is wrong, missing, or there although the replica has a single database.
+        #: Counts requests whose Relay-Database header is wrong, missing, or present despite a single database.
         self.misnamed = 0
 
     def counts(self) -> dict[str, int]:
@@ -25,7 +25,7 @@ class DatabaseLedger(Ledger):
 
     @contextlib.asynccontextmanager
     async def served(self) -> AsyncIterator[str]:
-        """Serves the receiver; its URL."""
+        """Runs the receiver, and yields its URL."""
         async with listening(self._take) as port:
             yield f"http://127.0.0.1:{port}/"
 

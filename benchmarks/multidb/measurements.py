@@ -1,4 +1,4 @@
-"""The measurements. Each returns a comparison with its baseline, or a count."""
+"""The measurements of the multi-database benchmark. Each returns a comparison with its baseline, or a count."""
 
 import asyncio
 import signal
@@ -26,14 +26,15 @@ _SINGLES_PER_S = 100
 _THAWING_S = 0.5
 _SLOW_S = 0.05
 _IDLE_S = 60.0
-# The loops of an idle replica meet every 5 s, and a connection that a stalled machine has caused stays for up to 30 s.
+# How long to watch the connection count. An idle replica's loops coincide every 5 s, and an extra connection caused by
+# a stall of the machine stays open for up to 30 s.
 _WATCHED_S, _WATCHED_IF_NOISY_S = 11, 60
 _CALLS = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements WHERE query NOT LIKE 'INSERT INTO outbox.job%'"
 
 
 @dataclass(frozen=True)
 class Drain:
-    """Jobs a second, and for each job the CPU time of the replica and of the servers, and the servers' statements."""
+    """Throughput, and per job the CPU time of the replica and of the servers, and the number of statements."""
 
     per_s: float
     client_ms: float
@@ -42,15 +43,15 @@ class Drain:
 
 
 async def deliveries(servers: Servers, plan: Plan) -> Comparison:
-    """Jobs a second with a backlog in each database, and with all these jobs in one."""
+    """Compares throughput between a backlog spread over many databases and the same backlog in one database."""
     async with servers.databases(plan.databases) as many, servers.databases() as one:
         turns = await _drains(servers, plan, {f"{plan.databases} databases": many, "one database": one})
     return compare_pairs("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in turns])
 
 
 async def cpu_time(servers: Servers, plan: Plan) -> Comparison:
-    """Jobs for each second of a replica's CPU time with one database, now and in the earlier release."""
-    # The ratio is close to 1, and short turns are hit less unequally by a change in the machine's speed.
+    """Compares jobs per replica CPU second with one database, between the working tree and the baseline release."""
+    # The ratio is close to 1, so use more and shorter rounds, which are less sensitive to drift in machine speed.
     plan = replace(plan, jobs=plan.jobs // 4, turns=2 * plan.turns - 1)
     async with servers.databases() as now, servers.databases(release=BASELINE_COMMIT) as before:
         turns = await _drains(servers, plan, {"this tree": now, "the earlier release": before})
@@ -58,9 +59,10 @@ async def cpu_time(servers: Servers, plan: Plan) -> Comparison:
 
 
 async def quiet(servers: Servers, plan: Plan) -> Comparison:
-    """The p99 of a quiet database beside a busy one, and of the earlier release's quiet destination beside a busy one.
+    """Compares the p99 latency of low-traffic jobs while a backlog drains elsewhere.
 
-    A replica is frozen between its turns.
+    The case has the backlog in another database. The baseline, an earlier release, has it in another destination. Each
+    replica is suspended between its rounds.
     """
 
     async def fill(side: Databases) -> None:
@@ -73,11 +75,11 @@ async def quiet(servers: Servers, plan: Plan) -> Comparison:
         side.replica.signal(signal.SIGSTOP)
 
     async def p99_ms(side: Databases, _turn: int) -> float:
-        # On a fast machine a turn ends early, so that the backlog lasts for all of them.
+        # End a round early on a fast machine, so that the backlog lasts for all rounds.
         enough = side.ledger.arrived + plan.backlog // (plan.turns + 2)
         side.replica.signal(signal.SIGCONT)
         await asyncio.sleep(_THAWING_S)
-        # The third database is on the server of the busy one.
+        # db2 is on the same server as the busy database.
         database, destination = ("db2", DESTINATION) if side is many else (_BUSY, QUIET)
         committed = await _singles(side, [database], plan.turn_s, destination, lambda: side.ledger.arrived >= enough)
         found = await _p99_ms(side, committed)
@@ -96,7 +98,7 @@ async def quiet(servers: Servers, plan: Plan) -> Comparison:
 
 
 async def silent(servers: Servers, plan: Plan) -> Comparison:
-    """The p99 of the other databases from the moment at which a quarter go silent, and while none is. All get jobs."""
+    """Compares the p99 latency of healthy databases with and without a quarter of the databases unresponsive."""
     names = [f"db{number}" for number in range(plan.databases)]
     # Every fourth database is on the first server.
     silenced = names[::4]
@@ -114,13 +116,13 @@ async def silent(servers: Servers, plan: Plan) -> Comparison:
         PausableProxy(servers.both[0].port) as valve,
         servers.databases(plan.databases, ports=dict.fromkeys(silenced, valve.port)) as side,
     ):
-        # The first jobs of a database plan its statements.
+        # Warm up, because the first jobs in each database pay for statement planning.
         await _singles(side, names, plan.turn_s)
         return compare_pairs("silent", "ms", await run_alternating(True, False, plan.turns, p99_ms))  # noqa: FBT003 - `is_silent`
 
 
 async def in_flight(servers: Servers, plan: Plan) -> int:
-    """The most requests that a slow receiver has open, with a backlog in each database."""
+    """Returns the peak number of concurrent requests to a slow receiver, with a backlog in each database."""
     async with servers.databases(plan.databases) as side:
         side.ledger.delay_s = _SLOW_S
         await _drain(servers, side, 2 * SLOTS * plan.databases)
@@ -128,9 +130,10 @@ async def in_flight(servers: Servers, plan: Plan) -> int:
 
 
 async def connections(servers: Servers, plan: Plan, resting: asyncio.Event) -> int:
-    """The most connections to one database, a minute after a backlog. One replica has several, and one a single one.
+    """Returns the maximum connection count per database one minute after a backlog has drained.
 
-    Sets `resting` when that minute begins. On a noisy machine, it waits for the count of an idle replica.
+    Covers both a multi-database and a single-database replica. Sets `resting` when the idle minute begins. On a noisy
+    machine, waits for the count to drop to `IDLE_CONNECTIONS`.
     """
     counts = []
 
@@ -152,7 +155,7 @@ async def connections(servers: Servers, plan: Plan, resting: asyncio.Event) -> i
 
 
 async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) -> list[tuple[Drain, Drain]]:
-    """Lets the case and the baseline drain backlogs by turns, after a warm-up. Prints what a job costs each."""
+    """Drains backlogs with the case and the baseline alternately, after a warm-up. Prints each one's cost per job."""
     for side in sides.values():
         await _drain(servers, side, plan.jobs // 4)
     turns = await run_alternating(*sides.values(), plan.turns, lambda side, _: _drain(servers, side, plan.jobs))
@@ -168,7 +171,7 @@ async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) 
 
 
 async def _drain(servers: Servers, side: Databases, about: int) -> Drain:
-    """Commits about so many jobs at once, and waits until they have arrived."""
+    """Commits roughly `about` jobs together, and waits until all have arrived."""
     async with uncommitted_backlogs(side.connections, side.ledger, about) as jobs:
         calls = await _calls(servers, side)
         meters = [cpu.Meter(server, [side.replica.process]) for server in servers.both]
@@ -184,7 +187,7 @@ async def _drain(servers: Servers, side: Databases, about: int) -> Drain:
 
 
 async def _calls(servers: Servers, side: Databases) -> int:
-    """The statements that the side's servers have run."""
+    """Returns the total number of statements that the servers have run, excluding job inserts."""
     return sum([await value(each, _CALLS) for each in list(side.connections.values())[: len(servers.both)]])
 
 
@@ -195,12 +198,12 @@ async def _singles(
     destination: str = DESTINATION,
     over: Callable[[], bool] = bool,
 ) -> dict[Job, float]:
-    """Commits single jobs to the databases in turn, for `for_s` or until it is `over`. Returns the time of each."""
+    """Commits single jobs round-robin to the databases, for `for_s` or until `over`. Returns their commit times."""
     commit, most = partial(side.commit, destination=destination), for_s * _SINGLES_PER_S
     return await commit_at_rate(commit, databases, _SINGLES_PER_S, until=lambda jobs: jobs >= most or over())
 
 
 async def _p99_ms(side: Databases, committed: Mapping[Job, float]) -> float:
-    """Waits for these jobs. Returns the p99 of their times from commit to receiver, which a ratio can divide by."""
+    """Waits for these jobs, and returns their p99 latency. It is at least 0.1 ms, so it is safe to divide by."""
     waits_s = await side.ledger.waits_s(committed)
     return max(0.1, 1000 * p99(waits_s.values()))

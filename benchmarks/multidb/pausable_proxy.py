@@ -1,4 +1,4 @@
-"""A proxy that makes a server silent for a while."""
+"""A proxy that makes a server temporarily unresponsive."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ from tests.support.proxies.silencing import SilencingProxy
 
 
 class PausableProxy(SilencingProxy):
-    """Forwards nothing while `open` is clear, on old and new connections. No byte is lost."""
+    """Pauses forwarding on existing and new connections while the event `open` is clear. No data is lost."""
 
     def __init__(self, to: int) -> None:
         super().__init__(to)

@@ -1,20 +1,20 @@
-"""The two sizes of a run, and the release that it compares with."""
+"""The sizes of a short and a full multi-database run, and the baseline release."""
 
 from dataclasses import dataclass
 
-#: The last release that serves one database only.
+#: The last release that supports only a single database.
 BASELINE_COMMIT = "2124482b"
 #: `max_in_flight` of each destination.
 SLOTS = 64
-#: The connections that an idle replica keeps to a database.
+#: The number of connections that an idle replica keeps open per database.
 IDLE_CONNECTIONS = 3
 
 
 @dataclass(frozen=True)
 class Plan:
-    """A rate is measured with `jobs` in each turn, and a latency for `turn_s`. One database drains `backlog` jobs.
+    """Each round measures throughput with `jobs` jobs, or latency for `turn_s`. The busy database has `backlog` jobs.
 
-    A run that expects a `noisy` machine does not wait for the disk.
+    A run that expects a `noisy` machine disables fsync.
     """
 
     databases: int

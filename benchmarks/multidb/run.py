@@ -1,9 +1,8 @@
-"""What one replica costs with 32 databases on two servers.
+"""Measures the cost of serving 32 databases on two servers with one replica.
 
-Each measurement has new databases and replicas, and takes turns with its baseline. The run fails if a job is lost, out
-of order, or has the name of another database. `memory` is the peak of all parts, and brings one with load.
-
-The short form has 8 databases and fewer jobs, and does not wait for the disk.
+Each measurement uses new databases and replicas, and alternates with its baseline. The run fails if a job is lost,
+arrives out of order, or carries the wrong database name. `memory` reports the peak over all parts, and also runs
+`in_flight` to generate load. A short run has 8 databases and fewer jobs, and disables fsync.
 """
 
 import asyncio
@@ -31,7 +30,7 @@ PARTS = (*_COMPARED, "in_flight", "connections", "memory")
 
 
 async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
-    """Prints the figures, and returns them."""
+    """Runs the selected parts, and prints and returns their results."""
     plan = length(SHORT, LONG)
     options = {**OPTIONS, "fsync": "off" if plan.noisy else "on"}
     raise_open_file_limit()
@@ -52,7 +51,8 @@ async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figure
 
     print(HEADING, flush=True)
     async with asyncio.TaskGroup() as group:
-        # Idle replicas disturb nobody, and their connections are counted, not timed. So the others need not wait.
+        # The other parts can run during this part's idle minute: idle replicas add no noticeable load, and counting
+        # connections does not depend on timing.
         if "connections" in only:
             group.create_task(rest())
             await resting.wait()

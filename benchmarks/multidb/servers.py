@@ -1,4 +1,4 @@
-"""Two servers, and the databases on them that one replica serves."""
+"""Sets up databases on two PostgreSQL servers, and a replica that serves them."""
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.queries import rows, value
 
-#: A second destination, beside NAME.
+#: A second, low-traffic destination in addition to `DESTINATION`.
 QUIET = "quiet"
 _NUMBERS = count()
 _SINGLE = "INSERT INTO outbox.job (topic, destination, payload) VALUES (%s, %s, '{}') RETURNING id"
@@ -34,7 +34,7 @@ SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND app
 
 @dataclass(frozen=True)
 class Databases:
-    """One side of a comparison. `connections` has one to each database, by its name."""
+    """A replica and its databases, as one side of a comparison. `connections` is keyed by database name."""
 
     connections: Mapping[str, AsyncConnection]
     ledger: DatabaseLedger
@@ -47,17 +47,17 @@ class Databases:
         return job
 
     async def jobs(self, database: str, *, only_unfinished: bool = False) -> list[Job]:
-        """The jobs in a database."""
+        """Returns the jobs in a database."""
         return [(database, job) for (job,) in await rows(self.connections[database], _JOBS, only_unfinished)]
 
     async def sessions(self) -> int:
-        """The most connections that the replica has to one of its databases."""
+        """Returns the highest number of connections that the replica currently has to any one database."""
         return max([await value(connection, _SESSIONS) for connection in self.connections.values()])
 
 
 @dataclass
 class Servers:
-    """`totals` sums the counts of the ledgers. `memory_mib` is the most that a replica of several databases has had."""
+    """The two servers. `totals` sums all ledger counts, and `memory_mib` is the multi-database replicas' peak."""
 
     sandbox: Sandbox
     both: Sequence[Postgres]
@@ -70,9 +70,10 @@ class Servers:
     async def databases(
         self, number: int = 1, *, release: str | None = None, ports: Mapping[str, int] | None = None
     ) -> AsyncIterator[Databases]:
-        """New databases, from each of which a replica has delivered a job: `db0`, `db1` …, on the servers in turn.
+        """Creates `db0`, `db1`, ... on alternating servers, and starts a replica that delivers one job from each.
 
-        A single one is given as `database.dsn`. The replica reaches those in `ports` through that port.
+        A single database is configured as `database.dsn`. `ports` overrides the port that the replica uses for a
+        database.
         """
         ledger = DatabaseLedger(named=number > 1)
         async with contextlib.AsyncExitStack() as stack:
@@ -97,11 +98,11 @@ class Servers:
         self.totals.update(ledger.counts())
 
     async def _template(self, server: Postgres, release: str | None) -> str:
-        """The name of a database that the release has migrated and synced. It is created once on each server."""
+        """Returns the name of a template database that the release has migrated and synced, created once per server."""
         name = "before" if release else "tree"
         if (name, server.port) not in self._templates:
             dsn = await asyncio.to_thread(server.create_database, name)
-            # Neither command sends a request.
+            # The URL is a placeholder, because neither command sends a request.
             async with await self._installation(release, {SINGLE: dsn}, "http://127.0.0.1/") as installation:
                 for verb in ("migrate", "sync"):
                     await installation.succeed(verb)
@@ -109,7 +110,7 @@ class Servers:
         return name
 
     async def _installation(self, release: str | None, dsns: Mapping[str, str], url: str) -> Installation:
-        # The first use of a release installs it.
+        # Use a thread, because the first use of a release installs it.
         installation = await asyncio.to_thread(make_installation, self.sandbox, release=release)
         destination = {"url": url, "max_in_flight": SLOTS}
         installation.configure(

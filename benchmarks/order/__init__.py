@@ -1,1 +1,1 @@
-"""What lanes, priorities and timers cost, and how long they let a job wait."""
+"""Benchmarks of the cost and latency of lanes, priorities and timers."""

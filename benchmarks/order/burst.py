@@ -1,4 +1,4 @@
-"""How a burst of one entity is put aside, with other work in it; the real claimer and the real store."""
+"""Measures how quickly the real claimer and store mark one entity's burst as blocked, with other jobs mixed in."""
 
 import math
 import time
@@ -12,7 +12,7 @@ from tests.support.engine.claimer import SlotClaimer
 from tests.support.engine.store import Store
 
 SLOTS = 64
-# Every so many jobs one of another entity.
+# One in this number of jobs belongs to another entity.
 EVERY = 500
 _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -23,7 +23,7 @@ _PENDING = "SELECT count(*) FROM outbox.job WHERE status = 'pending'"
 
 @dataclass(frozen=True)
 class Burst:
-    """`rounds` claims until nothing of the burst was due any more."""
+    """The result for a burst of `jobs` jobs. It took `rounds` claims until no job was pending."""
 
     jobs: int
     rounds: int
@@ -43,7 +43,7 @@ async def _deliver_others(slots: SlotClaimer, store: Store) -> int:
 
 
 async def measure_burst(dsn: str, jobs: int) -> Burst:
-    """Inserts `jobs` in one transaction and claims until all others are delivered and the burst is put aside."""
+    """Inserts `jobs` in one transaction, and claims until the burst is blocked and all other jobs are delivered."""
     rounds, others, spent_s = 0, 0, 0.0
     with connect(dsn) as connection:
         truncate_outbox(connection)

@@ -1,6 +1,6 @@
-"""What order costs. A burst put aside, held and hot lanes beside others, one busy entity, strict enqueue.
+"""Measures the cost of ordering: bursts, locked and hot lanes, a single busy entity, and `enqueue_ordered`.
 
-Read the ratios; the figures belong to the machine they were made on.
+Compare the ratios, since the absolute numbers depend on the machine.
 """
 
 import os
@@ -15,7 +15,7 @@ from tests.support.scenario import Length
 
 
 async def burst_claims(installation: Installation, length: Length) -> Figures:
-    """How many claims a burst of one entity takes."""
+    """Measures how many claims it takes to process one entity's burst of jobs."""
     found = await burst.measure_burst(installation.dsn, length(40_000, 200_000))
     print(f"\nburst of {found.jobs} jobs of one entity, {found.others} of others in it, {burst.SLOTS} slots")
     print(f"  {found.rounds} claims (log2 + N/4,096 is {found.bound}), {found.us_per_job:.1f} µs a job")
@@ -28,7 +28,7 @@ async def burst_claims(installation: Installation, length: Length) -> Figures:
 
 
 async def held_lane(installation: Installation, length: Length) -> Figures:
-    """What a locked lane costs other entities."""
+    """Measures how a row lock on one lane's first job affects the latency of other entities."""
     free, held = [await latency.beside_a_held_lane(installation, length(1.5, 5.0), held=each) for each in (False, True)]
     print(f"\nother entities while somebody holds the head of a lane with {latency.HELD_FOLLOWERS} followers")
     print(f"  {'':10}{'median ms':>10}{'p95 ms':>10}")
@@ -39,7 +39,7 @@ async def held_lane(installation: Installation, length: Length) -> Figures:
 
 
 async def hot_lanes(installation: Installation, length: Length) -> Figures:
-    """What busy entities in all slots cost a fresh one."""
+    """Measures the latency of a new entity while busy entities occupy all slots."""
     quiet, busy = [
         await latency.beside_hot_lanes(installation, length(30, 100), lanes=lanes) for lanes in (0, latency.HOT_SLOTS)
     ]
@@ -53,7 +53,7 @@ async def hot_lanes(installation: Installation, length: Length) -> Figures:
 
 
 async def hot_entity(installation: Installation, length: Length) -> Figures:
-    """How fast one busy entity is."""
+    """Measures the throughput of a single busy entity."""
     print("\none entity, one job after the other")
     print(f"  {'answers':>8}{'HTTP ms':>9}{'settle ms':>11}{'bound/s':>9}{'jobs/s':>8}{'of bound':>10}")
     figures, jobs = {}, length(400, 2_000)
@@ -68,7 +68,7 @@ async def hot_entity(installation: Installation, length: Length) -> Figures:
 
 
 def enqueue(dsn: str, length: Length) -> Figures:
-    """What strict order costs producers. Several of one entity wait for each other's commit, as they ask to."""
+    """Measures what `enqueue_ordered` costs producers. Producers of one entity wait for each other, by design."""
     print("\nµs a row, each row committed by itself")
     print(f"  {'producers':>9} {'entities':10} {'commit':10}{'INSERT':>8}{'enqueue_ordered':>17}{'ratio':>7}")
     figures = {}

@@ -1,4 +1,4 @@
-"""How long an entity's job waits while others are busy or stuck, and how fast one busy entity is. A real relay."""
+"""Measures, with a real replica, an entity's latency while others are busy or locked, and one entity's throughput."""
 
 import asyncio
 import statistics
@@ -26,7 +26,7 @@ _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 't', 'bench', %s, '{}' FROM generate_series(1, %s)
 """
-# Not due yet, so that it can be locked before anybody claims it.
+# The job is not due yet, so that the benchmark can lock it before a replica claims it.
 _HELD_HEAD = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload, run_at)
 VALUES ('t', 'bench', 'held', '{}', now() + interval '1 s')
@@ -35,7 +35,7 @@ _WAITED = b"""
 SELECT extract(epoch FROM finished_at - created_at)::float8 * 1000
   FROM outbox.job WHERE entity_key LIKE 'fresh-%' ORDER BY id
 """
-# How many deliveries were written between a job's insert and its own.
+# Counts the deliveries recorded between each probe job's insert and its own delivery.
 _BEFORE = b"""
 SELECT (SELECT count(*) FROM outbox.job o
          WHERE o.finished_at > f.created_at AND o.finished_at < f.finished_at)
@@ -45,7 +45,7 @@ SELECT (SELECT count(*) FROM outbox.job o
 
 @dataclass(frozen=True)
 class Waits:
-    """Milliseconds that fresh entities' jobs waited, and how many deliveries were written meanwhile."""
+    """For each probe job of a new entity: its latency in ms, and the number of other deliveries during its wait."""
 
     ms: list[float]
     deliveries: list[int]
@@ -74,7 +74,7 @@ def _waits(connection: psycopg.Connection) -> Waits:
 
 
 async def beside_a_held_lane(installation: Installation, seconds: float, *, held: bool) -> Waits:
-    """Fresh entities' waits while somebody holds the head of a lane with followers, or nobody does."""
+    """Measures new entities' latency. With `held`, another session locks the first job of a long lane meanwhile."""
     with receiver(0) as url, connect(installation.dsn) as connection, psycopg.connect(installation.dsn) as foreign:
         truncate_outbox(connection)
         async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": 64}}) as replica:
@@ -94,13 +94,13 @@ async def beside_a_held_lane(installation: Installation, seconds: float, *, held
 
 
 async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: int) -> Waits:
-    """Fresh entities' waits while so many lanes never run out of jobs, on HOT_SLOTS slots."""
+    """Measures new entities' latency while `lanes` lanes with a constant backlog compete for `HOT_SLOTS` slots."""
     with receiver(5) as url, connect(installation.dsn) as connection:
         truncate_outbox(connection)
         for n in range(lanes):
             connection.execute(_INSERT, (f"hot-{n}", 30 * probes))
         async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": HOT_SLOTS}}):
-            # Not the bursts themselves are meant, but lanes that always have a next job.
+            # Wait until the initial bursts are blocked, to measure only lanes that always have a next job.
             aside = "SELECT count(*) <= %s FROM outbox.job WHERE status = 'pending'"
             await eventually(lambda: fetch_row(connection, aside, lanes)[0], "the bursts to be put aside")
             await _probe(connection, probes)
@@ -109,14 +109,15 @@ async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: in
             return _waits(connection)
 
 
-# A lane that has chained so often goes to the end of the queue. All slots may just have begun their chains, and a
-# slot's worth may have been claimed ahead.
+# The maximum number of deliveries before a new entity's job. A lane moves to the back of the queue after
+# `MAX_CHAIN_LENGTH` chained jobs. In the worst case, every slot has just begun a chain, and one more job per slot has
+# been claimed ahead.
 DELIVERIES_BOUND = HOT_SLOTS * (MAX_CHAIN_LENGTH + 1) + HOT_SLOTS
 
 
 @dataclass(frozen=True)
 class Hot:
-    """One entity: jobs a second, and what they could be at best, from the times measured in the same run."""
+    """One entity's throughput, and the request and settle times from the same run, which give its upper bound."""
 
     delay_ms: float
     jobs_per_s: float
@@ -129,7 +130,7 @@ class Hot:
 
 
 async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> float:
-    """The median of one settle that starts the lane's next job."""
+    """Returns the median duration of a settle that also starts the lane's next job."""
     truncate_outbox(connection)
     connection.execute(_INSERT, ("hot", jobs + 1))
     took = []
@@ -144,7 +145,7 @@ async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> flo
 
 
 async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int) -> Hot:
-    """Delivers `jobs` of one entity, after measuring the two halves of each."""
+    """Measures the HTTP request time and the settle time separately, and then delivers `jobs` jobs of one entity."""
     with receiver(delay_ms) as url, connect(installation.dsn) as connection:
         started_s = time.monotonic()
         await with_sender(url, jobs, 1, b"{}")

@@ -1,4 +1,4 @@
-"""A backlog of many versions of each entity, drained with `latest_only` and without it."""
+"""Drains a backlog with many versions of each entity, with and without `latest_only`."""
 
 import time
 
@@ -20,7 +20,7 @@ _NEWEST_LEFT = "SELECT count(*) FROM outbox.job WHERE id > %s AND status <> 'don
 
 
 async def drain(installation: Installation, entities: int, versions: int, **rule: object) -> dict[str, float]:
-    """Returns the requests and the seconds from the start of a replica until every entity's last state has arrived."""
+    """Returns the request count and the seconds from replica start until every entity's latest state is delivered."""
     with connect(installation.dsn) as connection, receiver(0) as url:
         truncate_outbox(connection)
         connection.execute(_INSERT, (PAYLOAD, versions, entities))
@@ -35,7 +35,7 @@ async def drain(installation: Installation, entities: int, versions: int, **rule
 
 
 async def measure(*, entities: int = 1_000, versions: int = 1_000) -> Figures:
-    """Prints both drains."""
+    """Drains the backlog with and without `latest_only`, and prints the results."""
     async with temp_installation() as installation:
         latest = await drain(installation, entities, versions, latest_only=["price"])
         print(f"with latest_only: {latest}", flush=True)

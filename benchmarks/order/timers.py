@@ -1,4 +1,4 @@
-"""How punctual timers are beside a million future ones, and how a burst fires. The replica has default settings."""
+"""Measures timer delay with a million future timers, and how fast a burst of timers fires, with default settings."""
 
 import asyncio
 import random
@@ -32,19 +32,19 @@ SELECT sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::bigin
 _ALONE = "SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()"
 _FIRED_AT = "SELECT max(created_at) FROM outbox.job WHERE topic = %s"
 _HAS_DUE = "SELECT min(run_at) <= now() FROM outbox.timer WHERE failed_at IS NULL"
-# All jobs of a firing have the time at which its transaction began.
+# All jobs created in one transaction have the same `created_at`, which is the transaction's start time.
 _FIRINGS = b"SELECT DISTINCT created_at FROM outbox.job WHERE topic = 'burst' ORDER BY 1"
 
 
 async def pages_so_far(dsn: str) -> int:
-    """Returns how many pages of the timers have been read. A session reports them when it ends."""
+    """Returns the buffer count of `outbox.timer`, after waiting for other sessions to exit and report theirs."""
     with connect(dsn) as connection:
         await eventually(lambda: fetch_row(connection, _ALONE)[0], "the end of the other sessions", every_s=0.1)
         return fetch_row(connection, _PAGES)[0]
 
 
 async def pages_of_other_work(installation: Installation, url: str) -> int:
-    """Returns the pages of the timers that a replica's start, 1,000 deliveries and `relay status` read together."""
+    """Returns the `outbox.timer` buffers read by a replica's startup, 1,000 deliveries and `relay status`."""
     before = await pages_so_far(installation.dsn)
     with connect(installation.dsn) as connection:
         async with running_replica(installation, {DESTINATION: {"url": url}}) as replica:
@@ -55,14 +55,14 @@ async def pages_of_other_work(installation: Installation, url: str) -> int:
 
 
 async def delay_s(connection: psycopg.Connection, topic: str, in_s: float) -> float:
-    """Sets one timer, and returns how long after its time it has fired."""
+    """Schedules one timer, and returns how many seconds late it fired."""
     (run_at,) = fetch_row(connection, _SCHEDULE, topic, in_s, PAYLOAD, 1)
     fired_at = await eventually(lambda: fetch_row(connection, _FIRED_AT, topic)[0], f"the timer {topic}", every_s=0.1)
     return (fired_at - run_at).total_seconds()
 
 
 async def delays_s(connection: psycopg.Connection, in_s: float, samples: int) -> dict[str, float]:
-    """Sets one timer at a time, at random points between two heartbeats, so that no timer helps another."""
+    """Measures timer delays one at a time, at random offsets from the heartbeat, so timers do not affect each other."""
     rng, found = random.Random(0), []
     for number in range(samples):
         await asyncio.sleep(rng.uniform(0.0, 5.0) if number else 0.0)
@@ -71,7 +71,7 @@ async def delays_s(connection: psycopg.Connection, in_s: float, samples: int) ->
 
 
 async def together(connection: psycopg.Connection, timers: int) -> dict[str, float]:
-    """Fires timers that are due together, while the replica delivers their jobs."""
+    """Measures how fast simultaneously due timers fire while the replica delivers their jobs."""
     fetch_row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
     await eventually(lambda: not fetch_row(connection, _HAS_DUE)[0], within_s=None, every_s=0.5)
     began = [at for (at,) in connection.execute(_FIRINGS)]
@@ -85,7 +85,7 @@ async def together(connection: psycopg.Connection, timers: int) -> dict[str, flo
 
 
 async def measure(*, future: int = 1_000_000, burst: int = 100_000, samples: int = 10) -> Figures:
-    """Prints the figures."""
+    """Runs all timer measurements, and prints the results."""
     figures: Figures = {"future": future, "burst": burst, "samples": samples}
     async with temp_installation() as installation:
         with connect(installation.dsn) as connection:

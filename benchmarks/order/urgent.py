@@ -1,7 +1,7 @@
-"""How long fresh events wait behind an import, if their entities are among the imported ones.
+"""Measures how long new events wait behind a bulk import that contains the same entities.
 
-The import has priority 3, and one replica sends 20 jobs a second. Each fresh event has priority 1. The run fails if one
-arrives before its entity's imported job, or not within a minute.
+The import has priority 3, each new event has priority 1, and one replica sends 20 jobs per second. The run fails if a
+new event arrives before its entity's imported job, or does not arrive within a minute.
 """
 
 import asyncio
@@ -26,14 +26,14 @@ SELECT %(destination)s, 'order.changed', 'order-' || n, %(priority)s::smallint,
        json_build_array(n, %(priority)s::smallint)
   FROM generate_series(%(first)s::integer, %(last)s::integer) AS n
 """
-# The run ends before the rest of the import has arrived.
+# Only these jobs must arrive, because the run ends before the rest of the import is delivered.
 _OF_FRESH_ENTITIES = """
 SELECT array_agg(id) FROM outbox.job WHERE entity_key IN (SELECT entity_key FROM outbox.job WHERE payload->>1 = '1')
 """
 
 
 async def _waits(installation: Installation, imported: int) -> tuple[list[float], list[oracle.Request]]:
-    """Returns the seconds that each fresh event has waited, and all requests."""
+    """Returns the latency of each new event in seconds, and all received requests."""
     requests: list[oracle.Request] = []
     arrived_s: dict[int, float] = {}
 
@@ -53,7 +53,7 @@ async def _waits(installation: Installation, imported: int) -> tuple[list[float]
         with connect(installation.dsn) as connection:
             connection.execute(_INSERT, {"destination": DESTINATION, "priority": 3, "first": 1, "last": imported})
             await asyncio.sleep(2)
-            # The import does not reach its second half while the fresh events are inserted.
+            # Pick entities from the second half, which the import does not reach while the events are inserted.
             for entity in rng.sample(range(imported // 2, imported), _FRESH):
                 inserted_s[entity] = time.monotonic()
                 connection.execute(
@@ -65,7 +65,7 @@ async def _waits(installation: Installation, imported: int) -> tuple[list[float]
 
 
 async def measure(*, imported: Annotated[int, "at least 1000"] = 1_000) -> Figures:
-    """Prints how long the fresh events have waited."""
+    """Prints the median and maximum latency of the new events."""
     if imported < 1_000:
         sys.exit("--imported must be at least 1000")
     async with temp_installation() as installation:

@@ -1,4 +1,4 @@
-"""faststream-outbox: a subscriber that handles rows in place, asyncpg, terminal deletes flushed in batches."""
+"""Runs faststream-outbox with asyncpg, a subscriber that handles rows directly, and batched deletes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -40,7 +40,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
 
 
 async def run(dsn: str, url: str, slots: int) -> None:
-    # It refuses to start without a connection for each worker, and one to fetch.
+    # The broker does not start without one connection per worker, plus one for fetching.
     outbox = OutboxBroker(engine(dsn, slots + 6), outbox_table=TABLE, logger=None)
     async with session() as http:
 

@@ -1,4 +1,4 @@
-"""pgqueuer: an entrypoint over asyncpg and uvloop, with batches of as many jobs as run at once."""
+"""Runs pgqueuer with asyncpg and uvloop, and a batch size equal to the number of slots."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -45,7 +45,7 @@ async def run(dsn: str, url: str, slots: int) -> None:
 
 
 async def retain(dsn: str) -> None:
-    """A worker folds the log into statistics every 30 s. To delete the log is left to the user."""
+    """Aggregates the log, as a pgqueuer worker does every 30 s, and deletes it, which pgqueuer leaves to the user."""
     async with asyncpg.create_pool(dsn, min_size=1, max_size=1) as pool:
         queries = Queries(AsyncpgPoolDriver(pool))
         await queries.aggregate_logs()

@@ -1,6 +1,6 @@
-"""pgrelay: its own worker and its own HTTP jobs, with pools as its page on production sizes them.
+"""Runs pgrelay's own worker and HTTP jobs, with pools sized as its production guide recommends.
 
-A job names its receiver, so the producer reads BENCH_URL from the environment.
+Each pgrelay job contains its target URL, so the producer reads BENCH_URL from the environment.
 """
 
 import asyncio
@@ -21,17 +21,17 @@ from benchmarks.peers.verbs import Job, Put, run_command
 
 
 def configure(dsn: str, **settings: object) -> None:
-    """It reads its settings only from the environment."""
+    """Sets PGRELAY_* environment variables, which are pgrelay's only source of settings."""
     settings["database_url"] = dsn.replace("postgresql://", "postgresql+asyncpg://")
     os.environ.update({f"PGRELAY_{name.upper()}": str(value) for name, value in settings.items()})
 
 
 async def prepare(dsn: str) -> None:
     configure(dsn)
-    logging.disable(logging.INFO)  # Alembic's lines would stand among the figures
+    logging.disable(logging.INFO)  # keep Alembic's log out of the benchmark output
     await asyncio.to_thread(upgrade, load_settings())
     async with asyncpg.create_pool(dsn, min_size=1, max_size=1) as pool:
-        # The worker's concurrency is to be the only limit.
+        # Set a high queue limit, so that the worker's concurrency is the only limit.
         await pool.execute("INSERT INTO pgrelay_queue (name, concurrency_limit) VALUES ('default', 256)")
 
 
@@ -43,7 +43,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
     async def put(jobs: Sequence[Job]) -> None:
         async with create_session_factory(engine).begin() as session:
             for payload, _ in jobs:
-                body = [json.loads(payload)]  # it takes only an object or an array
+                body = [json.loads(payload)]  # pgrelay accepts only an object or an array
                 await client.enqueue_http(session=session, name="bench", url=os.environ["BENCH_URL"], json_body=body)
 
     yield put
@@ -51,12 +51,12 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
 
 
 async def run(dsn: str, _url: str, slots: int) -> None:
-    """Becomes `pgrelay worker`."""
+    """Replaces this process with `pgrelay worker`."""
     configure(
         dsn,
         worker_concurrency=slots,
         worker_batch_size=slots,
-        worker_poll_interval_seconds=0.05,  # the shortest that it allows
+        worker_poll_interval_seconds=0.05,  # the minimum that pgrelay allows
         db_pool_size=slots + 2,
         http_max_connections=slots,
         http_max_keepalive_connections=slots,
@@ -64,7 +64,7 @@ async def run(dsn: str, _url: str, slots: int) -> None:
         block_private_network_targets=False,
         log_level="WARNING",
     )
-    os.execv(sys.executable, [sys.executable, "-m", "pgrelay", "worker"])  # noqa: S606 - no shell is meant
+    os.execv(sys.executable, [sys.executable, "-m", "pgrelay", "worker"])  # noqa: S606 - no shell is needed
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The one thing that every peer's handler does: post a payload with its key, with one aiohttp session."""
+"""The job handler code that the Python peers share: POST a payload with its idempotency key, using aiohttp."""
 
 import asyncio
 import signal
@@ -7,12 +7,12 @@ import aiohttp
 
 
 def session() -> aiohttp.ClientSession:
-    """A session without a limit of its own."""
+    """Returns an aiohttp session without a connection limit."""
     return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
 
 
 async def post(session: aiohttp.ClientSession, url: str, key: str, body: bytes) -> None:
-    """One delivery; anything but 2xx raises."""
+    """Sends one delivery. Raises an exception for a 4xx or 5xx response."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": key}
     async with asyncio.timeout(15), session.post(url, data=body, headers=headers) as answer:
         await answer.read()
@@ -20,7 +20,7 @@ async def post(session: aiohttp.ClientSession, url: str, key: str, body: bytes) 
 
 
 async def wait_for_sigterm() -> None:
-    """Returns at SIGTERM."""
+    """Waits until the process receives SIGTERM."""
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     await stop.wait()

@@ -1,4 +1,4 @@
-"""procrastinate: an async task, one worker with a concurrency, LISTEN on, jobs deleted when they succeed."""
+"""Runs procrastinate with an async task, one concurrent worker, LISTEN enabled, and successful jobs deleted."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -11,7 +11,7 @@ from benchmarks.peers.verbs import Job, Put, run_command
 
 
 def app(dsn: str, slots: int = 1) -> App:
-    # A worker with a concurrency above its pool's size would wait for connections.
+    # Grow the pool with the concurrency, up to 20, because a worker waits for connections if its pool is too small.
     return App(connector=PsycopgConnector(conninfo=dsn, min_size=4, max_size=max(4, min(20, slots))))
 
 
@@ -26,7 +26,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
         deliver = opened.configure_task("deliver", queue="bench", allow_unknown=True)
 
         async def put(jobs: Sequence[Job]) -> None:
-            # A lock of its own for each, which batch_defer_async does not offer.
+            # Set a separate lock on each job, which `batch_defer_async` does not support.
             locked = [deliver.make_new_job(payload=payload).evolve(lock=key) for payload, key in jobs]
             await opened.job_manager.batch_defer_jobs_async(locked)
 

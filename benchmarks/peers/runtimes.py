@@ -1,4 +1,4 @@
-"""What runs the peers, installed into .cache at first use: Python environments of their own, and Node.js."""
+"""Installs the peers' runtimes into .cache on first use: separate Python virtualenvs, and Node.js."""
 
 import functools
 import platform
@@ -12,21 +12,21 @@ from tests.support.pythons import pythons
 
 REQUIREMENTS = Path(__file__).parent / "requirements.txt"
 PGRELAY_REQUIREMENTS = REQUIREMENTS.with_name("requirements-pgrelay.txt")
-# Debian's Node.js is too old for these packages, so npm brings another.
+# Debian's Node.js is too old for these packages, so npm installs a newer one.
 NODE = f"node-linux-{({'x86_64': 'x64', 'aarch64': 'arm64'}).get(platform.machine(), platform.machine())}"
 PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "undici@8.14.1")
 
 
 @functools.cache
 def python() -> str:
-    """The interpreter of the Python peers' environment. It is the relay's, or the two would differ in their OpenSSL."""
+    """Returns the interpreter of the peers' virtualenv. It is based on the relay's, so that both use one OpenSSL."""
     home = ensure_cached(CACHE / "peers", _install_python, version=f"{sys.version}\n{REQUIREMENTS.read_text()}")
     return str(home / "bin/python")
 
 
 @functools.cache
 def pgrelay_python() -> str | None:
-    """The interpreter of pgrelay's environment, or None if this machine has none of the Pythons that it supports."""
+    """Returns the interpreter of pgrelay's virtualenv, or None if no Python version that it supports is installed."""
     found = {version: path for version, path in pythons().items() if version.startswith(("3.12.", "3.13."))}
     if not found:
         return None
@@ -43,7 +43,7 @@ def has_npm() -> bool:
 
 @functools.cache
 def node() -> str:
-    """Node.js, which finds the peers' packages from where it is."""
+    """Returns the path of Node.js, which is installed in the same `node_modules` as the peers' packages."""
     home = ensure_cached(CACHE / "peers-node", _install_node, version="\n".join(PACKAGES))
     return str(home / "node_modules" / NODE / "bin/node")
 
@@ -51,7 +51,8 @@ def node() -> str:
 def _install_python(home: Path, base: str = sys.executable, requirements: Path = REQUIREMENTS) -> None:
     subprocess.run([base, "-m", "venv", str(home)], check=True)
     pip = [str(home / "bin/python"), "-m", "pip", "install", "-qq", "--disable-pip-version-check"]
-    # The list is complete. pip's resolver would reject it when a newer release of a package wanted with extras exists.
+    # Use --no-deps, as the requirements file is complete. pip's resolver would reject the file whenever a package that
+    # is required with extras has a newer release.
     subprocess.run([*pip, "--no-deps", "--require-hashes", "-r", str(requirements)], check=True)
 
 

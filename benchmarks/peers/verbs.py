@@ -1,4 +1,4 @@
-"""The commands that every side of the benchmark understands: prepare DSN | put DSN | run DSN URL SLOTS | retain DSN."""
+"""The subcommands that every system under test implements: prepare DSN | put DSN | run DSN URL SLOTS | retain DSN."""
 
 import asyncio
 import json
@@ -7,9 +7,9 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 
-#: The payload, a JSON text, and the entity key, None for a job without order.
+#: A job's JSON payload and its entity key, which is None for an unordered job.
 Job = tuple[str, str | None]
-#: Inserts jobs in one transaction, and returns when they are committed. It uses the side's call for one job if it can.
+#: Inserts jobs in one transaction, and returns after the commit. For a single job, it uses the system's single-job API.
 Put = Callable[[Sequence[Job]], Awaitable[None]]
 
 
@@ -20,7 +20,7 @@ async def run_command(
     run: Callable[[str, str, int], Awaitable[None]],
     retain: Callable[[str], Awaitable[None]] | None = None,
 ) -> None:
-    """Runs the command line's command. `run` delivers until SIGTERM. `retain` deletes what deliveries left behind."""
+    """Dispatches the subcommand. `run` delivers until SIGTERM, and `retain` deletes the rows of delivered jobs."""
     verb, dsn, *rest = sys.argv[1:]
     if verb == "prepare":
         await prepare(dsn)
@@ -35,7 +35,7 @@ async def run_command(
 
 
 async def _put_lines(put: Put) -> None:
-    """Inserts the jobs of each line of input; prints the monotonic time, which processes share, of their commit."""
+    """Inserts the jobs on each line of stdin, and prints the commit time on the system-wide monotonic clock."""
     while line := await asyncio.to_thread(sys.stdin.readline):
         await put(json.loads(line))
         print(time.monotonic(), flush=True)

@@ -1,1 +1,1 @@
-"""What inserting jobs costs the application."""
+"""Benchmarks of what inserting jobs costs the application."""

@@ -1,7 +1,7 @@
-"""What a capture costs the writer's backend in CPU time, beside a hand-written trigger and beside no trigger.
+"""Compares the writer's backend CPU time with a capture trigger, a hand-written trigger and no trigger.
 
-Each side has a database with the same table, and a session of its own. The sides take turns on one core, and a ratio is
-the median of the rounds' ratios, so that other work on the machine hits all alike. No replica runs.
+Each variant has its own session and its own database with the same table. The variants alternate on one core, and each
+ratio is the median of the per-round ratios, so that background load affects all equally. No replica runs.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 
 _ROWS = 10_000
-# Single rows have more rounds, because theirs are short and vary more.
+# Single-row updates get more rounds, because their rounds are short and vary more.
 _ROW_ROUNDS_A_ROUND = 20
 _ROWS_A_TURN = 12
 _TABLE = b"""
@@ -38,7 +38,8 @@ SELECT n, n % 100, 'new', 19.90, md5(n::text), timestamptz '2026-01-02 03:04:05Z
   FROM generate_series(1, 10000) AS n;
 ANALYZE orders;
 """
-# It does nothing but build the payload and insert it: it runs as the writer, fixes no setting, and loses lastval().
+# A minimal trigger that only builds and inserts the payload. Unlike a capture, it runs as the writer, pins no settings,
+# and does not preserve lastval().
 _BY_HAND = b"""
 CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
@@ -53,7 +54,7 @@ END
 $$;
 CREATE TRIGGER announce AFTER UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION announce();
 """
-# The role that writes, and what gives the table its trigger.
+# For each variant, the role that writes and the SQL that installs the trigger.
 _SIDES = {
     "no_trigger": ("writer", b""),
     "by_hand": ("producer", _BY_HAND),
@@ -66,7 +67,7 @@ SELECT count(*), sum(hashtextextended(concat_ws(' ', topic, entity_key, payload:
 
 
 class _Writer:
-    """A session. Its turns return the backend's CPU time for each row, in µs."""
+    """A writer's session. Each measurement returns the backend's CPU time per row in µs."""
 
     def __init__(self, connection: psycopg.Connection) -> None:
         self.written = 0
@@ -74,7 +75,7 @@ class _Writer:
         self._ids = cycle(range(1, _ROWS + 1))
 
     def one_row(self) -> float:
-        """Updates some rows, each with a commit of its own."""
+        """Updates a few rows, each in its own transaction."""
         return self._turn("UPDATE orders SET total = total + 1 WHERE id = %s", *islice(self._ids, _ROWS_A_TURN))
 
     def all_rows(self) -> float:
@@ -91,7 +92,7 @@ class _Writer:
 
 
 def _by_turns(writers: Mapping[str, _Writer], turn: Callable[[_Writer], float], rounds: int) -> dict[str, float]:
-    """Each side goes first in turn."""
+    """Returns each variant's median cost over `rounds` rounds, rotating which variant runs first."""
     names = list(writers)
     orders = (names[number % len(names) :] + names[: number % len(names)] for number in range(rounds))
     spent = [{name: turn(writers[name]) for name in order} for order in orders]
@@ -102,7 +103,7 @@ def _by_turns(writers: Mapping[str, _Writer], turn: Callable[[_Writer], float], 
 
 
 def _check_jobs(postgres: Postgres, written: int) -> None:
-    """A trigger that inserts less, or whose jobs are not routed, would be measured as a cheap one."""
+    """Checks that both triggers produced the same routed jobs, since a trigger that does less would look cheaper."""
     found = []
     for side in ("by_hand", "capture"):
         with psycopg.connect(postgres.dsn(side)) as connection:
@@ -112,7 +113,7 @@ def _check_jobs(postgres: Postgres, written: int) -> None:
 
 
 def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
-    """For each case: the µs for a row on each side, and the `ratio` of capture to the hand-written trigger."""
+    """Returns, per case, each variant's µs per row and the `ratio` of capture to the hand-written trigger."""
     binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
@@ -125,7 +126,7 @@ def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
             with psycopg.connect(dsn) as connection:
                 connection.execute(trigger)
             writers[side] = _Writer(stack.enter_context(psycopg.connect(dsn, user=role, autocommit=True)))
-        _by_turns(writers, _Writer.one_row, 3)  # fills the caches of catalogs and plans
+        _by_turns(writers, _Writer.one_row, 3)  # warm up the catalog and plan caches
         found = {
             "one_row": _by_turns(writers, _Writer.one_row, _ROW_ROUNDS_A_ROUND * rounds),
             "10000_rows": _by_turns(writers, _Writer.all_rows, rounds),
@@ -137,7 +138,7 @@ def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
 def measure(
     *, length: Length, postgres: Annotated[str | None, "a major; else the newest, and if long the oldest too"] = None
 ) -> Figures:
-    """Prints the costs on each major."""
+    """Prints the costs for each PostgreSQL major version."""
     print("an UPDATE, CPU time of the writer's backend in µs for each row:")
     print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}", flush=True)
     found = {}

@@ -1,9 +1,8 @@
-"""The producers' rate beside replicas with default settings, as a share of their rate with `replica.notify: false`.
+"""Measures producer throughput with default replicas, as a fraction of the throughput with `replica.notify: false`.
 
-`commit_delay` makes each commit as slow as a synchronous standby would, and the data is in memory if there is room, so
-that no disk adds to that. The producers are pgbench, and each commits one job after the other. A turn begins with an
-empty table and new, idle replicas, so it includes the time that they need to lower the idle flag. The short form has
-one turn of each side.
+`commit_delay` makes each commit as slow as with a synchronous standby. The data is in memory if possible, so that disk
+latency is not added. The producers are pgbench clients that commit one job at a time. Each round starts with an empty
+table and new, idle replicas, so it includes the time they need to clear the idle flag. A short run has one round each.
 """
 
 import asyncio
@@ -45,7 +44,7 @@ _READY = "SELECT count(*) = %s AND (pg_sequence_last_value('outbox.idle') > 0 OR
 
 @dataclass(frozen=True)
 class Case:
-    """`producers` write in each of the `databases`, and pause for `pause_ms` after each commit."""
+    """One scenario. `producers` clients write to each of `databases` databases, pausing `pause_ms` per commit."""
 
     commit_ms: int
     producers: int
@@ -59,7 +58,7 @@ class Case:
 
     @property
     def part(self) -> str:
-        """The word by which `--only` chooses it."""
+        """The name by which `--only` selects this case."""
         return self.name.lower().replace(" ", "-")
 
 
@@ -70,7 +69,7 @@ CASES = (
     Case(5, 16, "three replicas", replicas=3),
     Case(5, 16, "the receiver is down", is_down=True),
     Case(5, 16, "LISTEN through PgBouncer", is_pooled=True),
-    # Each database keeps the lock busy for a ninth of the time, which alone would lower no flag.
+    # Each database holds the NOTIFY lock for a ninth of the time, which alone is too little to clear an idle flag.
     Case(20, 1, "16 databases", databases=16, pause_ms=160, replicas=2),
 )
 _PARTS = tuple(dict.fromkeys(case.part for case in CASES))
@@ -122,7 +121,7 @@ async def _replicas(
 
 
 async def _produce(postgres: Postgres, case: Case, dsn: str, script: Path, seconds: int) -> float:
-    """Returns the commits a second of the producers of one database."""
+    """Runs pgbench on one database, and returns its commits per second."""
     options = ("--no-vacuum", "--protocol=prepared", f"--client={case.producers}", f"--time={seconds}")
     pgbench = await asyncio.create_subprocess_exec(
         postgres.binaries / "pgbench", *options, "--file", script, dsn, stdout=asyncio.subprocess.PIPE
@@ -135,7 +134,7 @@ async def _produce(postgres: Postgres, case: Case, dsn: str, script: Path, secon
 
 
 async def compare_notify(case: Case, *, turns: int, seconds: int = _SECONDS) -> Figures:
-    """Alternates turns with NOTIFY and without. The share is the median of those of the pairs."""
+    """Alternates rounds with and without NOTIFY. The result's `share` is the median of the per-pair ratios."""
     options = {"commit_delay": str(1000 * case.commit_ms), "commit_siblings": "0", "max_connections": "300"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres, receiver(0) as url:
         template = postgres.create_database("empty")

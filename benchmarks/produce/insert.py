@@ -1,14 +1,13 @@
-"""What an INSERT costs the producer's backend in CPU time.
+"""Measures the CPU time that an INSERT costs the producer's backend.
 
-A row with a commit of its own is compared with a row of the textbook queue's table. Many rows in one statement are
-compared with the same statement at schema 32. No replica runs, so no row sends a NOTIFY, as beside a busy replica.
+A single-row transaction is compared with an insert into the textbook queue's table. A multi-row statement is compared
+with the same statement at schema version 32. No replica runs, so no insert sends a NOTIFY, as with a busy replica.
 
-Other work on the machine changes CPU times too. So the two sides of a ratio take turns of a few milliseconds on one
-core, and a figure is the median of the turns' ratios.
+Background load also affects CPU times. The two sides of each ratio therefore alternate every few milliseconds on one
+core, and each result is the median of the per-round ratios.
 
-The producer uses psycopg. The rows `schema_32` show the same measurement before the INSERT was tuned.
-The rows `libpq` show the worst case: a client that does nothing between its INSERTs leaves the textbook's
-small one in the processor's caches.
+The producer uses psycopg. The `schema_32` rows show the same measurement on the older, untuned schema. The `libpq` rows
+show the worst case: a client that does nothing between INSERTs keeps the small textbook INSERT in the CPU caches.
 """
 
 import asyncio
@@ -36,12 +35,12 @@ from tests.support import external_tools, pooler, postgres_versions
 from tests.support.postgres import Postgres
 
 TURNS = 15
-# Single rows have more turns than batches, because their costs vary more.
+# Single rows get more rounds than batches, because their cost varies more.
 _ROW_TURNS_A_TURN = 4
 _ROWS_A_TURN = 12
 _DESTINATIONS = 5_000
 _RELEASED = 32
-# A commit does not wait for the disk, which would cost both sides the same and hide their difference.
+# Commits are asynchronous, because a WAL flush would cost both sides the same and hide their difference.
 OPTIONS = {"synchronous_commit": "off", "fsync": "off", "autovacuum": "off", "checkpoint_timeout": "1h"}
 _ROLE = b"CREATE ROLE producer LOGIN IN ROLE outbox_producer"
 _GRANTS = b"GRANT USAGE ON SCHEMA textbook TO producer; GRANT INSERT ON textbook.job TO producer"
@@ -55,34 +54,34 @@ SELECT 'other-' || n, ARRAY['other' || n || '.created', 'group' || n || '.*'] FR
 """
 _KEYS = (f"order-{number}" for number in count())
 
-#: Inserts the rows of one turn, and returns the backend's CPU time for each in µs.
+#: Inserts one round's rows, and returns the backend's CPU time per row in µs.
 Turn = Callable[[], float]
 
 
 @dataclass(frozen=True)
 class Route:
-    """The columns that decide where a row goes, and the number of rows in a batch."""
+    """The column values that determine how a job is routed, and the number of rows per batch."""
 
     columns: Mapping[str, str]
     batch: int
 
     @property
     def target(self) -> str:
-        """The table and the columns."""
+        """The table and column list for an INSERT or COPY."""
         return f"outbox.job ({', '.join(self.columns)}, entity_key, payload)"
 
     def insert(self, rows: int) -> str:
-        """An INSERT of so many rows, with a parameter for each value."""
+        """Returns an INSERT statement for `rows` rows, with one parameter per value."""
         width = len(self.columns) + 2
         values = (", ".join(f"${row * width + column + 1}" for column in range(width)) for row in range(rows))
         return f"INSERT INTO {self.target} VALUES ({'), ('.join(values)})"  # noqa: S608 - only names and parameters
 
     def rows(self, number: int) -> list[tuple[str, ...]]:
-        """So many rows, each of a new entity."""
+        """Returns `number` rows, each with a new entity key."""
         return [(*self.columns.values(), next(_KEYS), PAYLOAD) for _ in range(number)]
 
 
-# A batch is large enough that the start of its statement hardly counts.
+# Batches are large enough to make the per-statement overhead negligible.
 _ROUTES = {
     "destination": Route({"topic": "order.paid", "destination": "billing"}, batch=300),
     "topic": Route({"topic": "order.paid"}, batch=100),
@@ -92,7 +91,7 @@ _ROUTES = {
 
 @dataclass(frozen=True)
 class Cost:
-    """Medians of the turns: µs for each row, µs of what it is compared with, and their ratio."""
+    """Medians of the rounds: µs per row, the baseline's µs per row, and their ratio."""
 
     us: float
     other_us: float
@@ -100,23 +99,23 @@ class Cost:
 
 
 class _Session:
-    """A producer's connection, and the backend that serves it."""
+    """A producer's connection. Each insert method returns its backend's CPU time per row in µs."""
 
     def __init__(self, connection: psycopg.Connection, *, prepares: bool = True) -> None:
         self._connection = connection
         self._prepares = prepares
-        # Not the id of the connection, which a pooler makes up. A pooler with one client always uses one backend.
+        # Query the PID, because a pooler reports a fake one on connect. With one client, it always uses one backend.
         [(self._pid,)] = connection.execute("SELECT pg_backend_pid()", prepare=False).fetchall()
 
     def textbook(self) -> float:
-        """Commits each row of the textbook's table by itself."""
+        """Inserts rows into the textbook queue's table, one per transaction."""
         before_s = cpu.process_cpu_s(self._pid)
         for _ in range(_ROWS_A_TURN):
             self._execute("INSERT INTO textbook.job (payload) VALUES ($1)", [PAYLOAD])
         return self._us_since(before_s) / _ROWS_A_TURN
 
     def singly(self, route: Route) -> float:
-        """Commits each row by itself."""
+        """Inserts jobs, one per transaction."""
         statement, rows = route.insert(1), route.rows(_ROWS_A_TURN)
         before_s = cpu.process_cpu_s(self._pid)
         for row in rows:
@@ -164,7 +163,7 @@ class _LibpqSession(_Session):
 
 
 def _databases(postgres: Postgres) -> None:
-    """Creates `released` at schema 32, `few` at today's, and `many`, which is `few` with 5,000 destinations."""
+    """Creates `released` at schema 32, `few` at the current schema, and `many`, a copy with 5,000 destinations."""
     released = postgres.create_database("released")
     asyncio.run(migrate(released, load_migrations()[:_RELEASED]))
     with psycopg.connect(released, autocommit=True) as connection:
@@ -173,14 +172,14 @@ def _databases(postgres: Postgres) -> None:
     asyncio.run(migrate(postgres.create_database("few", template="released")))
     with psycopg.connect(postgres.create_database("many", template="few"), autocommit=True) as connection:
         connection.execute(_OTHERS, (_DESTINATIONS - 3,))
-        # Autovacuum would analyse what has grown. It never gets to a table of three rows.
+        # Analyze only the tables that have grown, as autovacuum would. It never analyzes a table with three rows.
         grown = "SELECT relid::regclass::text FROM pg_stat_user_tables WHERE pg_relation_size(relid) > 65536"
         for (table,) in connection.execute(grown).fetchall():
             connection.execute(f"VACUUM ANALYZE {table}".encode())
 
 
 def _check_routes(postgres: Postgres) -> None:
-    """A routing fault does not fail the INSERT, so a broken route would be measured as a cheap one."""
+    """Checks that jobs were routed. A routing error does not fail the INSERT, so it would just look cheap."""
     routed = "SELECT topic, array_agg(DISTINCT destination ORDER BY destination) FROM outbox.job GROUP BY topic"
     for database in ("released", "few", "many"):
         with psycopg.connect(postgres.dsn(database)) as connection:
@@ -190,7 +189,7 @@ def _check_routes(postgres: Postgres) -> None:
 
 @contextmanager
 def one_core() -> Iterator[None]:
-    """Keeps this process and its new children on one core. To wake another core costs more if that core is idle."""
+    """Pins this process and its new children to one core, because the cost of waking another core varies."""
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {max(cores)})
     try:
@@ -200,7 +199,7 @@ def one_core() -> Iterator[None]:
 
 
 def compare_alternating(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict[str, Cost]:
-    """Compares the two sides of each pair. They go first in turn, after a turn that fills their caches."""
+    """Compares the two sides of each pair, alternating which runs first. An extra first round warms the caches."""
     found: dict[str, list[tuple[float, float]]] = {name: [] for name in pairs}
     for turn in range(1 + turns):
         for name, (ours, other) in pairs.items():
@@ -214,7 +213,7 @@ def compare_alternating(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict
 
 
 def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost], dict[str, Cost]]:
-    """Single rows beside the textbook's, and batches beside schema 32, on a server of their own."""
+    """Compares single rows with the textbook queue, and batches with schema 32, on a new server."""
     binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
@@ -245,7 +244,7 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
 
 
 def _table(title: str, other: str, found: Mapping[str, Cost]) -> dict[str, float]:
-    """Prints the costs; returns the ratios."""
+    """Prints a table of the costs, and returns the ratios."""
     print(f"\n{title}, CPU time of the backend for each row:\n{'':32}{'µs':>6}{other + ' µs':>14}{'ratio':>7}")
     for name, cost in found.items():
         print(f"{name:32}{cost.us:6.0f}{cost.other_us:14.0f}{cost.ratio:7.2f}", flush=True)

@@ -1,6 +1,6 @@
-"""What producers pay for committing at the same time: for NOTIFY, and for strict order.
+"""Measures what NOTIFY and strict ordering cost concurrent producers.
 
-The measurement `producers` has NOTIFY beside a live replica, and `lanes` has strict order.
+The `producers` benchmark measures NOTIFY with a running replica. The `lanes` benchmark measures strict ordering.
 """
 
 import random
@@ -32,7 +32,7 @@ RATES_PER_S = (50, 200, 1_000)
 _TURNS = 3
 _SETTLING_S = 1.0
 _SAMPLE_S = 0.05
-# psycopg prepares a statement after five executions, and PostgreSQL keeps its plan after five more.
+# psycopg prepares a statement after five executions, and PostgreSQL caches a generic plan after five more.
 _WARM_UP_ROWS = 12
 _PLAIN = b"INSERT INTO outbox.job (topic, entity_key, payload, destination) VALUES ('t', %s, '{}', 'bench')"
 _ORDERED = b"SELECT outbox.enqueue_ordered('t', %s, '{}', 'bench')"
@@ -41,7 +41,7 @@ _RAISED = "SELECT coalesce(pg_sequence_last_value('outbox.idle'), 0) > 0"
 
 @dataclass(frozen=True)
 class Enqueue:
-    """µs of wall time a row, of plain INSERTs and of outbox.enqueue_ordered."""
+    """Wall-clock µs per row, for plain INSERTs and for `outbox.enqueue_ordered`."""
 
     producers: int
     entities: str
@@ -51,9 +51,9 @@ class Enqueue:
 
 
 class Commits(NamedTuple):
-    """One turn: commits a second, and the share of the time in which the idle flag made them send a NOTIFY.
+    """One round's commits per second. `raised` is the fraction of time the idle flag was set, so inserts sent NOTIFY.
 
-    `cpu_ms` is the CPU time of the producers' backends for each commit, and `p50_ms` the median time that one took.
+    `cpu_ms` is the CPU time of the producers' backends per commit, and `p50_ms` is the median commit latency.
     """
 
     per_s: float
@@ -63,7 +63,7 @@ class Commits(NamedTuple):
 
 
 def _produce_us(dsn: str, statement: bytes, producers: int, rows: int, *, same: bool, durable: bool) -> float:
-    """Wall time a row, all producers together."""
+    """Returns the wall-clock µs per row over all concurrent producers."""
     line = threading.Barrier(producers + 1)
 
     def produce(n: int) -> None:
@@ -87,12 +87,12 @@ def _produce_us(dsn: str, statement: bytes, producers: int, rows: int, *, same: 
 
 
 def strict_order(dsn: str, rows: int) -> list[Enqueue]:
-    """One and several producers, of one entity and of as many as rows, waiting for the disk or not."""
+    """Measures each combination of one or many producers, shared or distinct entities, and sync or async commit."""
     found = []
     with connect(dsn) as connection:
         for producers, durable, same in product((1, PRODUCERS), (False, True), (False, True)):
             truncate_outbox(connection)
-            # By turns: what else this machine does, it does to both.
+            # Alternate the two statements, so that background load affects both equally.
             turns = [
                 [
                     _produce_us(dsn, statement, producers, rows // producers, same=same, durable=durable)
@@ -108,7 +108,7 @@ def strict_order(dsn: str, rows: int) -> list[Enqueue]:
 def _paced(
     connections: Sequence[psycopg.Connection], per_s: int, seconds: float, meanwhile: Callable[[], object]
 ) -> list[float]:
-    """Commits rows at random times, `per_s` of all producers together; returns the ms that each commit took."""
+    """Commits rows at random times, at a combined rate of `per_s`. Returns each commit's latency in ms."""
     ends_s = time.monotonic() + seconds
 
     def produce(connection: psycopg.Connection) -> list[float]:
@@ -130,7 +130,7 @@ def _paced(
 async def _turn(
     replica: Replica, watcher: psycopg.Connection, connections: Sequence[psycopg.Connection], per_s: int, seconds: float
 ) -> Commits:
-    """Measures once the replica has set the idle flag for this rate, and waits until it has delivered everything."""
+    """Measures one round after the idle flag has adapted to the rate, and then waits until all jobs are delivered."""
 
     def backends_s() -> float:
         return sum(cpu.process_cpu_s(connection.info.backend_pid) for connection in connections)
@@ -145,7 +145,7 @@ async def _turn(
 
 
 async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, list[Commits]]]:
-    """For each rate, alternating turns with `replica.notify` on and off. Each has a database and a replica."""
+    """Alternates rounds with `replica.notify` on and off at each rate, each with its own database and replica."""
     found: dict[int, dict[bool, list[Commits]]] = {per_s: {True: [], False: []} for per_s in RATES_PER_S}
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, receiver(0) as url:
         async with AsyncExitStack() as stack:
@@ -168,7 +168,7 @@ async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, l
 
 
 def print_table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
-    """Prints the medians of the turns, and the median and the range of what NOTIFY adds in a pair of turns."""
+    """Prints the medians of the rounds, and the median and range of the NOTIFY overhead in paired rounds."""
     print(f"\n{NOTIFYING_PRODUCERS} producers beside a replica, a row by topic in each commit:")
     print(f"{'offered/s':>10}{'notify':>8}{'commits/s':>11}{'flag raised':>13}{'CPU ms':>8}{'p50 ms':>8}")
     for per_s, sides in found.items():
@@ -182,7 +182,7 @@ def print_table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
 
 
 async def measure(*, seconds: Annotated[float, "of each turn"] = 2.0, turns: int = 5) -> Figures:
-    """Prints what NOTIFY costs."""
+    """Measures and prints the cost of NOTIFY."""
     found = await notify(seconds, turns)
     print_table(found)
     rows = [

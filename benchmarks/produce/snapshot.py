@@ -1,6 +1,6 @@
-"""Sends a snapshot of a large table to a receiver, kills the command on the way, and continues it.
+"""Sends a snapshot of a large table to a receiver, killing and resuming the snapshot command several times.
 
-The run fails if a row has no job, or several.
+The run fails unless every row produces exactly one job.
 """
 
 import re
@@ -40,7 +40,7 @@ _JOBS = "SELECT count(*), count(DISTINCT entity_key) FROM outbox.job WHERE topic
 
 @dataclass
 class Peaks:
-    """The highest values seen, memory in KiB. That of the session leaves out PostgreSQL's shared buffers."""
+    """Peak memory in KiB of the command and its database session (without shared buffers), and the peak backlog."""
 
     command: int = 0
     session: int = 0
@@ -48,7 +48,7 @@ class Peaks:
 
 
 def _kib(pid: int, field: str) -> int:
-    """Returns 0 if the process has ended."""
+    """Returns a memory field of /proc/PID/status in KiB, or 0 if the process has exited."""
     with suppress(OSError):
         if found := re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text()):
             return int(found[1])
@@ -58,7 +58,7 @@ def _kib(pid: int, field: str) -> int:
 async def send(
     installation: Installation, connection: psycopg.Connection, table: str, peaks: Peaks, kill_at: float | None = None
 ) -> None:
-    """Runs the command to its end, or kills it when the snapshot has sent `kill_at` rows."""
+    """Runs `relay capture snapshot` to completion, or kills it once `kill_at` rows have been sent."""
     command = await installation.spawn("snapshot", ("capture", "snapshot", table, "--user", "shop"))
 
     def is_over() -> bool:
@@ -76,11 +76,11 @@ async def send(
     else:
         assert await command.ended() == 0, command.log
         assert kill_at is None, "the snapshot ended before it could be killed: pass more rows"
-    command.stray.clear()  # the command prints text
+    command.stray.clear()  # the command's plain text output is expected
 
 
 async def measure(*, rows: int = 1_000_000) -> Figures:
-    """Prints the figures, beside those of a table of 1,000 rows."""
+    """Prints the results for the large table, and the memory usage for a table of 1,000 rows as a baseline."""
     few, many = Peaks(), Peaks()
     async with temp_installation() as installation:
         with connect(installation.dsn) as connection, receiver(0) as url:

@@ -1,1 +1,1 @@
-"""What a replica needs, and what limits it."""
+"""Benchmarks of a replica's resource usage and limits."""

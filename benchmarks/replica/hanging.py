@@ -1,8 +1,8 @@
-"""What one of 20 destinations that hangs costs the others. A real relay.
+"""Measures, with a real replica, how one hanging destination affects the latency of 19 others.
 
-Two runs make a pair, one with a destination that answers nothing until its deadline, with a backlog behind it, and one
-in which it answers. The ratio of the others' median times from commit to receiver is taken in each pair, since
-the machine may be another one a minute later; the median of the ratios is what counts.
+Each pair consists of two runs. In one, the destination has a backlog and never responds before its deadline. In the
+other, nothing hangs. The ratio of the other destinations' median commit-to-receiver latencies is taken within each
+pair, because the machine's speed can change within a minute. The result is the median of these ratios.
 """
 
 import asyncio
@@ -32,20 +32,20 @@ _BACKLOG = (
 
 
 async def _waits_ms(arrivals: Arrivals, connection: psycopg.AsyncConnection, seconds: float) -> list[float]:
-    """How long each of the others' jobs was on its way; one is committed every 10 ms."""
+    """Commits a job to a healthy destination every 10 ms, and returns the commit-to-receiver latencies."""
     committed_s: dict[int, float] = {}
     for n in range(int(seconds / _EVERY_S)):
         job = await value(connection, _INSERT, OTHERS[n % len(OTHERS)])
         committed_s[job] = time.monotonic()
         await asyncio.sleep(_EVERY_S)
     await eventually(lambda: committed_s.keys() <= arrivals.at_s.keys(), "the jobs of the others", every_s=_EVERY_S)
-    # Every destination has a connection by then.
+    # Skip each destination's first job, which has to open a connection.
     counted = list(committed_s.items())[len(OTHERS) :]
     return [1000 * (arrivals.at_s[job] - at_s) for job, at_s in counted]
 
 
 async def _run(installation: Installation, seconds: float, *, hang: bool) -> float:
-    """The median of one run in ms."""
+    """Returns the healthy destinations' median latency in ms for one run."""
     with connect(installation.dsn) as connection:
         truncate_outbox(connection)
     async with (
@@ -61,7 +61,7 @@ async def _run(installation: Installation, seconds: float, *, hang: bool) -> flo
                 await connection.execute(_BACKLOG, (BACKLOG,))
                 await eventually(lambda: arrivals.hung >= SLOTS, "a request in each slot", every_s=_EVERY_S)
             waits_ms = await _waits_ms(arrivals, connection, seconds)
-            # Nothing hangs any longer than it must for the replica to end.
+            # Drop the backlog and release the hanging requests, so that the replica can shut down quickly.
             await connection.execute("DELETE FROM outbox.job WHERE status = 'pending'")
             arrivals.release()
     return statistics.median(waits_ms)
@@ -70,7 +70,7 @@ async def _run(installation: Installation, seconds: float, *, hang: bool) -> flo
 async def measure(
     *, pairs: int = 5, seconds: Annotated[float, "of one run; below the deadline of 15 s"] = 8.0
 ) -> Figures:
-    """Prints the medians of each pair in ms. Its two runs take turns to be first."""
+    """Prints each pair's median latencies in ms, alternating which of the two runs goes first."""
     medians: dict[bool, list[float]] = {True: [], False: []}
     async with temp_installation() as installation:
         for number in range(pairs):

@@ -1,6 +1,6 @@
-"""What a job costs one replica on each way of sending: its own client, httpx, and httpx with an Auth.
+"""Measures a replica's cost per job with each HTTP client: the built-in client, httpx, and httpx with an `Auth`.
 
-The ways take turns. The receiver answers at once, and the time includes the INSERT of the jobs.
+The clients run in alternating rounds. The receiver responds immediately, and the time includes inserting the jobs.
 """
 
 import statistics
@@ -31,7 +31,7 @@ SELECT 'bench', 'bench', to_json(repeat('x', 498)) FROM generate_series(1, %s)
 async def measured(
     installation: Installation, connection: psycopg.Connection, url: str, way: str, jobs: int
 ) -> tuple[float, float]:
-    """Returns the replica's milliseconds of CPU time for a job, and the jobs a second."""
+    """Returns the replica's CPU time per job in ms, and the throughput in jobs per second."""
     truncate_outbox(connection)
     async with running_replica(
         installation, {DESTINATION: {"url": url, **WAYS[way]}}, log={"level": "warning"}
@@ -45,7 +45,7 @@ async def measured(
 
 
 async def measure(*, rounds: int = 5, jobs: int = 3_000) -> Figures:
-    """Prints the medians."""
+    """Prints the median CPU time and throughput of each client."""
     found: dict[str, list[tuple[float, float]]] = {way: [] for way in WAYS}
     async with temp_installation() as installation:
         with receiver(0) as url, connect(installation.dsn) as connection:

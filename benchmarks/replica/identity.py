@@ -1,7 +1,7 @@
-"""The CPU time of one request with each kind of authentication, beside one without.
+"""Measures the CPU time per request with each kind of authentication, compared with none.
 
-It is that of the sender, with credentials that it already has, to a receiver in another process. The kinds take turns,
-and the median of the turns counts. It starts itself again in a network namespace.
+Only the sender's CPU time is measured, with cached credentials and a receiver in another process. The kinds alternate,
+and the result is the median of the rounds. The benchmark re-executes itself in a loopback-only network namespace.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ async def _us_per_request(sender: Sender, destination: Destination, requests: in
             answer = await sender.send(destination, build_headers(job, destination, int(time.time())), job.body)
             assert isinstance(answer, Response), answer
 
-    before_s = time.thread_time()  # without the threads of the stand-ins
+    before_s = time.thread_time()  # excludes the threads of the fake token servers
     await asyncio.gather(*(work() for _ in range(IN_FLIGHT)))
     return 1e6 * (time.thread_time() - before_s) / requests
 
@@ -56,14 +56,14 @@ async def _by_kind(url: str, requests: int, body_bytes: int) -> dict[str, float]
             {each.name: await _us_per_request(sender, each, requests, body_bytes) for each in kinds}
             for _ in range(1 + TURNS)
         ]
-    # The first turn fetches the credentials.
+    # Skip the first round, which fetches the credentials.
     return {name: round(statistics.median(turn[name] for turn in turns[1:]), 1) for name in KINDS}
 
 
 def measure(
     *, requests: Annotated[int, "in each turn"] = 5_000, body_bytes: Annotated[int, "of each request"] = 500
 ) -> Figures:
-    """Prints µs of CPU time for each request."""
+    """Prints the CPU time per request in µs for each kind of authentication."""
     if not has_only_loopback():
         reexec_offline()
     with tempfile.TemporaryDirectory() as folder, receiver(0) as url:

@@ -1,6 +1,6 @@
-"""What the relay gains by names that its libraries do not document.
+"""Measures what the relay gains from using undocumented APIs of its libraries.
 
-The sides of a comparison take turns, and the median of the turns counts. Only this process's CPU time is measured.
+The compared variants run in alternating rounds, and the result is the median. Only this process's CPU time is measured.
 """
 
 import asyncio

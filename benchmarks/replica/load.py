@@ -1,4 +1,4 @@
-"""How long jobs are on their way at a part of what a replica can do: by NOTIFY, by polling, and through PgBouncer."""
+"""Measures delivery latency at fractions of a replica's maximum throughput, with NOTIFY, polling and PgBouncer."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ _INSERT = (
 
 @dataclass(frozen=True)
 class Loaded:
-    """Milliseconds from commit to receiver at `share` of `most_per_s`."""
+    """Sorted commit-to-receiver latencies in ms, at the fraction `share` of the maximum throughput `most_per_s`."""
 
     way: str
     share: float
@@ -36,7 +36,7 @@ class Loaded:
     ms: list[float]
 
     def percentile(self, share: float) -> float:
-        """The value that so many of 100 do not exceed."""
+        """Returns the latency at the percentile `share`, from 0 to 100."""
         return self.ms[min(len(self.ms) - 1, int(share / 100 * len(self.ms)))]
 
 
@@ -51,7 +51,7 @@ async def _most_per_s(arrivals: Arrivals, connection: psycopg.AsyncConnection, j
 async def _ms(
     arrivals: Arrivals, connection: psycopg.AsyncConnection, rate_per_s: float, seconds: float
 ) -> list[float]:
-    """A few jobs are committed together every 10 ms, as several producers would."""
+    """Commits a few jobs every 10 ms to imitate several producers, and returns the sorted latencies in ms."""
     committed_s: dict[int, float] = {}
     began_s, inserted = time.monotonic(), 0
     while (since_s := time.monotonic() - began_s) < seconds:
@@ -61,7 +61,7 @@ async def _ms(
             inserted += due
         await asyncio.sleep(_TICK_S)
     await eventually(lambda: committed_s.keys() <= arrivals.at_s.keys(), within_s=None, every_s=_TICK_S)
-    # One event loop sees both: a request can be read before the answer to the commit that caused it.
+    # Clamp at zero: this event loop may read a request before the reply to the commit that caused it.
     return sorted(max(0.0, 1000 * (arrivals.at_s[job] - at_s)) for job, at_s in committed_s.items())
 
 
@@ -80,7 +80,7 @@ async def _loaded(stage: SideRunner, way: str, seconds: float) -> list[Loaded]:
 
 @contextlib.contextmanager
 def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner]]:
-    """A stage for each way to hear of jobs. No NOTIFY comes through PgBouncer: LISTEN goes past it, or not at all."""
+    """Yields a runner for each way of detecting new jobs. With PgBouncer, LISTEN bypasses the pooler or is off."""
 
     def stage(settings: dict[str, object]) -> SideRunner:
         side: Side = replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)})
@@ -101,6 +101,6 @@ def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner
 
 
 def measure_under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> list[Loaded]:
-    """Each way at each share of what the replica can do that way."""
+    """Measures each way of detecting jobs at each fraction in `SHARES` of its own maximum throughput."""
     with _ways(sandbox, postgres) as ways:
         return [each for way, stage in ways.items() for each in asyncio.run(_loaded(stage, way, seconds))]

@@ -1,7 +1,7 @@
-"""What a destination costs that has nothing to do: idle replicas with 1 to 5,000 of them, and one job for one.
+"""Measures the cost of idle destinations: a replica with 1 to 5,000 destinations, idle and with a single job.
 
-A replica that is told by NOTIFY which destination has a job claims from that one only. Now and then its scout looks for
-due jobs of any, which is what the pages and the CPU time of an idle second are for. A scrape is one of `/metrics`.
+When NOTIFY identifies the destination of a new job, the replica claims from that destination only. It also polls all
+destinations occasionally, which accounts for the buffers and CPU time while idle. A scrape is one `/metrics` request.
 """
 
 import asyncio
@@ -31,8 +31,8 @@ DESTINATIONS = (1, 20, 1_000, 5_000)
 FEW, MOST = 10, 5_000
 _SCRAPES = 5
 PROBES = 21
-_POLLS_QUICKLY_S = 3.0  # before it is idle
-# A replica that uses less of a core is at rest; one that never does is measured after a minute.
+_POLLS_QUICKLY_S = 3.0  # the replica polls quickly for this long before it goes idle
+# A replica counts as idle when it uses less than this fraction of a core. After a minute, it is measured regardless.
 _AT_REST_SHARE, _AT_REST_WITHIN_S = 0.05, 60
 _LOOKS = """
 SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint
@@ -46,8 +46,11 @@ _INSERT = b"INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'b
 
 @dataclass(frozen=True)
 class Many:
-    """Of an idle second the claims and the scout's looks, their pages and the CPU time; the pages for one job, and the
-    CPU time of one scrape."""
+    """The costs for one number of destinations.
+
+    The `_per_s` fields cover one idle second: claim and poll statements ("looks"), their buffers, and CPU time.
+    `pages_a_job` is the buffer count for one job, and `scrape_ms` is the CPU time of one scrape.
+    """
 
     destinations: int
     looks_per_s: float
@@ -83,7 +86,7 @@ async def _many(postgres: Postgres, installation: Installation, destinations: in
             scrape_ms = 1000 * scraping.spent().client_s / _SCRAPES
         pages_a_job = None
         if probes:
-            # Polled rarely, so that hardly a job meets a look at all of them.
+            # Use a long poll interval, so that a poll of all destinations rarely coincides with a measured job.
             async with running_replica(installation, named, replica={"poll_s": 60}) as replica:
                 await _quiet(connection)
                 pages_a_job = statistics.median([await _pages_a_job(connection, replica) for _ in range(probes)])
@@ -104,7 +107,7 @@ def _get(port: int, path: str) -> None:
 
 
 def _is_ready(port: int) -> bool:
-    """Whether the replica claims."""
+    """Whether the replica's `/readyz` reports that it is ready."""
     with contextlib.suppress(urllib.error.URLError, ConnectionError):
         _get(port, "/readyz")
         return True
@@ -112,7 +115,7 @@ def _is_ready(port: int) -> bool:
 
 
 async def _at_rest(postgres: Postgres, replica: Replica) -> None:
-    """Returns when a replica has asked for each destination once, and looked at its configuration again."""
+    """Waits until the replica has finished its startup work, as shown by low CPU usage."""
 
     async def rests() -> bool:
         meter = cpu.Meter(postgres, [replica.process])
@@ -125,7 +128,7 @@ async def _at_rest(postgres: Postgres, replica: Replica) -> None:
 
 
 async def _quiet(connection: psycopg.Connection) -> None:
-    """Returns when the replica has not looked for two seconds: it looks ever more rarely."""
+    """Waits until the replica's polling has backed off so far that 2 s pass without a claim or poll."""
 
     async def is_quiet() -> bool:
         before = _looks(connection)
@@ -136,7 +139,7 @@ async def _quiet(connection: psycopg.Connection) -> None:
 
 
 async def _pages_a_job(connection: psycopg.Connection, replica: Replica) -> int:
-    """Pages of what looked from a job's INSERT until it is delivered and recorded."""
+    """Returns the buffers that claims and polls access from a job's INSERT until its delivery is recorded."""
     _, before = _looks(connection)
     connection.execute(_INSERT)
     await wait_until_drained(connection, replica, every_s=0.01)
@@ -151,16 +154,16 @@ async def measure_destinations(
     *,
     probes: int = PROBES,
 ) -> list[Many]:
-    """Each number of destinations; the pages for one job are the median of so many."""
+    """Measures each number of destinations in `numbers`. The buffers per job are the median of `probes` jobs."""
     async with installation_on(sandbox, postgres, "_".join(["many", *map(str, numbers)])) as installation:
         return [await _many(postgres, installation, destinations, seconds, probes) for destinations in numbers]
 
 
 async def measure_scaling(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
-    """How much more an idle replica and a scrape cost with 5,000 destinations than with 10."""
+    """Returns the CPU time of an idle replica and of a scrape with 5,000 destinations, relative to 10."""
     few, most = found = await measure_destinations(sandbox, postgres, seconds, (FEW, MOST), probes=0)
     print_table(found)
-    # A clock tick is the least that the operating system tells.
+    # Assume at least one clock tick (10 ms) of CPU time, to avoid dividing by zero.
     tick_ms = 10 / seconds
     return {
         "idle_cpu_5000_vs_10": round(most.client_ms_per_s / max(few.client_ms_per_s, tick_ms), 1),
@@ -169,7 +172,7 @@ async def measure_scaling(sandbox: Sandbox, postgres: Postgres, seconds: float) 
 
 
 def print_table(found: Sequence[Many]) -> None:
-    """Prints what `many` found."""
+    """Prints one row per number of destinations."""
     print("\ndestinations with nothing to do, each second, and one job for one of them:")
     print(
         f"{'destinations':>13}{'looks':>8}{'pages':>8}{'client ms':>11}{'PG ms':>7}{'pages a job':>13}{'scrape ms':>11}"

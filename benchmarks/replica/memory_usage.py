@@ -1,4 +1,4 @@
-"""How much memory a replica takes: idle, beside a backlog, and with as many of the largest payloads as it may hold."""
+"""Measures a replica's memory usage when idle, with a backlog, and with its payload budget full of large payloads."""
 
 import json
 import signal
@@ -21,7 +21,7 @@ _WATCHED_S = 5.0
 
 @dataclass(frozen=True)
 class Size:
-    """Resident memory in MiB: after start, and the most it came to."""
+    """Resident memory in MiB, after startup and at the peak."""
 
     case: str
     idle_mib: float
@@ -44,7 +44,7 @@ def _size(sandbox: Sandbox, postgres: Postgres, case: "_Case") -> Size:
         time.sleep(_WATCHED_S)
         peak_mib = _rss_mib(process.pid, "VmHWM")
         with stage.connect() as connection:
-            connection.execute("TRUNCATE outbox.job")  # it is not to deliver the rest before it ends
+            connection.execute("TRUNCATE outbox.job")  # discard the rest of the backlog before shutdown
     return Size(case.name, idle_mib, peak_mib)
 
 
@@ -80,6 +80,6 @@ _CASES = (
 
 
 def measure_memory(sandbox: Sandbox, postgres: Postgres) -> Iterator[Size]:
-    """Backlogs of small jobs; many in flight; larger payloads, and those of 1 MiB under several budgets."""
+    """Measures memory with small-job backlogs, high concurrency, larger payloads, and 1 MiB payloads per budget."""
     for case in _CASES:
         yield _size(sandbox, postgres, case)

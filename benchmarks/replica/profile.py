@@ -1,8 +1,8 @@
-"""Where the CPU time of a replica goes.
+"""Profiles where a replica spends its CPU time.
 
-cProfile by CPU time, from the moment a backlog is let go until it is delivered. It makes every call dearer, small
-ones most, so read the shares and not the times. What is built in counts for the module that calls it; a coroutine
-that goes on after a wait counts as called again.
+cProfile records CPU time from the release of a backlog until it is delivered. Profiling adds overhead to every call,
+especially to small ones, so read the percentages and not the absolute times. Built-in functions are attributed to the
+calling module. Each resumption of a coroutine counts as a call.
 """
 
 import pstats
@@ -18,7 +18,7 @@ from benchmarks.kit.side_runner import SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY
 from relay.local.sandbox import Sandbox
 
-# The first part whose word is in a file's path has it.
+# A file belongs to the first component that has a substring matching the file's path.
 PARTS = {
     "psycopg, and its pool": ("psycopg",),
     "the HTTP client": ("relay/http/", "httptools", "relay/http/senders/sender"),
@@ -35,12 +35,12 @@ Function = tuple[str, int, str]
 
 
 def part(path: str) -> str:
-    """The part of the relay that a file belongs to."""
+    """Returns the component in `PARTS` that a file belongs to."""
     return next((name for name, words in PARTS.items() if any(word in path for word in words)), "the rest")
 
 
 def shares(stats: pstats.Stats) -> Counter[str]:
-    """Seconds of each part."""
+    """Returns the CPU seconds of each component."""
     seconds: Counter[str] = Counter()
     for (path, _, _), (_, _, own_s, _, callers) in stats.stats.items():  # type: ignore[attr-defined]
         if path == "~":
@@ -52,7 +52,7 @@ def shares(stats: pstats.Stats) -> Counter[str]:
 
 
 def profile(lanes: str, jobs: int) -> pstats.Stats:
-    """Delivers `jobs` of so many lanes; what was recorded."""
+    """Delivers `jobs` jobs spread over `lanes` lanes under the profiler, and returns the profile."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(0) as url:
         path = sandbox.path / "profile"
         environment = {"BENCH_PROGRAM": "benchmarks.replica.profiled", "BENCH_PROFILE": str(path)}
@@ -70,7 +70,7 @@ def profile(lanes: str, jobs: int) -> pstats.Stats:
 def measure(
     *, lanes: Annotated[str | None, "how many entities; each: one a job; without: no order"] = None, jobs: int = 5_000
 ) -> Figures:
-    """Prints the shares of each part, and the functions that take longest."""
+    """Prints each component's share of the CPU time, and the most expensive functions."""
     stats = profile(lanes or "", jobs)
     seconds = shares(stats)
     print(f"\n{jobs:,} jobs, {lanes or 'no'} lanes: {seconds.total():.2f} s of CPU time, profiled")

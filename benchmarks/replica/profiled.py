@@ -1,4 +1,4 @@
-"""`relay`, with what it does from SIGUSR1 to its end recorded by CPU time in the file that BENCH_PROFILE names."""
+"""Runs `relay`, profiles its CPU time from SIGUSR1 until exit, and writes the profile to the file BENCH_PROFILE."""
 
 import cProfile
 import os

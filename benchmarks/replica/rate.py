@@ -1,4 +1,4 @@
-"""How many requests a second one replica sends under `rate_per_s`. A real relay."""
+"""Measures how accurately a real replica enforces `rate_per_s`."""
 
 import asyncio
 import time
@@ -13,13 +13,13 @@ from tests.support.installation import Installation
 from tests.support.waiting import eventually
 
 RATES_PER_S = (5, 50, 200)
-# The burst of one second's worth that a replica may begin with, and what it takes to be in step again.
+# Ignore the start, when a replica may send a burst of one second's quota before it settles to the steady rate.
 _SKIPPED_S = 2.0
 _BACKLOG = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 
 
 async def measured_per_s(installation: Installation, rate_per_s: float, seconds: float) -> float:
-    """Arrivals a second over `seconds`, with more due than can be sent."""
+    """Returns the arrivals per second over `seconds`, while more jobs are due than the limit allows."""
     with connect(installation.dsn) as connection:
         truncate_outbox(connection)
     async with (
@@ -37,7 +37,7 @@ async def measured_per_s(installation: Installation, rate_per_s: float, seconds:
 
 
 async def measure(*, seconds: float = 30.0) -> Figures:
-    """Prints each measured rate as a share of its limit."""
+    """Prints each measured rate as a fraction of its limit."""
     async with temp_installation() as installation:
         ratios = {str(rate): round(await measured_per_s(installation, rate, seconds) / rate, 3) for rate in RATES_PER_S}
     for rate, ratio in ratios.items():

@@ -1,6 +1,6 @@
-"""How deliveries grow with replicas, each of which is limited by its own slots, and what a job costs PostgreSQL.
+"""Measures how throughput and PostgreSQL's cost per job scale with replicas that are each limited by their slots.
 
-The slots are few, so that all replicas, PostgreSQL and the receiver together leave the machine idle time.
+Each replica has few slots, so that the replicas, PostgreSQL and the receiver together do not saturate the machine.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ _STARTED = "SELECT count(*) FROM outbox.replica"
 
 @dataclass(frozen=True)
 class Scaled:
-    """What so many replicas did together, and the CPU time of PostgreSQL and of the replicas for each job."""
+    """The combined throughput of all replicas, and the CPU time per job of PostgreSQL and of the replicas."""
 
     per_s: float
     postgres_ms: float
@@ -34,7 +34,7 @@ class Scaled:
 
 
 def scaled(replicas: int, seconds: float) -> Scaled:
-    """Counts what arrives from a backlog of ordered jobs. The server is new, so no earlier run's garbage counts."""
+    """Measures `replicas` replicas on a backlog of ordered jobs, on a new server without earlier runs' dead tuples."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(1000 * ANSWER_S) as url:
         stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
         with stage.connect() as connection, contextlib.ExitStack() as stack:

@@ -1,13 +1,13 @@
-"""What tracing costs: deliveries per CPU second of one replica with it off, at 1 % and at 100 %, side by side.
+"""Measures the cost of tracing as a replica's deliveries per CPU second with tracing off, at 1% and at 100%.
 
-In each round the sides take turns, and their ratios are taken within the round, so that what the machine does besides
-hits all of them. The CPU time is that of the replica's process, its exporter included.
+The variants alternate within each round, and ratios are taken within the round, so that background load affects all
+equally. The CPU time is that of the replica's process, including its exporter.
 
-In the part `backlog`, every job has a producer's context; at 1 % one in a hundred is sampled. The CPU time counts until
-the replica has ended and exported everything.
+In the part `backlog`, every job has a trace context from its producer, and at 1% one job in 100 is marked as sampled.
+CPU time is counted until the replica has exported all spans and exited.
 
-The part `steady` has the producers and the receiver of the benchmark `traffic`, at 100 jobs a second. These jobs have
-no context, so the replica's sampler decides.
+The part `steady` uses the producers and receiver of the `traffic` benchmark, at 100 jobs per second. Those jobs have no
+trace context, so the replica's sampler decides.
 """
 
 import contextlib
@@ -31,7 +31,8 @@ from tests.support.waiting import eventually
 NO_STATEMENTS = "100 % without statements"
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0, NO_STATEMENTS: 1.0}
 RATE_PER_S = 100
-TURN_S = 10.0  # twice the SDK's interval between exports, so that a turn exports about as many spans as it creates
+# Twice the SDK's export interval, so that a round exports about as many spans as it creates.
+TURN_S = 10.0
 SLOTS = 64
 WARM_UP = 600  # more than the SDK's batch of 512 spans
 _INSERT = b"""
@@ -44,7 +45,7 @@ SELECT 'bench', 'bench', to_json(repeat('x', 498)),
 
 
 def variables(side: str, collector: str) -> Mapping[str, str]:
-    """The variables for a replica that exports that share."""
+    """Returns the environment variables that configure a replica for the tracing variant `side`."""
     if side == "off":
         return {}
     return {
@@ -59,7 +60,7 @@ def variables(side: str, collector: str) -> Mapping[str, str]:
 async def deliveries_per_cpu_s(
     installation: Installation, connection: psycopg.Connection, url: str, side: str, jobs: int, collector: str
 ) -> float:
-    """One replica delivers so many jobs to `url`."""
+    """Lets one replica deliver `jobs` jobs to `url`, and returns its deliveries per CPU second."""
     truncate_outbox(connection)
     destinations = {DESTINATION: {"url": url, "max_in_flight": SLOTS}}
     installation.environment = {
@@ -67,7 +68,7 @@ async def deliveries_per_cpu_s(
         **variables(side, collector),
     }
     async with running_replica(installation, destinations, log={"level": "warning"}) as replica:
-        # What comes first opens connections, and the first batch that is full imports what exports it.
+        # Warm up: the first jobs open connections, and the first full batch of spans imports the exporter.
         connection.execute(_INSERT, {"share": 1.0, "jobs": WARM_UP})
         await wait_until_drained(connection, replica)
         if side != "off":
@@ -79,13 +80,13 @@ async def deliveries_per_cpu_s(
 
 
 def _ended_children_s() -> float:
-    """CPU seconds of all child processes that have ended."""
+    """Returns the CPU seconds of all child processes that have exited."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
 
 
 async def backlog(rounds: int, jobs: int) -> dict[str, list[float]]:
-    """Each side's deliveries per CPU second in each round. The sides begin a round in turn."""
+    """Returns each variant's deliveries per CPU second in each round, rotating which variant runs first."""
     found: dict[str, list[float]] = {side: [] for side in SHARES}
     order = list(SHARES)
     async with temp_installation() as installation:
@@ -98,7 +99,7 @@ async def backlog(rounds: int, jobs: int) -> dict[str, list[float]]:
 
 
 async def steady(rounds: int) -> dict[str, list[float]]:
-    """The same at a steady rate. Each side has a replica and a server of its own, which idle between its turns."""
+    """Like `backlog`, but at a steady rate. Each variant has its own replica and server, which idle between rounds."""
     found: dict[str, list[float]] = {side: [] for side in SHARES}
     order = list(SHARES)
     async with contextlib.AsyncExitStack() as stack:
@@ -131,7 +132,7 @@ async def measure(*, only: Sequence[str] = ("backlog", "steady"), rounds: int = 
 
 
 def report(found: Mapping[str, list[float]]) -> Figures:
-    """The medians, and of the ratios within each round the median, least and most."""
+    """Prints and returns each variant's median, and its ratio to the variant without tracing."""
     print(f"{'tracing':25}{'deliveries per CPU s':>22}{'of off':>9}{'least':>8}{'most':>8}")
     figures: dict[str, float] = {}
     for side, each in found.items():

@@ -1,8 +1,8 @@
-"""The relay beside two outboxes that send HTTP themselves: pgrelay, and the extension ulak.
+"""Compares the relay with two outboxes that send HTTP requests themselves: pgrelay, and the ulak extension.
 
-RELAY_TEST_ULAK names the folder with the programs of a PostgreSQL that has ulak; all three then run on that build.
-The run fails if a job did not arrive in time, or if the relay or ulak sent one unsigned or out of order. pgrelay
-offers neither signatures nor order. The short form has one turn with a tenth of the jobs.
+Set RELAY_TEST_ULAK to the `bin` directory of a PostgreSQL build that has ulak. All three senders then use that build.
+The run fails if a job does not arrive in time, or if the relay or ulak sends a job unsigned or out of order. pgrelay
+supports neither signatures nor ordering. A short run has one round with a tenth of the jobs.
 """
 
 import functools
@@ -26,9 +26,9 @@ _QUICK_SHARE = 10
 
 @dataclass(frozen=True)
 class Case:
-    """A backlog and its receiver. pgrelay gets fewer jobs, so that its turn is about as long as the others'.
+    """A backlog and its receiver's delay. pgrelay gets fewer jobs, so that its round lasts about as long as the rest.
 
-    More slots cost pgrelay more CPU time for a request, so its first turn tries each of `pgrelay_slots`.
+    pgrelay's CPU time per request grows with its concurrency, so its first round tries each value of `pgrelay_slots`.
     """
 
     jobs: int
@@ -46,7 +46,7 @@ CASES = {
 
 
 def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, RoundResult]:
-    """Lets the senders that this machine has take turns. One with several ways to start keeps its fastest."""
+    """Runs the available senders in alternating rounds. A sender with several configurations keeps the fastest."""
     starts: dict[str, list[SenderFactory]] = {"relay": [functools.partial(sides.relay, ulak)]}
     if ulak:
         starts["ulak"] = [functools.partial(sides.ulak, ulak)]

@@ -1,4 +1,4 @@
-"""How each of the three senders is started and tuned. Each turn has a new server, of the same build for all."""
+"""Starts and tunes the relay, pgrelay and ulak. Every round gets a new server from the same PostgreSQL build."""
 
 import functools
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,11 +19,11 @@ from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
 
-# No statements are counted, since that would cost the senders with many statements more than the others.
+# Disable pg_stat_statements, whose overhead would penalize the senders that run more statements.
 _OPTIONS = {name: value for name, value in OPTIONS.items() if "pg_stat_statements" not in name + value}
 _PGRELAY = Side("pgrelay", "peers/pgrelay.py", "SELECT count(*) FROM pgrelay_job WHERE status <> 'succeeded'")
 _ULAK_WORKERS = 4
-#: A worker of ulak takes one batch after each pause. So the pause is its shortest, and the batch its largest.
+#: A ulak worker takes one batch per poll, so use the minimum poll interval and the maximum batch size.
 _ULAK = {
     "shared_preload_libraries": "ulak",
     "ulak.database": "postgres",
@@ -32,12 +32,13 @@ _ULAK = {
     "ulak.batch_size": "1000",
     "ulak.http_batch_capacity": "1000",
     "ulak.http_max_connections_per_host": str(SLOTS // _ULAK_WORKERS),
-    "ulak.http_timeout": "60",  # it includes the wait for a connection, behind the rest of the batch
+    "ulak.http_timeout": "60",  # includes the wait for a connection behind the rest of the batch
     "ulak.http_allow_internal_urls": "on",
     "ulak.log_level": "warning",
 }
 _ULAK_LEFT = "SELECT count(*) FROM ulak.queue WHERE status <> 'completed'"
-# Its function for batches takes no ordering key, and the one for single jobs reads the whole queue at each call.
+# Insert directly, because ulak's batch function takes no ordering key, and its single-job function reads the whole
+# queue on every call.
 _ULAK_INSERT = """
 INSERT INTO ulak.queue (endpoint_id, payload, ordering_key, status, next_retry_at, created_at)
 SELECT e.id, j.payload::jsonb, j.entity, 'pending', now(), clock_timestamp()
@@ -47,14 +48,14 @@ SELECT e.id, j.payload::jsonb, j.entity, 'pending', now(), clock_timestamp()
 
 @contextmanager
 def relay(binaries: Path | None, url: str) -> Iterator[Sender]:
-    """One replica with default settings."""
+    """Runs one replica with default settings."""
     with _server(binaries) as (sandbox, postgres), start_sender(sandbox, postgres, RELAY, url) as sender:
         yield sender
 
 
 @contextmanager
 def pgrelay(binaries: Path | None, url: str, *, slots: int) -> Iterator[Sender]:
-    """One worker. Its queue is paused for the INSERTs, which would wait for a lock of a stopped process."""
+    """Runs one pgrelay worker. Loading pauses its queue, since a suspended worker's locks would block the INSERTs."""
     side = replace(_PGRELAY, python=runtimes.pgrelay_python(), environment={"BENCH_URL": url})
     with _server(binaries) as (sandbox, postgres):
         stage = SideRunner(sandbox, postgres, side)
@@ -73,7 +74,7 @@ def pgrelay(binaries: Path | None, url: str, *, slots: int) -> Iterator[Sender]:
 
 @contextmanager
 def ulak(binaries: Path | None, url: str) -> Iterator[Sender]:
-    """Four background workers of the server, with as many requests in flight together as the relay has."""
+    """Runs four ulak background workers, with the same total concurrency as the relay."""
     with _server(binaries, _ULAK) as (_, postgres), psycopg.connect(postgres.dsn(), autocommit=True) as connection:
         connection.execute("CREATE EXTENSION ulak")
         endpoint = {"url": url, "method": "POST", "signing_secret": ENVIRONMENT["BENCH_SECRET"]}

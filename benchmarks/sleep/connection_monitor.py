@@ -1,4 +1,4 @@
-"""The replicas' connections as the server sees them: in its log, and in samples of pg_stat_activity."""
+"""Monitors the replicas' database connections through the server log and samples of pg_stat_activity."""
 
 import asyncio
 import re
@@ -17,21 +17,21 @@ _REFUSED = re.compile(r"too many clients already|remaining connection slots are 
 
 
 class ConnectionMonitor:
-    """Counts from its creation on. Each replica has a role of its own, so every kind of connection counts."""
+    """Counts connections from its creation on. Each replica has its own role, so all of its connections are seen."""
 
     def __init__(self, connection: AsyncConnection, log: Path) -> None:
         self._connection = connection
         self._log, self._offset = log, log.stat().st_size
         self._opened: Counter[tuple[str, str]] = Counter()
-        #: The process on the server that takes the samples.
+        #: The PID of the backend that takes the samples.
         self.pid = connection.info.backend_pid
-        #: The most connections of each replica in one sample.
+        #: Each replica's peak number of connections in any sample.
         self.most = dict.fromkeys(REPLICAS, 0)
-        #: When each database was last seen awake: a visit is one connection, and an awake database has more.
+        #: When each database was last seen awake. A visit uses one connection, and an awake database has several.
         self.awake_s: dict[str, float] = {}
 
     async def sample(self) -> None:
-        """Takes samples until it is cancelled."""
+        """Samples pg_stat_activity until the task is canceled."""
         while True:
             sessions = await (await self._connection.execute(_SESSIONS, [list(REPLICAS)])).fetchall()
             for replica, number in Counter(replica for replica, _ in sessions).items():
@@ -42,7 +42,7 @@ class ConnectionMonitor:
             await asyncio.sleep(_EVERY_S)
 
     def opened(self) -> Counter[tuple[str, str]]:
-        """How many connections each replica has opened to each listed database."""
+        """Returns the number of connections opened so far, by (replica, database)."""
         with self._log.open("rb") as file:
             file.seek(self._offset)
             lines, end, _ = file.read().rpartition(b"\n")
@@ -52,5 +52,5 @@ class ConnectionMonitor:
 
 
 def count_rejected(log: Path) -> int:
-    """How many connections, of anyone, the server has refused for lack of room."""
+    """Counts the connections from any client that the server rejected because its connection limit was reached."""
     return len(_REFUSED.findall(log.read_text(errors="replace")))

@@ -1,4 +1,4 @@
-"""The measurements. Each has sleeping databases of its own, and ends when its jobs have arrived."""
+"""The measurements of the sleep benchmark. Each uses different sleeping databases, and ends when its jobs arrive."""
 
 import asyncio
 import contextlib
@@ -18,12 +18,12 @@ from benchmarks.multidb.backlogs import uncommitted_backlogs
 from benchmarks.sleep.plan import BUSY_PER_S, HERD, REPLICAS, SLEEP_AFTER_S
 from benchmarks.sleep.server import ListedDatabases
 
-# A request without effect would otherwise hold up the run until the next visit, for each database.
+# Without this timeout, an ineffective wake request would delay the run until the next visit, for every database.
 _WOKEN_WITHIN_S = 5.0
 
 
 async def visit_cpu(listed: ListedDatabases) -> tuple[float, float]:
-    """The CPU time in ms of the replicas and of the server while all databases sleep, for each visit."""
+    """Returns the CPU time per visit in ms of the replicas and of the server, while all databases are asleep."""
     with psycopg.connect(listed.postgres.dsn(), autocommit=True) as connection, without_autovacuum(connection):
         before, watching_s = listed.watch.opened().total(), cpu.process_cpu_s(listed.watch.pid)
         meter = cpu.Meter(listed.postgres, [replica.process for replica in listed.ledger.replicas])
@@ -36,13 +36,13 @@ async def visit_cpu(listed: ListedDatabases) -> tuple[float, float]:
 
 
 async def deliveries(listed: ListedDatabases) -> float:
-    """Jobs a second with a backlog in each busy database, after a warm-up."""
+    """Returns the throughput with a backlog in each busy database, after a warm-up."""
     await _drain(listed, listed.plan.backlog // 8)
     return await _drain(listed, listed.plan.backlog)
 
 
 async def wake(listed: ListedDatabases) -> float:
-    """The p50 in ms from commit to receiver, with a wake request after the commit."""
+    """Returns the median commit-to-receiver latency in ms when a wake request follows the commit."""
     committed = {}
     async with _busy(listed):
         for turn, name in enumerate(listed.names[listed.plan.busy :][: listed.plan.woken]):
@@ -56,7 +56,7 @@ async def wake(listed: ListedDatabases) -> float:
 
 
 async def visit(listed: ListedDatabases) -> float:
-    """The longest time in seconds from commit to receiver, without a request."""
+    """Returns the maximum commit-to-receiver latency in seconds without a wake request."""
     committed = {}
     async with _busy(listed):
         for name in listed.names[-listed.plan.visited :]:
@@ -68,7 +68,7 @@ async def visit(listed: ListedDatabases) -> float:
 
 
 async def herd(listed: ListedDatabases) -> float:
-    """The seconds from the first INSERT until the jobs of all databases have arrived, without a request."""
+    """Inserts jobs into all databases without wake requests, and returns the seconds until all have arrived."""
     began_s = time.monotonic()
     await asyncio.gather(*(listed.commit(name, HERD) for name in listed.names))
     print(f"  {HERD * len(listed.names)} jobs inserted in {time.monotonic() - began_s:.1f} s", flush=True)
@@ -77,7 +77,7 @@ async def herd(listed: ListedDatabases) -> float:
 
 
 async def _drain(listed: ListedDatabases, jobs: int) -> float:
-    """Divides jobs among the busy databases, commits them at once, and wakes both replicas. Returns jobs a second."""
+    """Commits `jobs` across the busy databases, wakes both replicas, and returns the jobs delivered per second."""
     before = listed.ledger.arrived
     async with uncommitted_backlogs(listed.busy, listed.ledger, jobs):
         began_s = time.monotonic()
@@ -93,7 +93,7 @@ async def _wake_busy(listed: ListedDatabases) -> None:
 
 @contextlib.asynccontextmanager
 async def _busy(listed: ListedDatabases) -> AsyncIterator[None]:
-    """Meanwhile each busy database gets single jobs, each with a wake request, as a producer sends it."""
+    """During the block, commits single jobs to each busy database, each followed by a wake request."""
     over = asyncio.Event()
 
     async def produce(name: str, next_s: float) -> None:
@@ -108,7 +108,8 @@ async def _busy(listed: ListedDatabases) -> AsyncIterator[None]:
     async with asyncio.TaskGroup() as group:
         for number, name in enumerate(listed.busy):
             group.create_task(produce(name, time.monotonic() + number / len(listed.busy) / BUSY_PER_S))
-        await asyncio.sleep(SLEEP_AFTER_S)  # until the busy ones are awake, and those of the part before are not
+        # Wait until the busy databases are awake, and those from the previous part are asleep.
+        await asyncio.sleep(SLEEP_AFTER_S)
         yield
         over.set()
     await listed.ledger.drained(listed.plan.deadline_s)

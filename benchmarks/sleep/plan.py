@@ -1,24 +1,24 @@
-"""The two sizes of a run."""
+"""The sizes of a short and a full run of the sleep benchmark."""
 
 from dataclasses import dataclass
 
 MAX_CONNECTIONS = 200
-#: The replicas' names, which are also those of their roles.
+#: The replicas' names, which are also the names of their database roles.
 REPLICAS = ("one", "two")
 POOL_SIZE = 2
 SLEEP_AFTER_S = 2
-#: Jobs a second for each busy database, while latencies are measured.
+#: Jobs per second for each busy database while latencies are measured.
 BUSY_PER_S = 2
-#: Jobs for each database in the herd.
+#: Jobs per database in the part `herd`, in which all databases get jobs simultaneously.
 HERD = 10
 
 
 @dataclass(frozen=True)
 class Plan:
-    """`woken` databases get a job and a request, and `visited` ones only a job. The busy ones share `backlog` jobs.
+    """The sizes of a run. `woken` databases get a job and a wake request, and `visited` databases get only a job.
 
-    A job that has not arrived after `deadline_s` is lost. A run that expects a `noisy` machine does not wait for the
-    disk.
+    The busy databases share `backlog` jobs. A job that has not arrived after `deadline_s` counts as lost. A run that
+    expects a `noisy` machine disables fsync.
     """
 
     databases: int
@@ -34,7 +34,7 @@ class Plan:
 
     @property
     def names(self) -> list[str]:
-        """All databases, the busy ones first."""
+        """The names of all databases, starting with the busy ones."""
         return [f"db{number}" for number in range(self.databases)]
 
 

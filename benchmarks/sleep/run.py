@@ -1,9 +1,8 @@
-"""Two replicas with 1,000 databases that sleep.
+"""Measures two replicas that serve 1,000 mostly sleeping databases.
 
-They are on one server with 200 connections, and 20 of them are busy. The run fails if a job is lost, out of order, or
-has the name of another database. `memory` brings the herd, in which every database is awake.
-
-The short form has 100 databases, and does not wait for the disk.
+The databases share one server with 200 connections, and 20 of them are busy. The run fails if a job is lost, arrives
+out of order, or carries the wrong database name. `memory` also runs `herd`, which gives every database jobs. A short
+run has 100 databases, and disables fsync.
 """
 
 from collections.abc import Sequence
@@ -29,7 +28,7 @@ _OPTIONS = {
 
 
 async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
-    """Prints the figures, and returns them."""
+    """Runs the selected parts, and prints and returns their results."""
     plan = length(SHORT, LONG)
     raise_open_file_limit()
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as postgres:
@@ -38,7 +37,7 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         await server.copy(plan.names)
         print(f"  {plan.databases} databases are created", flush=True)
         figures = await _measured(server, only)
-        postgres.kill()  # its files are removed next, so there is nothing to write out
+        postgres.kill()  # the data is deleted next, so skip the shutdown checkpoint
     return {"databases": plan.databases, **figures, "logged": server.logged, **report_totals(server.totals)}
 
 
@@ -46,7 +45,7 @@ async def _measured(server: Server, only: Sequence[str]) -> Figures:
     figures: Figures = {"measured": {}}
 
     def add(name: str, figure: float, unit: str = "", *behind: float) -> None:
-        """The numbers `behind` a figure are its case and its baseline, or one for each replica."""
+        """Records and prints a result. `behind` has its underlying values: case and baseline, or one per replica."""
         figures[name] = round(figure, 3)
         if behind:
             figures["measured"][name] = [round(each, 1) for each in behind]
@@ -77,10 +76,10 @@ async def _measured(server: Server, only: Sequence[str]) -> Figures:
 
 
 async def _baseline(server: Server) -> float:
-    """Jobs a second with only the busy databases listed."""
+    """Returns the baseline throughput, with only the busy databases listed."""
     busy = server.plan.names[: server.plan.busy]
     async with server.listed(busy) as listed:
         per_s = await measurements.deliveries(listed)
     assert per_s, "the baseline has delivered nothing"
-    await server.copy(busy)  # so that the case, too, begins with empty tables
+    await server.copy(busy)  # reset, so that the main run also starts with empty tables
     return per_s

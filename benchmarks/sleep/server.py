@@ -31,7 +31,8 @@ from tests.support.queries import rows
 
 _TEMPLATE = "synced"
 _TOKEN = secrets.token_urlsafe()
-# With the busy databases' and the watch's, these stay well within the 44 connections that the replicas leave.
+# The maximum number of short-lived producer connections. Together with the connections to the busy databases and the
+# monitor's, this stays well within the 44 connections that the replicas leave free.
 _PASSING = 8
 _JOBS = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -42,7 +43,7 @@ RETURNING id
 
 @dataclass
 class ListedDatabases:
-    """The databases that both replicas list. `busy` has a connection to each busy one."""
+    """The databases that both replicas list. `busy` has an open connection to each busy database."""
 
     postgres: Postgres
     plan: Plan
@@ -55,7 +56,7 @@ class ListedDatabases:
     _passing: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_PASSING))
 
     async def commit(self, database: str, number: int = 1) -> tuple[Job, float]:
-        """Commits jobs of two entities. Returns the first one, and the time of the commit."""
+        """Commits `number` jobs, alternating between two entities. Returns the first job and the commit time."""
         async with contextlib.AsyncExitStack() as stack:
             if (connection := self.busy.get(database)) is None:
                 await stack.enter_async_context(self._passing)
@@ -65,16 +66,16 @@ class ListedDatabases:
             return jobs[0], time.monotonic()
 
     async def wake(self, database: str, turn: int) -> None:
-        """Sends a wake request to the replica whose turn it is."""
+        """Sends a wake request to one replica, chosen round-robin by `turn`."""
         response = await self.client.post(f"http://127.0.0.1:{self.ports[turn % len(self.ports)]}/wake/{database}")
         assert response.status_code == httpx.codes.ACCEPTED, f"/wake/{database}: {response.status_code} {response.text}"
 
     async def until(self, holds: Callable[[], bool]) -> bool:
-        """Waits until `holds`, at most until the plan's deadline. Returns whether it holds."""
+        """Waits until `holds` returns true or the plan's deadline passes, and returns the final result."""
         return await self.ledger.until(holds, self.plan.deadline_s)
 
     async def settled(self) -> None:
-        """Waits until both replicas have been to every database, and all sleep."""
+        """Waits until both replicas have visited every database, and all databases are asleep."""
         pairs = len(REPLICAS) * len(self.names)
         assert await self.until(lambda: len(self.watch.opened()) == pairs), "the replicas did not visit every database"
         visited_s = time.monotonic()
@@ -85,7 +86,7 @@ class ListedDatabases:
 
 @dataclass
 class Server:
-    """`totals` sums the counts of the ledgers, and `logged` counts the replicas' warnings and errors."""
+    """The database server. `totals` sums all ledger counts, and `logged` counts the replicas' warnings and errors."""
 
     sandbox: Sandbox
     postgres: Postgres
@@ -96,13 +97,13 @@ class Server:
 
     @property
     def log(self) -> Path:
-        """The server's log."""
+        """The path of the PostgreSQL log."""
         return self.sandbox.path / "postgres.log"
 
     async def prepare(self) -> None:
         """Creates a migrated and synced template, the replicas' roles, and the table that lists databases."""
         dsn = await asyncio.to_thread(self.postgres.create_database, _TEMPLATE)
-        # Neither command sends a request.
+        # The URL is a placeholder, because neither command sends a request.
         async with self._installation("http://127.0.0.1/", **database_settings({SINGLE: dsn})) as installation:
             for verb in ("migrate", "sync"):
                 await installation.succeed(verb)
@@ -114,9 +115,9 @@ class Server:
                 await connection.execute(sql.SQL("CREATE ROLE {} LOGIN IN ROLE outbox_relay").format(role))
 
     async def copy(self, names: Sequence[str]) -> None:
-        """Makes each of these databases a new copy of the template."""
+        """Creates or recreates each of these databases as a copy of the template."""
         async with connected(self.postgres.dsn()) as connection:
-            # Copying files writes no WAL, but needs two checkpoints, which are quick only without fsync.
+            # FILE_COPY does not write the data to WAL, but needs two checkpoints, which are fast only without fsync.
             await connection.execute("ALTER SYSTEM SET fsync = off")
             await connection.execute("SELECT pg_reload_conf()")
             create = sql.SQL("CREATE DATABASE {} TEMPLATE {} STRATEGY file_copy")
@@ -124,13 +125,13 @@ class Server:
                 await connection.execute(sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(name))
                 await connection.execute(create.format(name, sql.Identifier(_TEMPLATE)))
             if not self.plan.noisy:
-                await asyncio.to_thread(os.sync)  # or the copies would be written during a measurement
+                await asyncio.to_thread(os.sync)  # otherwise the copies are flushed during a measurement
                 await connection.execute("ALTER SYSTEM RESET fsync")
                 await connection.execute("SELECT pg_reload_conf()")
 
     @contextlib.asynccontextmanager
     async def listed(self, names: Sequence[str]) -> AsyncIterator[ListedDatabases]:
-        """Starts two replicas that list these databases, and yields once all of them sleep."""
+        """Starts two replicas that list these databases, and yields once all databases are asleep."""
         async with contextlib.AsyncExitStack() as stack:
             enter, ledger = stack.enter_async_context, DatabaseLedger(named=True)
             control = await enter(connected(self.postgres.dsn()))
@@ -155,7 +156,7 @@ class Server:
 
     @contextlib.asynccontextmanager
     async def _replica(self, name: str, url: str, port: int) -> AsyncIterator[Replica]:
-        """A replica with a role of its own. Afterwards its log is counted, and each new kind of event printed."""
+        """Runs a replica under its own role. Afterward, counts its log events, and prints the first of each kind."""
         listed = {
             "dsn": make_conninfo(self.postgres.dsn(), user=name),
             "query": "SELECT name, name AS dbname FROM listed",

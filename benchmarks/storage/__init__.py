@@ -1,1 +1,1 @@
-"""What the table and its size cost: pages read, WAL and retention."""
+"""Benchmarks of storage costs as the job table grows: buffer reads, WAL and retention."""

@@ -1,6 +1,6 @@
-"""Whether a claim costs more where a table is large or in trouble: pages touched, by EXPLAIN (ANALYZE, BUFFERS).
+"""Measures whether a claim accesses more buffers in a large or unhealthy table, using EXPLAIN (ANALYZE, BUFFERS).
 
-The situations are those of `tests/support/engine/claim_cost.py`, at the sizes given here, and a plain backlog.
+It covers a plain backlog and the situations in `tests/support/engine/claim_cost.py`, at the sizes defined here.
 """
 
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ OPTIONS = {"max_wal_size": "8GB"}
 
 
 async def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str, int]:
-    """Pages of each situation's dearest claim, whatever the planner knows of the table."""
+    """Returns the highest buffer count of a claim in each situation, over all plan modes and statistics states."""
     dsn = await create_migrated_db(postgres, name)
     found = await claims.costs(dsn, sizes)
     planner = Planner(dsn)
@@ -42,19 +42,20 @@ async def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dic
     dearest: dict[str, int] = {}
     for (situation, _, _), pages in found.items():
         dearest[situation] = max(pages, dearest.get(situation, 0))
-    # Without a sweep mark, a claim would walk what vacuum could not remove. No claim runs without one.
+    # Omit the claim without a cursor, which scans all dead tuples that vacuum cannot remove. A replica's claims always
+    # use a cursor.
     dearest.pop(claims.FROM_THE_FRONT)
     return dearest
 
 
 async def measure_claim_pages(postgres: Postgres, sizes: Mapping[str, int]) -> dict[str, tuple[int, int]]:
-    """Of each situation the pages in a small table, and at these sizes."""
+    """Returns each situation's buffer count in a small table and in a table of the given sizes."""
     small, large = await _costs(postgres, "flat_small", SMALL), await _costs(postgres, "flat_large", sizes)
     return {situation: (small[situation], pages) for situation, pages in large.items()}
 
 
 def print_table(found: Mapping[str, tuple[int, int]]) -> None:
-    """Prints what `flatness` found."""
+    """Prints the result of `measure_claim_pages`."""
     print(f"{'':56}{'small':>7}{'large':>7}{'ratio':>7}")
     for situation, (small, large) in found.items():
         print(f"{situation:56}{small:7}{large:7}{large / small:7.2f}", flush=True)

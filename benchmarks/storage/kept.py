@@ -1,11 +1,11 @@
-"""What delivered jobs cost while retention keeps them, and while it deletes them.
+"""Measures how delivered jobs affect claims, while retention keeps them and while it deletes them.
 
-One table has no delivered jobs, another has `--jobs`, with payloads of `--payload-bytes`. Claims of 64 jobs alternate
-between both, and between a retention that rests and one that deletes at the pace of a replica. So other load on the
-machine slows all of them.
+One table has no delivered jobs, and another has `--jobs` of them with payloads of `--payload-bytes`. Claims of 64 jobs
+alternate between the two tables, and between idle retention and retention that deletes at a replica's normal pace.
+Background load therefore affects all three cases equally.
 
-Each ratio compares a line with the one above it, and its goal is 1.1. The primary key of more jobs has more levels, and
-each costs one page for each job. CPU time is that of the session that claims.
+Each ratio compares a line with the line above, and the target is at most 1.1. A larger table has a deeper primary key
+index, and each extra level costs one page per job. CPU time is measured for the claiming session.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ _WEEK = 500 * 7 * 86_400
 
 
 class Cost(NamedTuple):
-    """What one claim takes."""
+    """The buffer count, duration and CPU time of one claim."""
 
     pages: float
     ms: float
@@ -47,19 +47,20 @@ class Cost(NamedTuple):
 
 
 class Table:
-    """A table with delivered jobs, and a session that claims others from it."""
+    """A job table that contains delivered jobs, and a session that claims pending jobs from it."""
 
     def __init__(self, dsn: str, jobs: int, payload_bytes: int) -> None:
         fill(dsn, INSERT_OLD_JOBS, payload_bytes, jobs)
         with connect(dsn) as connection:
             self.sizes = fetch_row(connection, _BYTES)
-            # A claim that is taken back leaves dead index entries, so the next one gets other jobs.
+            # A rolled-back claim leaves dead index entries, so each claim gets its own destination.
             names = [f"probe-{number}" for number in range(_ROUNDS * _CLAIMS)]
             for name in names:
                 connection.execute(JOBS, (name, SLOTS))
             connection.execute("VACUUM ANALYZE outbox.job")
             if not jobs:
-                # Autovacuum would run here after every few claims, and make them slower than beside millions of jobs.
+                # In this small table, autovacuum would run every few claims, and make them slower than in the large
+                # table.
                 connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = false)")
         self.dsn = dsn
         self._names = cycle(names)
@@ -67,7 +68,7 @@ class Table:
         [[self._pid]] = self.planner.fetch("SELECT pg_backend_pid()")
 
     def claims(self) -> list[Cost]:
-        """Claims several times."""
+        """Runs `_CLAIMS` claims, and returns the cost of each."""
         found = []
         for _ in range(_CLAIMS):
             began_s = process_cpu_s(self._pid)
@@ -77,7 +78,7 @@ class Table:
 
 
 async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], float]:
-    """Returns the costs of all claims, and the seconds for which retention deleted."""
+    """Returns the claim costs for each case, and the total seconds that retention spent deleting."""
     costs: dict[str, list[Cost]] = {"none": [], "kept": [], "deleted meanwhile": []}
     deleting_s = 0.0
     async with Database(kept.dsn, name="retention", pool_size=1) as database:
@@ -89,7 +90,7 @@ async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], flo
                 await asyncio.sleep(await retainer.step())
 
         for number in range(_ROUNDS):
-            # In any order, since vacuum follows each deletion.
+            # Shuffle the cases, because vacuum runs after each deletion and affects the next case.
             for name in random.Random(number).sample(list(costs), len(costs)):
                 began_s = time.monotonic()
                 deleting = asyncio.create_task(delete()) if name == "deleted meanwhile" else None
@@ -103,7 +104,7 @@ async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], flo
 
 
 async def measure(*, jobs: int = 2_000_000, payload_bytes: int = 500) -> Figures:
-    """Prints the figures."""
+    """Prints the storage per job, the deletion rate and the claim costs."""
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
         none = Table(await create_migrated_db(postgres, "none"), 0, payload_bytes)
         kept = Table(await create_migrated_db(postgres, "kept"), jobs, payload_bytes)

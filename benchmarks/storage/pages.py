@@ -1,6 +1,6 @@
-"""How much of the database each page of the dashboard reads, as PostgreSQL counts it.
+"""Measures the buffers that each dashboard page reads, according to PostgreSQL's statistics.
 
-Filling the table takes half a minute, or half an hour and 20 GB with `--jobs 50000000`.
+Filling the table takes half a minute by default. With `--jobs 50000000`, it takes half an hour and 20 GB.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ _IDS = {
     "hot": "SELECT min(id) FROM outbox.job WHERE destination = 'hot'",
 }
 
-# A week of 50 busy destinations.
+# A week of traffic statistics for 50 busy destinations.
 _TRAFFIC = """
 INSERT INTO outbox.traffic (step, at, destination, delivered, durations)
 SELECT step, date_trunc(step, now(), 'UTC') - n * ('1 ' || step)::interval, coalesce(d.name, 'other-' || place), 1,
@@ -66,9 +66,9 @@ SELECT step, date_trunc(step, now(), 'UTC') - n * ('1 ' || step)::interval, coal
 
 
 async def _buffers(dsn: str, path: str) -> float:
-    """Pages touched by one request, counted over several: so the plans of prepared statements are among them.
+    """Returns the mean buffer count per request. Several requests are sent, to include cached statement plans.
 
-    A session reports what it read at its end at the latest; so each page is asked through connections of its own.
+    A session is guaranteed to report its statistics only when it ends, so each page uses its own connections.
     """
     before = await _one(dsn, _BUFFERS)
     async with site(dsn) as found, found.browser() as browser:
@@ -86,7 +86,7 @@ async def _one(dsn: str, query: str) -> int:
 
 
 async def measure(*, jobs: int = 2_000_000) -> Figures:
-    """Prints the buffers of each page."""
+    """Prints the buffer count of each page."""
     with Sandbox() as sandbox, Postgres(sandbox, options=OPTIONS, tcp=True) as postgres:
         dsn = await create_migrated_db(postgres, "pages")
         await asyncio.to_thread(fill, dsn, jobs // 14)

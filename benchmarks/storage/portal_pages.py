@@ -1,4 +1,4 @@
-"""The buffers that each page of the portal reads, with 100,000 endpoints and 10 million jobs."""
+"""Measures the buffers that each portal page reads, with 100,000 endpoints and 10 million jobs."""
 
 from benchmarks.catalog import Figures
 from relay.local.sandbox import Sandbox
@@ -6,12 +6,12 @@ from tests.support.environment import OPTIONS
 from tests.support.postgres import Postgres
 from tests.support.web.portal_buffers import meter
 
-# The tenant's jobs lie so far apart that each is on a page of its own.
+# One in this number of jobs belongs to the measured tenant, so that each of its jobs is on a separate heap page.
 EVERY = 100
 
 
 async def measure(*, endpoints: int = 100_000, jobs: int = 10_000_000) -> Figures:
-    """Prints the buffers of each page."""
+    """Prints the buffer count of each page."""
     with Sandbox() as sandbox, Postgres(sandbox, options=OPTIONS, tcp=True) as postgres:
         async with meter(postgres.create_database("portal")) as measured:
             await measured.grow(endpoints=endpoints, jobs=jobs, every=EVERY)

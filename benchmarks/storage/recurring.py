@@ -1,8 +1,8 @@
-"""How many more pages a job costs for each earlier job of its entity, while vacuum is held back.
+"""Measures the extra buffers that a job costs per earlier job of its entity, while a snapshot blocks vacuum.
 
-In each round, 100 entities get one job each, and one job of each is delivered. The last quarter of the rounds is
-compared with the second. The statements are the relay's, but no replica runs, so the counts do not depend on the
-machine. Claims start behind the dead entries of the due index, as a replica's do.
+In each round, 100 entities each get one job, and one job per entity is delivered. The last quarter of the rounds is
+compared with the second quarter. The benchmark runs the relay's statements without a replica, so the counts do not
+depend on the machine. As in a replica, claims start after the dead entries of the index of due jobs.
 """
 
 from dataclasses import dataclass
@@ -50,7 +50,7 @@ CASES = (
 
 
 async def pages(dsn: str, case: Case, *, held: bool) -> list[float]:
-    """Returns the pages of claims and settles for each job, in each quarter of the rounds."""
+    """Returns the buffers per job that claims and settles access, for each quarter of the rounds."""
     with (
         psycopg.connect(dsn, autocommit=True, user="producer") as producer,
         psycopg.connect(dsn, user="watcher") as holder,

@@ -1,6 +1,7 @@
-"""What old rows cost. A look at two million jobs, cleaning them beside deliveries, and twenty turnovers.
+"""Measures the cost of old rows: operator commands on 2 million jobs, retention during deliveries, and table bloat.
 
-Read the ratios; the figures belong to the machine they were made on.
+Bloat is measured over 20 turnovers, each of which replaces all rows. Compare the ratios, since the absolute numbers
+depend on the machine.
 """
 
 import os
@@ -41,8 +42,8 @@ from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 from tests.support.waiting import eventually
 
-# Vacuum's pauses shrink with the table, or a short run would end before the first one. Without images of whole pages
-# the log's bytes are those of the jobs, not those of a checkpoint that happened to be near.
+# `autovacuum_naptime` is scaled down like the table, or a short run would end before the first autovacuum. Full-page
+# writes are off, so that the WAL volume reflects the jobs and not the timing of checkpoints.
 OPTIONS = {"autovacuum_naptime": "1s", "full_page_writes": "off", "max_wal_size": "4GB", "synchronous_commit": "off"}
 SLOTS = 64
 _CHUNK = 500
@@ -50,7 +51,7 @@ _VACUUMS_A_TURN = 4
 _BYTES = 490
 _PROBES = 15
 
-# Each page a mix of all destinations; of each ten jobs six are done, two wait or will, one is blocked, one dead.
+# Every page mixes all destinations. Of every ten jobs, six are done, two are pending, one is blocked and one is dead.
 _MIX = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, claims, status, holds_lane, run_at, finished_at)
 SELECT 'd' || n %% {destinations} + 1, 't', CASE WHEN k.status IN ('blocked', 'dead') THEN 'e' || n / 100 END, '{{}}',
@@ -99,7 +100,7 @@ _LOOKS: Mapping[str, Sequence[tuple[str, Mapping[str, object]]]] = {
 
 
 def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
-    """The statements of `relay status`, as it asks them."""
+    """Returns the statements that `relay status` runs, with their parameters."""
     cap = per_destination(COUNT_CAP, destinations, minimum=MIN_CAP_PER_DESTINATION)
     names = [f"d{number}" for number in range(1, destinations + 1)]
     lanes = {
@@ -118,7 +119,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
 
 
 def fill(dsn: str, statement: bytes, *values: int) -> None:
-    """Writes rows past the triggers, and lets the planner know."""
+    """Empties the outbox, inserts rows with triggers disabled, and analyzes the job table."""
     with connect(dsn) as connection:
         truncate_outbox(connection)
         connection.execute("SET session_replication_role = replica")
@@ -127,7 +128,7 @@ def fill(dsn: str, statement: bytes, *values: int) -> None:
 
 
 def looks(dsn: str, jobs: int, destinations: int) -> Figures:
-    """Pages that a look reads of so many jobs, a failed attempt for each dead one, and as many operations."""
+    """Measures the buffers that operator commands read. Each dead job has one failed attempt and one operation."""
     fill(dsn, _MIX.format(destinations=destinations).encode(), jobs)
     with connect(dsn) as connection:
         names = "INSERT INTO outbox.destination (name) SELECT 'd' || n FROM generate_series(1, %s) AS n"
@@ -152,7 +153,7 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
 
 
 def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float]:
-    """Pages and milliseconds of one claim of 64, which is taken back."""
+    """Returns the buffer count and duration in ms of one claim of 64 jobs, which is rolled back."""
     asked = [ClaimRange(destination, priority, SLOTS, SLOTS) for priority in range(4)]
     parameters = {
         **claim_parameters(asked, single_row=False),
@@ -167,7 +168,7 @@ def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float
 
 
 async def _deliver(connection: psycopg.Connection, planner: Planner, jobs: int) -> tuple[float, int, float]:
-    """Delivers so many jobs; how many each second, and what a claim of another destination costs half-way."""
+    """Delivers `jobs` jobs. Returns the throughput, and the cost of a concurrent claim for another destination."""
     started_s = time.monotonic()
     connection.execute(JOBS, (DESTINATION, jobs))
     cost = claim_cost(planner)
@@ -176,7 +177,7 @@ async def _deliver(connection: psycopg.Connection, planner: Planner, jobs: int) 
 
 
 async def clean(installation: Installation, old: int, jobs: int) -> Figures:
-    """Deletes so many finished rows while others are delivered, beside the same deliveries with nothing to delete."""
+    """Compares deliveries while retention deletes `old` finished rows with deliveries while nothing is deleted."""
     dsn = installation.dsn
     fill(dsn, INSERT_OLD_JOBS, _BYTES, old)
     bursts: dict[bool, list[tuple[float, int, float]]] = {False: [], True: []}
@@ -208,7 +209,7 @@ async def clean(installation: Installation, old: int, jobs: int) -> Figures:
 
 
 async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
-    """Inserts, delivers and deletes so many jobs."""
+    """Inserts, claims, settles and deletes `jobs` jobs."""
     asked = [ClaimRange("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
     for _ in range(jobs // _CHUNK):
         connection.execute(JOBS, ("bench", _CHUNK))
@@ -220,10 +221,10 @@ async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, k
 
 
 async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:
-    """Pages of the table and of its indexes after each turn, and bytes of write-ahead log a job.
+    """Returns the table and index sizes in pages after each turnover, and the WAL bytes per job.
 
-    Vacuum runs after a fixed number of jobs. Autovacuum follows the clock, so the sizes would depend on how many jobs
-    the machine finishes in a second. The soak test watches the sizes under autovacuum.
+    Vacuum runs after a fixed number of jobs. Autovacuum is time-based, so it would make the sizes depend on the
+    machine's throughput. The soak test checks the sizes under autovacuum.
     """
     fill(dsn, INSERT_OLD_JOBS, _BYTES, live)
     sizes: list[dict[str, int]] = []
@@ -242,14 +243,14 @@ async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tup
 
 
 async def turn_over(dsn: str, live: int, turns: int) -> Figures:
-    """A table of `live` rows whose jobs are all replaced, so many times; then the same with a settle that deletes."""
+    """Measures bloat and WAL over `turns` turnovers of `live` rows, and then WAL when the settle deletes each job."""
     sizes, wal = await _turn_over(dsn, live, turns, keep_done=True)
     print(f"\npages after each of {turns} turnovers of {live:,} rows")
     figures, settled = {}, {}
     for name in sorted(sizes[0]):
         pages = [each[name] for each in sizes]
         print(f"  {name:16}{' '.join(f'{n:6}' for n in pages)}")
-        # The first turns make room for two versions of each row; from then on nothing should grow.
+        # The first turnovers allocate space for two versions of each row. After that, the size should be stable.
         settled[name] = max(pages[: len(pages) // 2])
         figures[f"turnover_{name}_growth"] = (pages[-1] + 1) / (settled[name] + 1)
     _, deleting = await _turn_over(dsn, live, max(1, turns // 5), keep_done=False)
@@ -270,7 +271,7 @@ async def measure(*, length: Length) -> Figures:
     """Prints a table for each part."""
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}")
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
-        # The turnovers switch autovacuum off, so they have a database of their own.
+        # The turnovers disable autovacuum, so they use a separate database.
         figures = await turn_over(await create_migrated_db(postgres, "turnover"), length(10_000, 50_000), length(5, 20))
         async with installation_on(sandbox, postgres, "cleaned") as installation:
             figures |= await clean(installation, length(30_000, 400_000), length(300, 1_000))

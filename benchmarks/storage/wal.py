@@ -1,10 +1,10 @@
-"""The WAL that a job writes in its whole life, with checkpoints, hint bits, vacuum and its DELETE.
+"""Measures the WAL that a job writes over its whole lifetime, including checkpoints, hint bits, vacuum and DELETE.
 
-A job lives for a day, and checkpoints come every few minutes. So each later step of its life is the first to change its
-page after a checkpoint, and logs that page whole. The benchmark puts a checkpoint before each such step.
+A job is kept for a day, while checkpoints occur every few minutes. Each later step is therefore the first change to the
+job's page after a checkpoint, and causes a full-page write. The benchmark runs a checkpoint before each such step.
 
-Each job has an entity of its own and 500 bytes of JSON with random ids, and is inserted with a commit of its own. It is
-either delivered at once, or waits in a backlog through a checkpoint and a vacuum.
+Each job has its own entity and 500 bytes of JSON with random ids, and is inserted in its own transaction. It is either
+delivered immediately, or waits in a backlog through a checkpoint and a vacuum.
 """
 
 import json
@@ -21,7 +21,8 @@ from benchmarks.kit.side_runner import OPTIONS, MajorOption, SideRunner, instrum
 from benchmarks.kit.sides import ONE_JOB_PER_LANE
 from relay.local.sandbox import Sandbox
 
-# Data checksums, which PostgreSQL 18 and the managed services turn on, log hint bits as `wal_log_hints` does.
+# `wal_log_hints` imitates data checksums, which PostgreSQL 18 and managed services enable, and which also log hint
+# bits.
 _USUAL = {**OPTIONS, "wal_log_hints": "on", "autovacuum": "off", "fsync": "off"}
 SERVERS = {
     "usual": _USUAL,
@@ -33,7 +34,7 @@ _WAL = "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
 
 
 def _payload(rng: random.Random) -> str:
-    """Returns about 500 bytes that compress as an order does. Equal bytes would flatter `wal_compression`."""
+    """Returns about 500 bytes of realistic order JSON. Repeated bytes would overstate `wal_compression`'s effect."""
 
     def id_() -> str:
         return str(uuid.UUID(int=rng.getrandbits(128)))
@@ -43,7 +44,7 @@ def _payload(rng: random.Random) -> str:
 
 
 def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]:
-    """Returns the bytes of WAL for each job, in each of the steps."""
+    """Returns the WAL bytes per job for each of `_STEPS`."""
     rng = random.Random(0)
     with stage.connect() as connection, stage.running(url) as replica, stage.producer() as put:
 
@@ -67,7 +68,7 @@ def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]
                 replica.send_signal(signal.SIGCONT)
             stage.drained(connection, replica)
 
-        stage.retain()  # the jobs of the warm-up
+        stage.retain()  # delete the warm-up jobs
         vacuum()
         found = [after_checkpoint(step) for step in (insert_and_deliver, vacuum, stage.retain, vacuum)]
         assert fetch_row(connection, "SELECT count(*) FROM outbox.job") == (0,), "retention has left jobs"
@@ -80,7 +81,7 @@ def measure(
     postgres: MajorOption = "embedded",
     jobs: Annotated[int, "of each row"] = 3_000,
 ) -> Figures:
-    """Prints two rows for each server."""
+    """Prints two rows per server configuration: for immediate delivery and for delivery from a backlog."""
     print(f"{'bytes of WAL for each job':28}{''.join(f'{step:>21}' for step in (*_STEPS, 'in all'))}")
     figures: Figures = {}
     for name in only:

@@ -1,4 +1,4 @@
-"""What many endpoints add to an INSERT, a start, `relay status`, a scrape, and an idle replica."""
+"""Measures what many endpoints add to the cost of an INSERT, startup, `relay status`, a scrape and an idle replica."""
 
 import asyncio
 import json
@@ -38,10 +38,10 @@ _SETTLING_S = 5.0
 
 
 async def inserts(_plan: Plan, case: Tenants, _baseline: Tenants) -> list[Comparison]:
-    """The backend's CPU time for a row with a commit of its own, as in `benchmarks.produce.insert`. No replica runs."""
+    """Compares the backend CPU time of a single-row INSERT for a tenant with one for a configured destination."""
     cost = await asyncio.to_thread(_insert_cost, case)
     rows = (1 + _INSERT_TURNS) * _ROWS_A_TURN
-    # A fault in routing does not fail the INSERT, and would be measured as a cheap route.
+    # Check the routing, because a routing error does not fail the INSERT and would just look cheap.
     routed = await value(case.connection, _ROUTED)
     assert routed == {"endpoint": rows, QUIET: rows}, json.dumps(routed)
     return [Comparison("insert", "µs", cost.us, cost.other_us, cost.ratio)]
@@ -55,7 +55,7 @@ def _insert_cost(side: Tenants) -> insert.Cost:
             "SET synchronous_commit = off; SET pg_stat_statements.track = none; SET ROLE outbox_producer"
         )
         backend = connection.info.backend_pid
-        # To wake another core costs more if that core is idle. 0 is this thread.
+        # Pin this thread (PID 0) and the backend to one core, because the cost of waking another core varies.
         cores = os.sched_getaffinity(0)
         for pid in (0, backend):
             os.sched_setaffinity(pid, {max(cores)})
@@ -76,7 +76,7 @@ def _insert_cost(side: Tenants) -> insert.Cost:
 
 
 async def starts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """The time from the start of the process to its first delivery to an endpoint."""
+    """Compares the time from process start to the first delivery to an endpoint."""
 
     async def start_s(side: Tenants, _turn: int) -> float:
         await side.stop()
@@ -88,7 +88,7 @@ async def starts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compariso
 
 
 async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """The time that `relay status` takes."""
+    """Compares the duration of `relay status`."""
 
     async def status_s(side: Tenants, _turn: int) -> float:
         began_s = time.monotonic()
@@ -99,7 +99,7 @@ async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compari
 
 
 async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """The time of a scrape, once the replica has sampled the gauges."""
+    """Compares the duration of a `/metrics` scrape, after the replica has sampled its gauges."""
     async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
 
         async def scraped(side: Tenants) -> bytes:
@@ -120,7 +120,7 @@ async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Compari
 
 
 async def idle(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """The statements of two running replicas that get no job. The broken endpoints get their probes meanwhile."""
+    """Compares the statements per minute of idle replicas, including the probes of failing endpoints."""
 
     async def per_minute(side: Tenants) -> float:
         await asyncio.sleep(_SETTLING_S)

@@ -1,4 +1,4 @@
-"""A seeded database, and its copies. Each copy is one side of a comparison, and has at most one replica."""
+"""A seeded template database and its copies. Each copy is one side of a comparison, and has at most one replica."""
 
 import contextlib
 from collections.abc import AsyncIterator
@@ -31,19 +31,19 @@ VALUES (%(tenant)s, %(topic)s, %(entity)s::text,
 
 
 def routing_fields(owner: str) -> dict[str, str | None]:
-    """The tenant and the topic of a job for a configured destination, or for a tenant."""
+    """Returns the tenant and topic that route a job to `owner`, which is a configured destination or a tenant."""
     configured = owner in {BUSY, QUIET}
     return {"owner": owner, "tenant": None if configured else owner, "topic": f"{owner}.paid" if configured else TOPIC}
 
 
 def receiver_path(owner: str) -> str:
-    """The path of a configured destination, or of a tenant's first endpoint."""
+    """Returns the URL path of a configured destination, or of a tenant's first endpoint."""
     return f"/{owner}/{0 if owner in {BUSY, QUIET} else 1}"
 
 
 @dataclass
 class Tenants:
-    """A copy of the database. Its replica serves HTTP on `port`. `peak_mib` is the most that a stopped one has had."""
+    """A copy of the seeded database. Its replica serves HTTP on `port`. `peak_mib` is updated when a replica stops."""
 
     installation: Installation
     connection: AsyncConnection
@@ -54,12 +54,12 @@ class Tenants:
 
     @property
     def replica(self) -> Replica:
-        """The one that runs."""
+        """The running replica."""
         [replica] = self.ledger.replicas
         return replica
 
     async def commit(self, owner: str) -> Job:
-        """Commits a job of a new entity for an owner with one receiver."""
+        """Commits a job with a new entity key for `owner`, which must have exactly one receiver."""
         entity = f"single-{next(_NUMBERS)}"
         job = job_at(receiver_path(owner), entity)
         self.ledger.expect([job])
@@ -67,13 +67,13 @@ class Tenants:
         return job
 
     async def start(self) -> None:
-        """Starts the replica, and returns when it has delivered a job to an endpoint."""
+        """Starts the replica, and waits until it has delivered a job to an endpoint."""
         job = await self.commit("solo-0")
         self.ledger.replicas.append(await self.installation.spawn())
         assert await self.ledger.until(lambda: job in self.ledger.at_s), "a new replica delivered nothing"
 
     async def stop(self) -> None:
-        """Kills the replica if one runs, since a drain would wait for the receivers that hang."""
+        """Kills the replica, if one is running. A graceful shutdown would wait for the hanging receivers."""
         if not self.ledger.replicas:
             return
         replica = self.ledger.replicas.pop()
@@ -84,7 +84,7 @@ class Tenants:
 
 @dataclass(frozen=True)
 class Template:
-    """A seeded database. Its copies share its receivers, and the newest has their ledger."""
+    """A seeded database. Its copies share the same receivers, which record to the ledger of the newest copy."""
 
     sandbox: Sandbox
     postgres: Postgres
@@ -94,7 +94,7 @@ class Template:
 
     @contextlib.asynccontextmanager
     async def copy(self) -> AsyncIterator[Tenants]:
-        """A copy whose broken endpoints have their first probes now."""
+        """Yields a copy of the database, in which the probes of failing endpoints are scheduled from now on."""
         name, port = f"{self.database}_{next(_NUMBERS)}", free_port()
         async with (
             temporary_database(self.postgres, self.database, name) as dsn,
@@ -108,7 +108,7 @@ class Template:
             await tenants.stop()
 
     def installation(self, dsn: str, port: int) -> Installation:
-        """An installation that delivers to the receivers, and serves HTTP on `port`."""
+        """Returns an installation that delivers to the receivers, and serves HTTP on `port`."""
         destinations = {
             name: {"url": origin + receiver_path(name)}
             for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)

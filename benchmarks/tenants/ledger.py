@@ -1,4 +1,4 @@
-"""What has arrived where. A path names its owner and a payload its event, so no database is needed to judge."""
+"""Records and verifies deliveries without a database: the path identifies the owner, and the payload the event."""
 
 import base64
 import hashlib
@@ -7,29 +7,29 @@ import json
 
 from benchmarks.kit.ledger import Job, Ledger
 
-# The scope of a job is an entity at one receiver.
+# A job's ledger scope is already one entity at one receiver, so each scope has a single lane.
 _ONE_LANE = b""
 
 
 def key_of(path: str) -> bytes:
-    """The signing key of the receiver at `path`, which is /TENANT/NUMBER or /DESTINATION/0."""
+    """Returns the signing key of the receiver at `path`, which is /TENANT/NUMBER or /DESTINATION/0."""
     return hashlib.sha256(path.encode()).digest()
 
 
 def webhook_secret(path: str) -> str:
-    """The same key as a secret of Standard Webhooks."""
+    """Returns the signing key for `path` in the Standard Webhooks secret format."""
     return "whsec_" + base64.b64encode(key_of(path)).decode()
 
 
 def job_at(path: str, entity: str, n: int = 0) -> Job:
-    """The copy of an event for the receiver at `path`."""
+    """Returns the ledger key of an event's copy for the receiver at `path`."""
     return f"{path} {entity}", n
 
 
 class TenantLedger(Ledger):
-    """A payload has its `owner`, its `entity`, and `n`, which rises within the entity.
+    """A ledger for payloads that contain `owner`, `entity`, and a number `n` that increases within the entity.
 
-    A request has `leaked` if it has another owner's payload, or is not signed with the secret of its path.
+    A request counts as `leaked` if it carries another owner's payload, or is not signed with the secret for its path.
     """
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class TenantLedger(Ledger):
         return {**super().counts(), "leaked": self.leaked}
 
     def take(self, path: str, headers: dict[bytes, bytes], body: bytes, at_s: float) -> None:
-        """Takes note of a request that is accepted. The names of `headers` are in lower case."""
+        """Verifies and records an accepted request. The names in `headers` must be lowercase."""
         event = json.loads(body)
         if event["owner"] == path.split("/")[1] and _is_signed(path, headers, body):
             self.record(job_at(path, event["entity"], event["n"]), _ONE_LANE, at_s)

@@ -1,4 +1,4 @@
-"""Deliveries to all tenants, and the wait of quiet ones beside a backlog. The baselines are configured destinations."""
+"""Measures throughput to all tenants, and quiet tenants' latency during a backlog, against configured destinations."""
 
 import asyncio
 import signal
@@ -19,7 +19,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
 _QUIET_PER_S = 100
 _THAWING_S = 0.2
-# Most endpoints get one job, which is the worst case for a replica's cache. Each tenth tenant has a lane of three.
+# Most endpoints get one job, which is the worst case for a replica's cache. Every tenth tenant gets a lane of three.
 _LANE, _LANE_EVERY = 3, 10
 _SPREAD = """
 INSERT INTO outbox.job (tenant, topic, entity_key, payload)
@@ -27,7 +27,7 @@ SELECT CASE WHEN %(tenant)s::text IS NOT NULL THEN owner END, %(topic)s, entity,
        json_build_object('owner', owner, 'entity', entity, 'n', n, 'pad', repeat('x', 450))
   FROM unnest(%(owners)s::text[], %(entities)s::text[], %(numbers)s::integer[]) AS e (owner, entity, n)
 """
-# Each entity has four jobs, and a thousand entities take turns. A tenant's event has a copy for each endpoint.
+# Each entity has four jobs, interleaved in groups of 1,000 entities. A tenant's event has one job per endpoint.
 _BACKLOG = """
 WITH target AS (
     SELECT name FROM outbox.endpoint WHERE tenant = %(tenant)s
@@ -42,7 +42,7 @@ SELECT t.name, %(tenant)s, %(topic)s, e.entity, e.at, e.at,
  CROSS JOIN target t
  ORDER BY n
 """
-#: One event for each of so many tenants whose endpoints have hosts of their own.
+#: Inserts one event for each of `jobs` tenants whose endpoints are on distinct hosts.
 EACH_HOST = """
 INSERT INTO outbox.job (tenant, topic, entity_key, payload)
 SELECT 'host-' || n, %(topic)s, 'news', json_build_object('owner', 'host-' || n, 'entity', 'news', 'n', 0)
@@ -62,7 +62,7 @@ SELECT format('/%%s/%%s', j.payload ->> 'owner', coalesce(e.slot, 0)), j.entity_
 
 
 async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """Each turn commits jobs for its share of the tenants, and as many, in the same lanes, for one destination."""
+    """Compares the throughput of jobs spread over many tenants with the same jobs and lanes for one destination."""
 
     async def per_s(side: Tenants, turn: int) -> float:
         share = plan.population.tenants // plan.turns
@@ -88,7 +88,10 @@ async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compa
 
 
 async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """A tenant with five endpoints drains a backlog, or a destination does. A replica is frozen between its turns."""
+    """Compares low-traffic p99 latency while a five-endpoint tenant drains a backlog, and while a destination does.
+
+    Each replica is suspended between its rounds.
+    """
 
     async def prepare(side: Tenants, owner: str) -> None:
         await insert_without_triggers(side.connection, _BACKLOG, **routing_fields(owner), jobs=plan.backlog)
@@ -103,7 +106,7 @@ async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparis
         side.replica.signal(signal.SIGCONT)
         await asyncio.sleep(_THAWING_S)
         owners = (QUIET, _QUIET_TENANT) if side is case else (QUIET,)
-        # On a fast machine a turn ends early, so that the backlog lasts for all of them.
+        # End a round early on a fast machine, so that the backlog lasts for all rounds.
         found = await _p99s_ms(side, owners, plan.turn_s, most_arrivals=plan.backlog // (2 * plan.turns))
         side.replica.signal(signal.SIGSTOP)
         return found
@@ -127,9 +130,9 @@ async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparis
 
 
 async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
-    """Each turn commits one event for its share of the hosts, and as many for a destination that closes connections.
+    """Compares the CPU time per job for endpoints on distinct hosts with one destination that closes connections.
 
-    The receivers in this process need as long for a handshake as the replica, so the figure is CPU time and not a rate.
+    Throughput would be misleading, because the in-process receivers spend as long on a handshake as the replica does.
     """
 
     async def ms_a_job(side: Tenants, turn: int) -> float:
@@ -153,9 +156,9 @@ async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison
 async def waits_ms(
     side: Tenants, owners: Sequence[str], per_s: float, *, until: Callable[[int], bool]
 ) -> list[list[float]]:
-    """Commits `per_s` single jobs a second for each owner. Returns their times from commit to receiver, by owner.
+    """Commits `per_s` single jobs per second for each owner, and returns their latencies in ms, grouped by owner.
 
-    `until` is asked after each round, and gets the number of rounds so far.
+    After each round of one job per owner, calls `until` with the number of rounds so far, and stops if it returns true.
     """
 
     def is_over(jobs: int) -> bool:
@@ -168,7 +171,7 @@ async def waits_ms(
 
 
 async def _p99s_ms(side: Tenants, owners: Sequence[str], seconds: float, *, most_arrivals: int) -> list[float]:
-    """Returns the p99 of each owner's single jobs."""
+    """Commits single jobs for each owner, and returns each owner's p99 latency in ms."""
     enough = side.ledger.arrived + most_arrivals
 
     def is_over(rounds: int) -> bool:

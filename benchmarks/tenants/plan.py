@@ -1,4 +1,4 @@
-"""The two sizes of a run."""
+"""The sizes of a short and a full run of the tenants benchmark."""
 
 from dataclasses import dataclass
 
@@ -7,10 +7,9 @@ from benchmarks.tenants.seed import Population
 
 @dataclass(frozen=True)
 class Plan:
-    """A latency is measured for `turn_s` in each turn. A process is started in each of the `process_turns`.
+    """The sizes of a run. Each round measures latency for `turn_s`, and `process_turns` rounds start a process.
 
-    So many `hosts` have names of their own and speak TLS. A run that expects a `noisy` machine does not wait for the
-    disk.
+    `hosts` is the number of TLS hosts with distinct names. A run that expects a `noisy` machine disables fsync.
     """
 
     population: Population

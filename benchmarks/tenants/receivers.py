@@ -1,4 +1,4 @@
-"""The customers' servers, within this process: one clock tells when a job was committed and when it arrived."""
+"""The customers' receivers, which run in this process so that commit and arrival times come from the same clock."""
 
 import asyncio
 import contextlib
@@ -16,10 +16,10 @@ _SIGNING = (b"webhook-id", b"webhook-timestamp", b"webhook-signature")
 
 @dataclass
 class Receivers:
-    """Origins that answer, one that hangs and one that refuses connections. The first write to `ledger`.
+    """Working origins that record to `ledger`, plus one origin that hangs and one that refuses connections.
 
-    With a `chain`, those that answer speak TLS. Hosts with names of their own are all served on `hosts_port`.
-    `destinations` has the settings of further configured destinations.
+    With `chain`, the working origins use TLS. All hosts with distinct names are served on `hosts_port`. `destinations`
+    contains the settings of additional configured destinations.
     """
 
     answering: list[str] = field(default_factory=list)
@@ -32,8 +32,9 @@ class Receivers:
     closes: bool = False
 
     def take(self, sink: Sink, head: bytes, request: bytes) -> None:
-        """Records and answers a request."""
-        sent, body = request[: len(head)], request[len(head) :]  # a signature does not survive lower case
+        """Records a request, and responds with 204."""
+        # Use the original headers, because lowercasing would corrupt the signature.
+        sent, body = request[: len(head)], request[len(head) :]
         headers = {name: header(sent, name) for name in _SIGNING}
         self.ledger.take(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
         sink.transport.write(CLOSING_RESPONSE if self.closes else RESPONSE)
@@ -41,7 +42,7 @@ class Receivers:
 
 @contextlib.asynccontextmanager
 async def receivers(chain: CertChain | None = None, *, closes: bool = False) -> AsyncIterator[Receivers]:
-    """Listens on 127.0.0.1. If it `closes` each connection, it also resumes no session."""
+    """Runs the receivers on 127.0.0.1. With `closes`, they close every connection and resume no TLS session."""
     found, loop = Receivers(chain=chain, closes=closes), asyncio.get_running_loop()
     context = chain.server(resumes=not closes) if chain else None
     async with contextlib.AsyncExitStack() as stack:

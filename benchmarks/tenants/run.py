@@ -1,13 +1,13 @@
-"""What 100,000 endpoints of 20,000 tenants cost.
+"""Measures the cost of 100,000 endpoints that belong to 20,000 tenants.
 
-A tenth of the endpoints refuse connections or hang, and have backlogs. Each measurement takes a new copy of that
-database, and of one with ten endpoints for its baseline. The receivers check the owner, signature and order of every
-request. The run fails if a job is leaked, lost or out of order.
+A tenth of the endpoints refuse connections or hang, and have backlogs. Each measurement uses a new copy of that
+database, and a copy of a database with ten endpoints as its baseline. The receivers check the owner, signature and
+order of every request. The run fails if a job is lost, arrives out of order, or leaks to the wrong receiver.
 
-The part `backlog` measures both p99s. The part `hosts` has databases of its own, in which each endpoint is on another
-host and speaks TLS.
+The part `backlog` measures the p99 latency of a quiet tenant and of a quiet destination. The part `hosts` uses separate
+databases, in which each endpoint is on a different host and uses TLS.
 
-The short form has a tenth of the size, and does not wait for the disk.
+A short run is a tenth of the size, and disables fsync.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ _OPTIONS = {"shared_preload_libraries": "pg_stat_statements", "shared_buffers": 
 
 @dataclass
 class _Results:
-    """The figures so far. `peaks_mib` has the memory of the case's replica in each part."""
+    """The results so far. `peaks_mib` has the peak memory of the measured (non-baseline) replica in each part."""
 
     plan: Plan
     comparisons: list[Comparison] = field(default_factory=list)
@@ -53,7 +53,7 @@ class _Results:
     peaks_mib: dict[str, float] = field(default_factory=dict)
 
     async def add(self, name: str, ours: Template, other: Template, begun: asyncio.Event | None = None) -> None:
-        """Takes one measurement of a case and its baseline. Sets `begun` when it needs no receiver."""
+        """Runs one measurement on a case and its baseline. Sets `begun` once setup no longer needs the receivers."""
         async with ours.copy() as case, other.copy() as baseline:
             if name == "idle":
                 await asyncio.gather(case.start(), baseline.start())
@@ -68,7 +68,7 @@ class _Results:
 
 
 async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
-    """Prints the figures, and returns them."""
+    """Runs the selected parts, and prints and returns their results."""
     plan = length(SHORT, LONG)
     results, options = _Results(plan), {**_OPTIONS, "fsync": "off" if plan.noisy else "on"}
     raise_open_file_limit()
@@ -90,7 +90,8 @@ async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgr
     async with receivers() as of_many, receivers() as of_ten, asyncio.TaskGroup() as group:
         many = await template(sandbox, postgres, "many", results.plan.population, of_many)
         ten = await template(sandbox, postgres, "ten", TEN_ENDPOINTS, of_ten)
-        # Idle replicas disturb nobody, and their statements are counted, not timed. So the others need not wait.
+        # The other parts can run concurrently with `idle`: idle replicas add no noticeable load, and counting their
+        # statements does not depend on timing.
         if "idle" in names:
             begun = asyncio.Event()
             group.create_task(results.add("idle", many, ten, begun))

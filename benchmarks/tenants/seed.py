@@ -1,8 +1,8 @@
-"""Fills a database with endpoints, as its owner and in bulk.
+"""Bulk-loads endpoints into a database, connected as the database's owner.
 
-Tenant N is `t-N`, and has five endpoints. In a population with broken ones, the first endpoint of each even tenant has
-been failing for a day, and has a backlog. Each tenant `solo-N` has one endpoint, and so has each
-tenant `host-N`, on a host of its own.
+Tenant N is named `t-N`, and has five endpoints. In a `broken` population, the first endpoint of each even-numbered
+tenant has been failing for a day, and has a backlog. Each tenant `solo-N` has one endpoint. Each tenant `host-N` has
+one endpoint on its own host.
 """
 
 import base64
@@ -20,10 +20,10 @@ from relay.model.endpoints import Credentials, SigningSecret
 from tests.support.endpoints.installation import KEY
 
 EACH = 5
-#: The topic of the catalogue. No configured destination subscribes to it.
+#: The only topic in the endpoint catalog. No configured destination subscribes to it.
 TOPIC = "order.paid"
 PROBE_CAP_S = 3_600
-#: Replicas plan the probes of a long outage for the same instants, which are this far apart.
+#: During a long outage, replicas align probes to common times that are this many seconds apart.
 PROBE_STEP_S = 30
 _BACKLOG = 20
 
@@ -56,7 +56,7 @@ UPDATE outbox.endpoint e
 
 @dataclass(frozen=True)
 class Population:
-    """The tenants of a database."""
+    """The number of tenants of each kind in a database, and whether some of their endpoints are failing."""
 
     tenants: int
     solos: int
@@ -64,16 +64,16 @@ class Population:
     hosts: int = 0
 
     def answering(self, tenant: int) -> range:
-        """The slots of a tenant's endpoints that answer."""
+        """Returns the slot numbers of a tenant's working endpoints."""
         return range(2 if self.broken and tenant % 2 == 0 else 1, EACH + 1)
 
 
-#: The ten endpoints that the crowd is compared with.
+#: The baseline population, which has ten endpoints.
 TEN_ENDPOINTS = Population(tenants=1, solos=5, broken=False)
 
 
 async def seed(connection: AsyncConnection, population: Population, receivers: Receivers) -> None:
-    """Adds the endpoints, and the backlogs of the broken ones."""
+    """Inserts the endpoints, and a backlog for each failing endpoint."""
     keyring = Keyring([base64.b64decode(KEY)])
     async with connection.cursor().copy(_COPY) as copy:
         for tenant, slot, origin in _endpoints(population, receivers):
@@ -86,12 +86,12 @@ async def seed(connection: AsyncConnection, population: Population, receivers: R
 
 
 async def plan_probes(connection: AsyncConnection) -> None:
-    """Spreads the probes of the broken endpoints over the time from now to `probe_cap_s`."""
+    """Spreads the probes of the failing endpoints over the next `PROBE_CAP_S` seconds."""
     await connection.execute(_PLAN_PROBES, {"steps": PROBE_CAP_S // PROBE_STEP_S, "step_s": PROBE_STEP_S})
 
 
 async def insert_without_triggers(connection: AsyncConnection, insert: str, **parameters: object) -> None:
-    """Inserts jobs that are routed already, and leaves the tables as autovacuum would."""
+    """Inserts already routed jobs with triggers disabled, and then vacuums and analyzes as autovacuum would."""
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(insert.encode(), parameters)
