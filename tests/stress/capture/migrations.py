@@ -1,4 +1,4 @@
-"""Changes of the schema, which the table's owner makes while the sessions write."""
+"""Schema migrations that the table owner runs while other sessions write to the captured tables."""
 
 import random
 from itertools import count, cycle
@@ -11,11 +11,11 @@ from tests.stress.capture.table_copy import TableCopy
 from tests.stress.capture.writers import Workload, is_conflict
 
 KINDS = ("add_column", "add_partition", "retype_column", "rename_column", "rename_table", "redefine", "drop_column")
-_MOST_SHELVES = 12
+_MAX_SHELVES = 12
 
 
 class Migrations:
-    """Each changes rows before and after it alters a table, in one transaction."""
+    """Runs migrations. Each migration updates rows before and after its schema change, in a single transaction."""
 
     def __init__(self, owner: AsyncConnection, work: Workload, copy: TableCopy, seed: int, *, plain: bool) -> None:
         self._owner = owner
@@ -28,13 +28,13 @@ class Migrations:
         work.done.update(dict.fromkeys(KINDS, 0))
 
     async def run(self, kind: str) -> None:
-        """Makes a change of this kind, and tries again after a conflict."""
+        """Runs a migration of the given kind, and retries it after a conflict with a writer."""
         work = self._work
         while True:
             before = work.shelves, list(work.extras)
             try:
                 async with self._owner.transaction():
-                    # Otherwise nearly every try would end in a deadlock with a writer.
+                    # Without this lock, nearly every attempt would deadlock with a writer.
                     await self._owner.execute("LOCK TABLE orders, lines")
                     await self._write("orders")
                     await getattr(self, f"_{kind}")()
@@ -66,7 +66,7 @@ class Migrations:
         self._work.extras[-1] = new
 
     async def _drop_column(self) -> None:
-        """Drops the oldest added column. Another comes, so that the final comparison has one."""
+        """Drops the oldest added column. If no added column remains, adds a new one for the final comparison."""
         name = self._work.extras.pop(0)
         self._copy.dropped.add(name.partition("__")[0])
         await self._owner.execute(f"ALTER TABLE orders DROP {name}")
@@ -77,14 +77,14 @@ class Migrations:
         await self._owner.execute(f"ALTER TABLE orders ALTER amount TYPE {next(self._types)}")
 
     async def _rename_table(self) -> None:
-        """The name is back before the commit, since the other sessions and the application's triggers use it."""
+        """Renames the table and restores its name before the commit, because other sessions and triggers use it."""
         await self._owner.execute("ALTER TABLE orders RENAME TO purchases")
         await self._write("purchases")
         await self._owner.execute("ALTER TABLE purchases RENAME TO orders")
 
     async def _add_partition(self) -> None:
         shelf = self._work.shelves
-        if shelf < _MOST_SHELVES:
+        if shelf < _MAX_SHELVES:
             await self._owner.execute(f"CREATE TABLE lines_{shelf} PARTITION OF lines FOR VALUES IN ({shelf})")
             self._work.shelves += 1
 

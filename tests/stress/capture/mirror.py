@@ -1,4 +1,7 @@
-"""One run of the mirror on one PostgreSQL: writers, migrations, snapshots and kills, and then the comparison."""
+"""Stress test harness that mirrors captured tables to a receiver and then compares the copy with the tables.
+
+Concurrent writers, schema migrations, snapshots and replica kills run against one PostgreSQL server.
+"""
 
 import asyncio
 import random
@@ -24,7 +27,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 WRITERS = 4
 # Random writers deadlock often.
 _SERVER = {"fsync": "off", "deadlock_timeout": "30ms"}
-# The jobs of a killed replica wait for their lease, so that is nearly the shortest possible.
+# A killed replica's jobs wait until their leases expire, so the lease is close to the minimum allowed.
 _REPLICA = {"lease_s": 7.5, "drain_s": 7.5, "termination_grace_s": 20}
 _DEFAULTS = {
     "deadline_s": 2,
@@ -38,7 +41,7 @@ _UNDELIVERED = "SELECT destination, status, count(*) FROM outbox.job WHERE statu
 
 @dataclass(frozen=True)
 class Plan:
-    """The size of a run. With `plain`, plain AFTER triggers stand in for the capture of `orders`."""
+    """The size of a run. If `plain` is set, ordinary AFTER triggers replace the capture triggers on `orders`."""
 
     rows: int
     transactions: int
@@ -54,12 +57,12 @@ LONG = Plan(rows=10_000, transactions=40_000, migrations=20 * len(KINDS), snapsh
 
 @dataclass(frozen=True)
 class Result:
-    """What is wrong, in sentences, and what the run has done."""
+    """The problems that a run found, as messages, and counts of the operations that it performed."""
 
     differences: list[str]
     gaps: list[str]
     failures: list[str]
-    #: Why the run shows less than it should.
+    #: Reasons why the run is inconclusive, such as undelivered jobs or an operation that never occurred.
     doubts: list[str]
     counts: dict[str, int]
 
@@ -90,7 +93,7 @@ class _Mirror:
             await self._installation.start_two()
             await shop.capture(owner, plain=self._plan.plain)
             await self._load(owner)
-            with suppress(TimeoutError):  # the result names what is left
+            with suppress(TimeoutError):  # the result lists the undelivered jobs
                 await eventually(self._is_drained, within_s=_DRAIN_S, every_s=0.5)
         return await self._result()
 
@@ -103,13 +106,13 @@ class _Mirror:
                 group.create_task(run_writer(self._dsn, self._work, self._seed, number))
             snapshots = group.create_task(self._send_snapshots())
             await asyncio.wait([snapshots, group.create_task(self._migrate(owner)), group.create_task(self._kill())])
-            # A snapshot repairs the copy, so the last part of the writes has none.
+            # A snapshot would repair errors in the copy, so the writers continue for a while after the last snapshot.
             await self._after(max(self._plan.transactions, snapshots.result() + self._plan.transactions // 3))
             await eventually(self._has_done_enough, within_s=None)
             self._work.stopping = True
 
     def _has_done_enough(self) -> bool:
-        """Whether every kind of statement has occurred, or had its chance."""
+        """Whether every kind of statement has run, or the run has reached three times its planned transactions."""
         return all(self._work.done.values()) or self._work.transactions >= 3 * self._plan.transactions
 
     async def _after(self, transactions: float) -> None:
@@ -123,7 +126,7 @@ class _Mirror:
             await migrations.run(kind)
 
     async def _send_snapshots(self) -> int:
-        """Begins them during the first third of the writes; returns the number of transactions at their end."""
+        """Starts the snapshots during the first third of the writes. Returns the transaction count when they end."""
         for number in range(self._plan.snapshots):
             await self._after(number * self._plan.transactions / self._plan.snapshots / 3)
             before = self._work.transactions
@@ -134,7 +137,7 @@ class _Mirror:
         return self._work.transactions
 
     async def _kill(self) -> None:
-        """Has replicas killed during the first half of the writes, and replaces them."""
+        """Requests replica kills during the first half of the writes, and restarts each killed replica."""
         for number in range(1, self._plan.kills + 1):
             await self._after(number * self._plan.transactions / self._plan.kills / 2)
             self._kills_due += 1
@@ -143,7 +146,7 @@ class _Mirror:
             await self._installation.start(name)
 
     async def _answer(self, arrival: Arrival) -> web.Response:
-        self._receiver.arrivals.clear()  # a long run has too many
+        self._receiver.arrivals.clear()  # a long run would accumulate too many
         if self._random.random() < _REFUSED:
             return web.Response(status=500)
         self._copy.apply(arrival.key, parse(arrival.body))
@@ -154,7 +157,7 @@ class _Mirror:
         return web.Response(status=204)
 
     async def _kill_sender(self, arrival: Arrival) -> bool:
-        """Kills the replica that waits for this answer, so that an applied event comes again."""
+        """Kills the replica that is waiting for this response, so that an already applied event is redelivered."""
         statement = "SELECT left(locked_by, 3) FROM outbox.job WHERE id = %s AND status = 'running'"
         senders = await run(self._dsn, statement, arrival.sequence)
         for (name,) in senders:
@@ -182,7 +185,7 @@ class _Mirror:
 
 
 async def run_mirror(major: str, plan: Plan, seed: int) -> Result:
-    """Runs the mirror on a server of its own."""
+    """Runs the mirror test on a new PostgreSQL server of the given major version."""
     binaries = postgres_versions.binaries(major)
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_SERVER, binaries=binaries) as postgres:
         dsn = postgres.create_database("shop")

@@ -1,4 +1,4 @@
-"""The application's database: its roles, its rows, its captures, and what its tables hold in the end."""
+"""Sets up the mirror test's application database (roles, rows and captures) and reads its final contents."""
 
 import re
 from pathlib import Path
@@ -18,7 +18,7 @@ GRANT CREATE ON SCHEMA public TO owner;
 """
 _ROWS = (
     "INSERT INTO accounts SELECT generate_series(0, %(accounts)s - 1)",
-    # Writers choose even ids, and the accounts of those. So only the snapshot can bring the odd ones.
+    # Writers only touch even ids and their accounts, so only a snapshot can deliver the rows with odd ids.
     (
         "INSERT INTO orders (id, account, hidden) "
         "SELECT n, CASE WHEN n %% 2 = 0 THEN n / 2 %% %(accounts)s END, n %% 23 = 0 "
@@ -53,9 +53,10 @@ async def create(dsn: str, rows: int) -> None:
 
 
 async def capture(owner: AsyncConnection, *, plain: bool) -> None:
-    """Defines both captures. `plain` then makes plain AFTER triggers of those on `orders`.
+    """Sets up capture on both tables. If `plain` is set, converts the triggers on `orders` to ordinary AFTER triggers.
 
-    They insert the same jobs, but in the trigger's function, which runs at the end of the statement.
+    The converted triggers insert the same jobs, but from the trigger function instead of the WHEN clause, so the
+    inserts happen at the end of the statement.
     """
     await owner.execute(_CAPTURES)
     if plain:
@@ -69,7 +70,7 @@ async def capture(owner: AsyncConnection, *, plain: bool) -> None:
 
 
 async def read_rows(dsn: str) -> Rows:
-    """The rows of both tables, in the form of the receiver's copy."""
+    """Returns the rows of both tables in the same format as `TableCopy.rows`."""
     found = {}
     async with await AsyncConnection.connect(dsn, options="-c timezone=UTC") as connection:
         for table, statement in _READ.items():

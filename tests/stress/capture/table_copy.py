@@ -1,7 +1,7 @@
-"""The receiver's copy of the tables, and its comparison with them. No I/O.
+"""The receiver's copy of the captured tables, and its comparison with the source tables. Performs no I/O.
 
-A later event of a row would hide a lost or misplaced one from the comparison at the end. So each event is also compared
-with the copy as it arrives: what it says the row was must be what the copy has.
+In the final comparison, a later event for the same row would hide a lost or reordered event. Each event is therefore
+also checked on arrival: the previous row state that it reports must match the copy.
 """
 
 import json
@@ -14,25 +14,25 @@ from typing import Any
 Row = dict[str, Any]
 Rows = dict[str, Row]
 
-#: Stands for a row that cannot become JSON.
+#: Placeholder for a row that cannot be converted to JSON.
 OMITTED: Row = {"omitted": True}
 
 
 def parse(text: str | bytes) -> Any:
-    """JSON with all digits of its numbers."""
+    """Parses JSON without losing numeric precision."""
     return json.loads(text, parse_float=Decimal)
 
 
 def row_id(table: str, key: Mapping[str, object]) -> str:
-    """Names a row. It is made from the payload, so that a wrong entity key cannot hide behind itself."""
+    """Returns a row identifier built from the payload. The job's entity key is not used, because it could be wrong."""
     return " ".join((table, *(f"{name}={value}" for name, value in sorted(key.items()))))
 
 
 def normalize_row(row: Row | None) -> Row:
-    """A row as the receiver keeps it, whichever schema the table had.
+    """Returns a row in a form that does not depend on the table's schema version.
 
-    ALTER TABLE makes no events, so the receiver follows migrations itself: a column that it has not seen is null, and
-    `extra_3__2` is a later name of `extra_3`.
+    ALTER TABLE produces no events, so the receiver has to allow for migrations itself. It treats a missing column as
+    null, and `extra_3__2` as a new name for the column `extra_3`.
     """
     if row is None:
         return OMITTED
@@ -41,15 +41,15 @@ def normalize_row(row: Row | None) -> Row:
 
 @dataclass
 class TableCopy:
-    """Applies events of the shape `change`. `existing` names the rows from before the capture."""
+    """Applies events in the `change` format. `existing` lists the rows that existed before capture began."""
 
     existing: Collection[str]
     rows: Rows = field(default_factory=dict)
-    #: Columns that a migration drops. They are named before it commits.
+    #: Columns dropped by migrations. A column is added here before its migration commits.
     dropped: set[str] = field(default_factory=set)
-    #: A sentence for each event that does not follow from the previous one of its row.
+    #: One message per event that is inconsistent with the previous event for the same row.
     gaps: list[str] = field(default_factory=list)
-    #: The events by their `op`, and `omitted` and `duplicate`.
+    #: Event counts by `op`, plus the counts `omitted` and `duplicate`.
     counts: Counter[str] = field(default_factory=Counter)
     _keys: set[str] = field(default_factory=set)
     _seen: set[str] = field(default_factory=set)
@@ -71,7 +71,7 @@ class TableCopy:
             self.rows[name] = normalize_row(event.get("row"))
 
     def differences(self, tables: Rows) -> list[str]:
-        """A sentence for each row that is missing, left over, or not as in its table."""
+        """Returns one message per row that is missing from the copy, extra, or different from the source table."""
         return [
             f"{name}: the copy has {self.rows.get(name)}, and the table {tables.get(name)}"
             for name in sorted(self.rows.keys() | tables.keys())

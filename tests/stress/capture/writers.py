@@ -1,4 +1,4 @@
-"""Sessions that write the tables at random. The seed fixes what each one draws, but not how they interleave."""
+"""Sessions that write random changes to the tables. The seed fixes their statements, but not their interleaving."""
 
 import random
 import re
@@ -18,7 +18,7 @@ STATEMENTS = {
     "delete": "DELETE FROM orders WHERE id = %(id)s",
     "nested": "UPDATE orders SET state = 2 * %(n)s + 1 WHERE id IN (%(id)s, %(id)s + 2, %(id)s + 4)",
     "change_key": "UPDATE orders SET id = CASE WHEN %(n)s < 3000 THEN %(other)s ELSE %(free)s END WHERE id = %(id)s",
-    # One row can take the key that another has left in the same statement.
+    # One row can take the key that another row gave up earlier in the same statement.
     "shift_keys": "UPDATE orders SET id = CASE id WHEN %(id)s THEN %(free)s ELSE id - 2 END "
     "WHERE id IN (%(id)s, %(id)s + 2)",
     "on_conflict": "INSERT INTO orders (id, state) VALUES (%(id)s, %(n)s), (%(id)s + 2, 0) "
@@ -41,41 +41,42 @@ STATEMENTS = {
     "change_tenant": "UPDATE lines SET customer = %(customer)s, secret = %(n)s WHERE order_id = %(id)s",
     "delete_line": "DELETE FROM lines WHERE order_id = %(id)s AND shelf = 0",
 }
-# An event must not depend on them.
+# Writers use different session settings, which must not affect the captured events.
 _SETTINGS = ("-c timezone=UTC", "-c timezone=Asia/Kathmandu", "-c timezone=America/St_Johns -c datestyle=German")
-# What concurrent writers of random keys cause by themselves.
+# Errors that concurrent writers with random keys cause even without capture.
 _CONFLICTS = (errors.DeadlockDetected, errors.SerializationFailure, errors.UniqueViolation, errors.ForeignKeyViolation)
 _HOT = 12
 
 
 def is_conflict(error: psycopg.Error) -> bool:
-    """Whether the application could have this error without a capture."""
+    """Whether the application could also get this error if the table were not captured."""
     if "outbox" in f"{error.diag.context} {error.diag.schema_name}":
-        # A serializable transaction that another has doomed learns of it at its next read or write, of whatever table.
+        # A serializable transaction that conflicts with another one fails at its next read or write of any table, which
+        # may be an outbox table.
         return re.search("as a pivot, during conflict (in|out) checking", error.diag.message_detail or "") is not None
     return isinstance(error, _CONFLICTS) or "row-level security" in str(error)
 
 
 @dataclass
 class Workload:
-    """What the sessions share."""
+    """State shared by the writer sessions and the migrations."""
 
-    #: The highest id of the rows from before the capture.
+    #: The highest id among the rows that existed before capture began.
     rows: int
-    #: The partitions of `lines`, and the columns that migrations have added to `orders`.
+    #: `shelves` is the number of partitions of `lines`. `extras` lists the columns that migrations added to `orders`.
     shelves: int = 2
     extras: list[str] = field(default_factory=list)
     transactions: int = 0
     stopping: bool = False
-    #: Every kind that the run has to show, and how often it has written a row in a transaction that ended as planned.
+    #: For each kind of operation that the run must cover, how often it wrote a row in a transaction that did not fail.
     done: Counter[str] = field(default_factory=Counter)
     conflicts: int = 0
-    #: Statements that failed, or returned something else, where they would not without a capture.
+    #: Statements that failed or returned a wrong result, but would have worked without capture.
     failures: list[str] = field(default_factory=list)
 
 
 class Writer:
-    """A session of a role that has no privilege on the outbox."""
+    """A writer session whose role has no privileges on the outbox."""
 
     def __init__(self, connection: AsyncConnection, work: Workload, seed: str) -> None:
         self._connection = connection
@@ -127,7 +128,10 @@ class Writer:
         return (await self._connection.execute(STATEMENTS[kind], values)).rowcount
 
     def _id(self) -> int:
-        """An even id, mostly of a few that all sessions want. These move on, and so leave their last events alone."""
+        """Returns a random even id, usually from a small hot range that all sessions contend for.
+
+        The range moves over time, so that later writes do not overwrite a row's last contended events.
+        """
         draw, ids = self._random, self._work.rows // 2
         hot, anywhere = self._work.transactions // 8 + draw.randrange(_HOT), draw.randrange(ids)
         return 2 + 2 * (hot % ids if draw.random() < 0.6 else anywhere)
@@ -155,7 +159,7 @@ class Writer:
         try:
             async with self._connection.transaction():
                 return (await self._connection.execute(statement, values)).rowcount
-        except errors.UndefinedColumn:  # a migration has just renamed or dropped it
+        except errors.UndefinedColumn:  # a migration has just renamed or dropped the column
             return 0
 
     async def _savepoint(self) -> int:
@@ -164,7 +168,7 @@ class Writer:
 
 
 async def run_writer(dsn: str, work: Workload, seed: int, number: int) -> None:
-    """Runs the transactions of one session until the work stops."""
+    """Runs one session's transactions until `work.stopping` is set."""
     options = _SETTINGS[number % len(_SETTINGS)]
     async with await AsyncConnection.connect(dsn, user="clerk", options=options, autocommit=True) as connection:
         writer = Writer(connection, work, f"{seed}-writer-{number}")

@@ -1,4 +1,4 @@
-"""The address of the wake requests: it passes each on to a replica that accepts it, as a Service of Kubernetes does."""
+"""A load balancer that forwards each wake request to a replica that accepts it, like a Kubernetes Service."""
 
 import contextlib
 import random
@@ -22,7 +22,7 @@ class Accepted(NamedTuple):
 
 
 class Balancer:
-    """`ready` returns the port of each replica that is neither stopping nor frozen."""
+    """Load balancer for wake requests. `ready` returns the ports of the replicas that are not stopping or frozen."""
 
     def __init__(self, seed: str) -> None:
         self.port = free_port()
@@ -31,7 +31,7 @@ class Balancer:
         self._rng = random.Random(seed)
 
     async def start(self) -> web.AppRunner:
-        """Listens; the caller cleans the runner up."""
+        """Starts listening. The caller must clean up the returned runner."""
         application = web.Application()
         for path in ("/wake", "/wake/{database}"):
             application.router.add_post(path, self._pass_on)
@@ -41,7 +41,7 @@ class Balancer:
         return runner
 
     async def wake(self, database: str, headers: Mapping[str, str] | None = None) -> int:
-        """Asks one replica after another until one accepts; returns the last status."""
+        """Sends a wake request to the replicas in random order until one accepts it. Returns the last HTTP status."""
         status, replicas = 503, list(self.ready().items())
         for name, port in self._rng.sample(replicas, len(replicas)):
             url = f"http://127.0.0.1:{port}/wake/{database}".rstrip("/")

@@ -1,4 +1,7 @@
-"""The few jobs whose waits the run measures: for the steady destination and endpoint, and for each incident."""
+"""Canary jobs, whose delivery delays the chaos run measures.
+
+They go to the steady destination and endpoint, which never fail, and to the destination of each incident.
+"""
 
 import json
 import random
@@ -20,19 +23,19 @@ INSERT INTO outbox.job (topic, entity_key, idempotency_key, tenant, payload)
 VALUES (%s, %s, %s, %s, %s::json)
 RETURNING id
 """
-# A quiet database has jobs only for these incidents, which must not keep it awake.
+# A quiet database only gets jobs for these incidents. Their waiting jobs must not keep the database awake.
 _HOLD_BACK = ("down", "held")
-# The mean time between two bursts, over all databases. A small receiver then gets less than half of its capacity.
+# Mean interval between bursts across all databases. At this rate, `small_receiver` uses under half of its capacity.
 _BURST_EVERY_S = 4.0
 
 
 class Canaries(Producer):
-    """Leaves pauses in which a database can fall asleep. No job has another one before it in its lane."""
+    """Inserts canary jobs, with pauses that let the database fall asleep. No canary shares a lane with another job."""
 
     def __init__(self, dsn: str, plan: Plan, journal: Journal, *, database: str, quiet: bool, origin: str) -> None:
         super().__init__(dsn, f"{plan.seed}{database}-canaries", database=database)
         self.bound_s = plan.bound_s(quiet=quiet)
-        #: The id of its newest job for the steady destination.
+        #: The id of the latest canary job for the steady destination.
         self.last_job = 1
         self._journal = journal
         self._origin = origin
@@ -48,7 +51,7 @@ class Canaries(Producer):
         self._numbers = count()
 
     async def send(self, topic: str) -> None:
-        """Inserts one further job, also after the producer has stopped."""
+        """Inserts one additional job. Also works after the producer has stopped."""
         async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
             id_ = await self._job(connection, topic)
         self.on_commit()

@@ -1,22 +1,22 @@
-"""The limit of a small receiver. No I/O; times are monotonic seconds."""
+"""Simulates a receiver with limited capacity. Performs no I/O, and all times are monotonic seconds."""
 
 from collections import deque
 
-_AT_ONCE = 2
+_WORKERS = 2
 
 
 class Capacity:
-    """Takes `per_s` requests in any second. With `at_once` it has two workers instead, which finish as many."""
+    """Accepts `per_s` requests per second. With `at_once`, it instead models two workers with the same throughput."""
 
     def __init__(self, per_s: int, *, at_once: bool) -> None:
-        places = _AT_ONCE if at_once else per_s
+        places = _WORKERS if at_once else per_s
         self._taken_for_s = places / per_s
         self._taken_s = deque[float](maxlen=places)
-        #: How long it takes to answer a request that it has taken.
+        #: Response time of an accepted request.
         self.answer_s = self._taken_for_s if at_once else 0.0
 
     def takes(self, now_s: float) -> bool:
-        """Whether it has room for a request, which then counts."""
+        """Returns whether there is capacity for a request, and if so, counts the request."""
         if len(self._taken_s) == self._taken_s.maxlen and now_s - self._taken_s[0] < self._taken_for_s:
             return False
         self._taken_s.append(now_s)

@@ -1,11 +1,11 @@
-"""A captured table, its writer, and what must hold of its jobs. `oracle.judge` checks that they arrive in order."""
+"""A captured table, its writer, and a check that every row version has a job. `oracle.check` checks delivery order."""
 
 from psycopg import AsyncConnection
 
 from tests.stress.chaos.producers import Producer
 
 NAME, TOPIC = "mirror", "account"
-#: The login of the table's owner runs this.
+#: Runs as the role that owns the table.
 SETUP_SQL = b"""
 CREATE TABLE account (id integer PRIMARY KEY, version integer NOT NULL);
 SELECT outbox.capture('account');
@@ -23,7 +23,7 @@ SELECT a.id
 
 
 class Writer(Producer):
-    """Inserts and updates rows, and no job."""
+    """Inserts and updates rows of the captured table. It does not insert jobs directly."""
 
     async def _insert(self, connection: AsyncConnection) -> None:
         for id_ in sorted(self._rng.choices(range(20), k=self._rng.choice((1, 1, 2)))):
@@ -31,5 +31,5 @@ class Writer(Producer):
 
 
 async def find_mismatched_rows(connection: AsyncConnection) -> list[int]:
-    """Returns the rows whose jobs are not exactly their versions, in order."""
+    """Returns the ids of the rows that do not have exactly one job per version, in version order."""
     return [id_ for (id_,) in await (await connection.execute(_WRONG)).fetchall()]

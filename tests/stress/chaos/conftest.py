@@ -1,6 +1,6 @@
-"""The chaos run: a seed chooses an installation, and the faults that it meets under load.
+"""Fixtures and options for the chaos test, in which a seed selects a configuration and the faults injected under load.
 
-docs/design/evidence.md says what a run does, and what its oracles demand.
+docs/design/evidence.md describes the phases of a run and the properties that the oracles check.
 """
 
 import asyncio
@@ -24,8 +24,8 @@ from tests.support.installation import Installation
 
 _PLANS = pytest.StashKey[list[Plan]]()
 _SHOWN = 20
-# Besides its random faults, a run takes two or three minutes. If a job never arrives, each wait of the repair
-# lasts to its end, and the verdict comes only after more than ten minutes.
+# A run takes two or three minutes in addition to its random fault phase. If a job never arrives, every wait in the
+# repair phase times out, and the result takes more than ten minutes.
 _HANGS_AFTER_S = 900
 
 
@@ -38,12 +38,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """A fault can leave a connection of the test's own to the garbage collector, whose warning must not fail a run."""
+    """Keeps warnings from failing a run, because a fault can leave a test connection to the garbage collector."""
     item.add_marker(pytest.mark.filterwarnings("default"))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """After several runs, says which pairs of features none had."""
+    """After several runs, reports the pairs of features that no run combined."""
     if len(plans := terminalreporter.config.stash.get(_PLANS, [])) > 1:
         missing = ", ".join("+".join(pair) for pair in uncovered_pairs(plans))
         terminalreporter.write_line(f"pairs of features that no run had: {missing or 'none'}")
@@ -53,9 +53,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 def chaos(
     pytestconfig: pytest.Config, capsys: pytest.CaptureFixture[str], report: Callable[[object], None]
 ) -> Callable[..., None]:
-    """Runs a seed with random faults for so many `seconds`, and fails the test unless all oracles are content.
+    """Returns a function that runs a seed with `seconds` of random faults, and fails if an oracle finds a violation.
 
-    The command line adds to `with_` and `without`. With `allows_late`, a job that is only late is just reported.
+    The options `--with` and `--without` extend `with_` and `without`. If `allows_late` is set, late jobs are reported
+    but do not fail the test.
     """
 
     def chaos(
@@ -74,12 +75,12 @@ def chaos(
             )
         plan = choose_plan(seed, with_, [*without, *pytestconfig.getoption("without")])
         pytestconfig.stash.setdefault(_PLANS, []).append(plan)
-        # Nothing is captured, since a run that hangs may be killed before pytest would show what it has printed.
+        # Output capturing is disabled, because a hung run may be killed before pytest shows its output.
         with capsys.disabled(), Sandbox() as sandbox:
             print(f"\nseed {seed}: {json.dumps(plan.as_json())}", flush=True)
             installation, began_s = Installation(sandbox, sandbox.path, dsn=""), time.monotonic()
             try:
-                # The loop is this run's own, so that no task outlives it.
+                # Each run has its own event loop, so that no task outlives the run.
                 with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
                     verdict = runner.run(_verdict(installation, sandbox.path, plan, seconds))
                 report(json.dumps({**verdict.as_json(), "seconds": round(time.monotonic() - began_s)}))
@@ -94,7 +95,7 @@ def chaos(
 
 @pytest.fixture(autouse=True)
 def _garbage_collected() -> Iterator[None]:
-    """Has the warnings of the garbage collector come while they are allowed."""
+    """Collects garbage after each test, so that resource warnings are raised while warnings are still allowed."""
     yield
     gc.collect()
 
@@ -117,7 +118,7 @@ def _conclude(verdict: RunResult, report: Callable[[object], None], *, allows_la
 
 
 def _keep(installation: Installation, source: Path, folder: Path) -> None:
-    # The logs there are pipes.
+    # The log files in the source folder are named pipes, so they cannot be copied.
     shutil.copytree(source, folder, ignore=shutil.ignore_patterns("*.log"), dirs_exist_ok=True)
     for name in installation.latest:
         (folder / f"{name}.log").write_text("".join(each.log for each in installation.replicas if each.name == name))

@@ -1,4 +1,4 @@
-"""A crash of all of PostgreSQL just after a claim, and whether it forgot any."""
+"""Crashes a whole PostgreSQL server just after a claim, and checks whether the crash lost any claims."""
 
 import asyncio
 import json
@@ -24,19 +24,19 @@ from tests.support.wal_writer import stop_wal_writer
 _PATIENCE_S = 2.0
 _LOOK_S = 0.002
 _UNORDERED, _ENTITIES = 4, 3
-# Outcomes of requests that were answered so shortly before the crash may not be written.
+# If a response arrived within this time before the crash, its outcome may not have been recorded.
 _WRITTEN_S = 0.5
-# A claimed job may still wait for a slot, until too little of its lease is left.
+# A claimed job may wait for a slot until its lease is nearly over, so its request can start after the crash.
 _STARTED_S = 1.0
 _SLOW = json.dumps({"slow": True})
-# What runs as the server has it in memory.
+# Reads the running jobs, including claims that have not been flushed to disk.
 _LOOK = b"""
 SELECT clock_timestamp(),
        ARRAY(SELECT id FROM outbox.job WHERE status = 'running' ORDER BY id),
        ARRAY(SELECT claims FROM outbox.job WHERE status = 'running' ORDER BY id)
 """
-# The record of a claim is written in the claim's transaction: a crash keeps both or neither. A claim that was made
-# after the crash may have the same number.
+# A claim's history row is written in the claim's transaction, so a crash keeps both or neither. The time condition
+# excludes claims made after the crash, which may reuse a claim number.
 _FORGOTTEN = b"""
 SELECT r.id
   FROM unnest(%s::bigint[], %s::integer[]) AS r (id, claims)
@@ -48,7 +48,7 @@ SELECT r.id
 
 @dataclass(frozen=True)
 class Look:
-    """What a server that is about to be killed has in its memory: jobs that run, by id, with their claims."""
+    """The running jobs just before the server is killed, as parallel lists of job ids and claim numbers."""
 
     at: datetime
     ids: list[int]
@@ -56,10 +56,10 @@ class Look:
 
 
 async def crash(members: Sequence[AppDatabase], answers: Responder, rng: random.Random) -> int:
-    """Kills every process of the members' server and starts it again; how many claims of the first one it forgot.
+    """Kills and restarts the server of `members`. Returns the number of claims that the first database lost.
 
-    Its log's writer is stopped a while before, and the kill comes as soon as a claim has been made.
-    The jobs claimed last are such that their first requests are answered slowly, and later ones are not.
+    The WAL writer is stopped shortly before, and the server is killed immediately after a claim. The last jobs claimed
+    get a slow response to their first request and a fast response to later requests.
     """
     postgres, dsn = members[0].server.postgres, members[0].dsn
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
@@ -82,13 +82,13 @@ async def crash(members: Sequence[AppDatabase], answers: Responder, rng: random.
 
 
 def kill(postgres: Postgres) -> None:
-    """`kill -9` of the server and of all its processes; none has time to write anything."""
+    """Sends SIGKILL to all server processes, so that none of them can flush anything."""
     signal_all(postgres, signal.SIGKILL)
     postgres.kill()
 
 
 def start(postgres: Postgres) -> None:
-    """Starts it again, once the kernel has taken back the shared memory of those that were killed."""
+    """Restarts the server, retrying until the kernel has released the shared memory of the killed processes."""
 
     def starts() -> bool:
         try:
@@ -102,7 +102,10 @@ def start(postgres: Postgres) -> None:
 
 
 async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
-    """A burst: jobs without an entity, and pairs of entities of which nothing waits behind an open transaction."""
+    """Inserts a burst of slow jobs: some without an entity key, and two each for several entities.
+
+    Each entity is locked first, so that no open transaction has an earlier job in its lane.
+    """
     async with connection.transaction():
         for _ in range(_UNORDERED):
             await connection.execute(INSERT, (None, _SLOW, 1))
@@ -113,7 +116,7 @@ async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
 
 
 async def _last_look(connection: AsyncConnection) -> Look:
-    """Looks until a claim has been made since the look before, 2 s at most."""
+    """Polls the running jobs until a new claim appears, for at most 2 s. Returns the last result."""
     end_s = time.monotonic() + _PATIENCE_S
     before: set[tuple[int, int]] = set()
     while True:

@@ -1,4 +1,4 @@
-"""Operators and tenants who read the API, the dashboard and the portal of every database, at any replica."""
+"""Simulates operators and tenants who read each database's API, dashboard and portal through random replicas."""
 
 import asyncio
 import contextlib
@@ -37,7 +37,7 @@ class _Session(NamedTuple):
 
 
 class PageCrawler:
-    """Notes whose marks each page has. Sessions stay in use, also after their database has left."""
+    """Records which database tags each page contains. Portal sessions stay in use after their database is removed."""
 
     def __init__(self, members: Sequence[AppDatabase], fleet: Fleet, seed: str, *, endpoints: bool) -> None:
         self.pages: list[Page] = []
@@ -51,14 +51,14 @@ class PageCrawler:
         self._timeout_s = 3.0
 
     async def run(self) -> None:
-        """Visits until it is cancelled."""
+        """Reads the pages of random busy databases until the task is canceled."""
         while True:
             await self._visit(self._rng.choice([each for each in self._members if not each.quiet]).name)
             await asyncio.sleep(0.5)
 
     async def see_all(self) -> None:
-        """Visits each database that is served until it has shown its own mark in each kind of page, or time is up."""
-        # No replica is frozen any more, and a page of a distant database can take seconds on a busy machine.
+        """Reads each busy database's pages until every kind of page has shown its tag, or `TIMEOUT_S` has passed."""
+        # No replica is frozen by now, and on a busy machine a page of a high-latency database can take seconds.
         self._timeout_s = 20.0
         end_s, since = time.monotonic() + TIMEOUT_S, len(self.pages)
         names = [each.name for each in self._members if not (each.left or each.quiet)]
@@ -79,7 +79,7 @@ class PageCrawler:
                 await part(database, tenant)
 
     def _job(self, database: str) -> int:
-        """An id that other databases have too, or one that is sure to have a mark."""
+        """Returns either a job id that also exists in other databases, or the id of a job that certainly has a tag."""
         [member] = (each for each in self._members if each.name == database)
         return self._rng.choice((self._rng.choice(_IDS), member.canaries.last_job))
 
@@ -105,7 +105,7 @@ class PageCrawler:
         if self._sessions:
             earlier, other = self._rng.choices(self._sessions, k=2)
             await self._browse(earlier, earlier.home)
-            # The session alone decides, and not the address.
+            # The session alone must determine which database is shown, regardless of the URL.
             await self._browse(earlier, other.home)
 
     async def _opened(self, database: str, tenant: str) -> _Session | None:

@@ -1,4 +1,4 @@
-"""The list of databases, and how they join and leave it while the replicas run."""
+"""Manages the list of served databases, and adds and removes databases while the replicas run."""
 
 import asyncio
 import time
@@ -14,8 +14,8 @@ from tests.support.waiting import eventually
 
 TIMEOUT_S = 90.0
 _CONTROL = "control"
-# A sync commits the catalogue of endpoints after the destinations. A tenant's event in between would be routed later,
-# to other endpoints than those that its INSERT saw.
+# A sync commits the endpoint topic catalog after the destinations. A tenant event inserted between the two commits
+# would be routed later, possibly to different endpoints than its INSERT saw.
 _SYNCED = b"""
 SELECT EXISTS (SELECT FROM outbox.destination)
    AND (NOT %s OR EXISTS (SELECT FROM outbox.endpoint_setting WHERE enabled))
@@ -24,16 +24,17 @@ _SESSIONS = b"SELECT application_name FROM pg_stat_activity WHERE datname = %s A
 
 
 class DatabaseList:
-    """Several databases. The first is named in the file, and a query lists the others.
+    """The databases of a multi-database run. The first is named in the config file, and a query lists the others.
 
-    The list is on the first server, and so shares its faults. The last server has the quiet databases, and the others
-    have the busy ones. `make` returns a database that is not created yet.
+    The list is stored on the first server, so that server's faults also affect the list. The last server hosts the
+    quiet databases, and the other servers host the busy ones. `make` returns an `AppDatabase` that has not been created
+    yet.
     """
 
     def __init__(self, servers: Sequence[Server], make: Callable[..., AppDatabase], journal: Journal) -> None:
-        #: All that there have been.
+        #: Every database of the run, including those that have been removed.
         self.members: list[AppDatabase] = []
-        #: What the replicas should have done within `TIMEOUT_S`, and did not.
+        #: Messages about steps that the replicas did not complete within `TIMEOUT_S`.
         self.overdue: list[str] = []
         self._servers = servers
         self._make = make
@@ -44,7 +45,7 @@ class DatabaseList:
 
     @property
     def settings(self) -> dict[str, object]:
-        """The section `databases`."""
+        """The `databases` section of the configuration."""
         first = self.members[0]
         named = {"dsn": first.server.dsn(first.dbname), "listen_dsn": first.server.dsn(first.dbname, LISTENER)}
         listed = {
@@ -63,20 +64,20 @@ class DatabaseList:
             await self.add(member)
 
     async def add(self, member: AppDatabase) -> None:
-        """Puts a database on the list."""
+        """Adds a database to the list."""
         await self._write(b"INSERT INTO listed VALUES (%s, %s)", member.name, member.server.port)
         if absence := self._absences.pop(member.name, None):
-            # It is served again when the replicas have finished its requests, and have let go of it.
+            # The replicas serve the database again only after they have finished its requests and released it.
             absence.ended_s = time.monotonic() + DEADLINE_S + 2.0
 
     async def remove(self, member: AppDatabase) -> None:
-        """Takes a database off the list."""
+        """Removes a database from the list."""
         self._absences[member.name] = Exemption(time.monotonic(), database=member.name)
         self._journal.excuses.append(self._absences[member.name])
         await self._write(b"DELETE FROM listed WHERE name = %s", member.name)
 
     async def join(self) -> None:
-        """Lists a new database. Its producers start when a replica has synced it."""
+        """Creates a new database and adds it to the list. Its producers start once a replica has synced it."""
         member = await self._created()
         await self.add(member)
 
@@ -89,7 +90,7 @@ class DatabaseList:
             member.start()
 
     async def leave(self, member: AppDatabase) -> None:
-        """Takes a database off the list under load, and drops it without force. The oracle gets a copy."""
+        """Removes a database from the list under load and drops it without FORCE. A copy is kept for the oracles."""
         await self.remove(member)
         member.left = True
         await member.stop()
@@ -120,7 +121,7 @@ class DatabaseList:
             await connection.execute(statement, parameters or None)
 
     async def _in_time(self, member: AppDatabase, missing: Callable[[], Awaitable[str | None]]) -> bool:
-        """Asks, between the faults of its server, until nothing is missing."""
+        """Polls `missing` between server faults until it returns None. Returns False after recording a timeout."""
         end_s, what = time.monotonic() + TIMEOUT_S, None
 
         async def is_decided() -> bool:
@@ -129,11 +130,12 @@ class DatabaseList:
                 try:
                     what = await missing()
                 except errors.ConnectionTimeout:
-                    # A busy machine causes this. Giving up would leave a listed database that no oracle knows.
+                    # A busy machine can cause this timeout. Raising would leave a listed database that no oracle
+                    # checks.
                     what = "its server accepts no connection"
             return what is None or time.monotonic() > end_s
 
-        # A look that has waited for its turn beyond the limit still counts.
+        # There is no timeout here, so a check still counts if it waited for the server's lock past the deadline.
         await eventually(is_decided, within_s=None, every_s=0.3)
         if what is not None:
             self.overdue.append(f"{member.name}: after {TIMEOUT_S:g} s, {what}")

@@ -1,6 +1,6 @@
-"""The mark by which a payload, a description or a response shows which database it belongs to.
+"""Tags that identify which database a payload, endpoint description or response belongs to.
 
-Ids, entity keys, tenants and the names of endpoints are the same in all databases, so they do not.
+Job ids, entity keys, tenants and endpoint names cannot identify a database, because they are the same in all of them.
 """
 
 import re
@@ -9,10 +9,10 @@ _MARK = re.compile(r"from_(\w*?)_only")
 
 
 def database_tag(database: str) -> str:
-    """The mark of a database; a single one has the name ""."""
+    """Returns the tag of a database. In a single-database run, the database name is the empty string."""
     return f"from_{database}_only"
 
 
 def find_tags(text: str) -> set[str]:
-    """The databases whose marks are in a text."""
+    """Returns the names of the databases whose tags appear in `text`."""
     return set(_MARK.findall(text))

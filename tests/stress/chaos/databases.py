@@ -1,4 +1,4 @@
-"""The servers of a run, their databases, and the application that works in each."""
+"""The PostgreSQL servers of a chaos run, their databases, and the simulated application in each database."""
 
 import asyncio
 import random
@@ -21,19 +21,19 @@ from tests.stress.chaos.sampler import Sampler
 from tests.support.history import INSTALL_HISTORY
 from tests.support.postgres import Postgres
 
-#: The logins of replicas and commands, and of LISTEN, for which a pooler keeps the session.
+#: `LOGIN` is the role of replicas and commands. `LISTENER` is the role for LISTEN, which is pooled in session mode.
 LOGIN, LISTENER = "relay", "listener"
 _TEMPLATE = "template"
-# The producers of several databases rest after each step, so that the load stays below that of a single one.
+# In a multi-database run, producers pause longer, so that the total load stays below that of a single-database run.
 _REST_S, _REST_OF_SEVERAL_S = 0.05, 0.6
 
 
 @dataclass
 class Server:
-    """A PostgreSQL, which the relay reaches at `port`: `far_port`, or that of its pooler.
+    """A PostgreSQL server. The relay connects to `port`, which is the pooler's port or, without a pooler, `far_port`.
 
-    `far_port` leads to the server over the installation's distance. Whoever holds `turn` injects a fault, or needs the
-    server without one.
+    `far_port` reaches the server with the plan's simulated network latency. Hold the `turn` lock to inject a fault, or
+    to use the server while no fault is active.
     """
 
     postgres: Postgres
@@ -42,11 +42,11 @@ class Server:
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def dsn(self, dbname: str, user: str = LOGIN) -> str:
-        """The connection string of the relay."""
+        """Returns the connection string that the relay uses."""
         return f"postgresql://{user}@127.0.0.1:{self.port}/{dbname}"
 
     async def prepare(self, plan: Plan) -> None:
-        """Makes the logins, and the template of its databases: migrated, with the oracle's tables, and not synced."""
+        """Creates the roles and a migrated template database that has the oracle tables but is not synced."""
         dsn = self.postgres.create_database(_TEMPLATE)
         owner = make_conninfo(dsn, user=LOGIN) if plan.has("one_login") else dsn
         await _execute(dsn, f"CREATE ROLE {LOGIN} LOGIN; CREATE ROLE {LISTENER} LOGIN IN ROLE {LOGIN}".encode())
@@ -74,9 +74,10 @@ async def _execute(dsn: str, statement: bytes, *parameters: object) -> None:
 
 
 class AppDatabase:
-    """A database with its application. A single one has the name "", and a `quiet` one has only canaries.
+    """A database and its simulated application.
 
-    `wake` sends a wake request for the database of this name, and returns its status.
+    In a single-database run, `name` is empty. A `quiet` database only gets canary jobs. `wake` sends a wake request for
+    the named database and returns the HTTP status.
     """
 
     def __init__(
@@ -94,12 +95,12 @@ class AppDatabase:
         self.server = server
         self.quiet = quiet
         self.dbname = name or "chaos"
-        #: For the application and the oracle, which are near the server and do not go through a pooler.
+        #: Direct connection for the application and the oracles, without the pooler or added latency.
         self.dsn = server.postgres.dsn(self.dbname)
-        #: Whether it has left the list for good. `dsn` then leads to a copy.
+        #: Whether the database was permanently removed from the list. If so, `dsn` points to a copy.
         self.left = False
         self.blows: list[FaultWindow] = []
-        #: Faults that can leave a claimed job to its lease, but repeat no request.
+        #: Faults that can make a claimed job wait for its lease to expire, but cannot cause a duplicate request.
         self.cuts: list[FaultWindow] = []
         self.plan = plan
         self._wake = wake
@@ -116,7 +117,7 @@ class AppDatabase:
         }
         plain = [Producer(self.dsn, f"{seed}-{n}", **own) for n in range(2 if name else 4)]
         further = [each for feature, some in by_feature.items() if plan.has(feature) for each in some]
-        #: All producers but the canaries.
+        #: All producers except `canaries`.
         self.producers = [] if quiet else [*plain, *further]
         self.sampler = Sampler(self.dsn, rest_s)
         self._tasks: list[asyncio.Task[None]] = []
@@ -128,7 +129,7 @@ class AppDatabase:
             await asyncio.to_thread(self.server.postgres.create_database, self.dbname, template=_TEMPLATE)
 
     async def rows(self, statement: bytes, *parameters: object) -> list[Any]:
-        """Runs a query on a connection of its own."""
+        """Runs a query on a new connection and returns its rows."""
         async with await AsyncConnection.connect(self.dsn, autocommit=True, connect_timeout=5) as connection:
             return await (await connection.execute(statement, parameters or None)).fetchall()
 
@@ -144,22 +145,22 @@ class AppDatabase:
             self._background.append(asyncio.create_task(self._work_in_bursts()))
 
     def wake(self) -> None:
-        """Has a wake request sent, if the installation has them."""
+        """Triggers a wake request, if the plan uses wake requests."""
         self._committed.set()
 
     async def stop(self) -> None:
-        """Returns when the application has ended. May be called twice."""
+        """Stops the producers and the sampler and waits for them. Safe to call more than once."""
         for each in (self.canaries, *self.producers, self.sampler):
             each.stopping = True
         await asyncio.gather(*self._tasks)
 
     def close(self) -> None:
-        """Sends no more wake requests."""
+        """Cancels the background tasks, including the one that sends wake requests."""
         for task in self._background:
             task.cancel()
 
     async def _send_wake_requests(self) -> None:
-        """Unlike most applications it tries again, since a run is too short to wait for a visit."""
+        """Sends a wake request after commits. Retries on failure, because a run is too short to wait for a visit."""
         while True:
             await self._committed.wait()
             self._committed.clear()

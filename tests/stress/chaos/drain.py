@@ -1,4 +1,4 @@
-"""The end of a run: what is left is delivered, until nothing moves."""
+"""The last step of a chaos run, which waits until all deliverable jobs have been delivered."""
 
 import contextlib
 from collections.abc import Callable
@@ -14,7 +14,8 @@ from tests.support.waiting import eventually
 
 _PATIENCE_S = 90.0
 _DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
-# Work that can still move: neither final nor standing behind a dead job. A chore may move those too.
+# Counts work that can still progress: timers, endpoint chores, and unfinished jobs that no dead letter blocks. Chores
+# count because they may unblock other jobs.
 _MOVING = b"""
 SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore) + (SELECT count(*) FROM outbox.timer)
   FROM outbox.job j
@@ -26,9 +27,9 @@ SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore) + (SELECT count(*
 
 
 async def wait_until_drained(dsn: str, *, redrives: bool, wake: Callable[[], None] = lambda: None) -> bool:
-    """Waits until nothing moves, and with `redrives` once more after all dead jobs were made due and `wake` was called.
+    """Waits until no work can progress. Returns False if work remains after 90 s.
 
-    Returns false if something still moves after 90 s.
+    If `redrives` is set, it then redrives all dead letters, calls `wake` and waits again.
     """
 
     async def is_drained() -> bool:
@@ -54,7 +55,7 @@ async def dead(connection: AsyncConnection) -> list[int]:
 
 
 async def redrive(dsn: str, ids: list[int], *, force: bool) -> None:
-    """Makes dead jobs due again, as an operator does."""
+    """Redrives dead letters, as an operator would."""
     if ids:
         async with Database(dsn, name="chaos", pool_size=1) as database:
             await DeadLetters(database, actor="chaos").redrive(Selection(ids=tuple(ids)), force=force)

@@ -1,4 +1,4 @@
-"""Sets up what a plan says: servers, poolers, databases, the receiver and the replicas."""
+"""Sets up the servers, poolers, databases, receiver and replicas that a chaos plan specifies."""
 
 import asyncio
 import contextlib
@@ -33,9 +33,9 @@ from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 
-#: After an error, a loop of a replica tries again within 5 s and a half of that.
+#: After an error, a replica's loop retries within 7.5 s (5 s plus 50% jitter).
 RECONNECT_S = 8.0
-# A crash is to find claims that are in memory alone: the log's writer would write them within 0.2 s.
+# A crash should catch claims that are only in memory. By default, the WAL writer would flush them within 0.2 s.
 _SERVER = {"fsync": "off", "wal_writer_delay": "10s", "max_connections": "500"}
 # A database can be dropped only when the pooler has closed its idle connections.
 _POOLER = f"server_idle_timeout = 2\n[users]\n{LISTENER} = pool_mode=session\n"
@@ -43,7 +43,7 @@ _POOLER = f"server_idle_timeout = 2\n[users]\n{LISTENER} = pool_mode=session\n"
 
 @dataclass
 class Experiment:
-    """All that takes part in a run. `members` grows when a database joins, and only several have a `listing`."""
+    """The components of a chaos run. `members` grows as databases join. `listing` is None with a single database."""
 
     plan: Plan
     installation: Installation
@@ -57,13 +57,13 @@ class Experiment:
     journal: Journal
 
     def served(self, server: Server | None = None) -> list[AppDatabase]:
-        """The databases that have not left the list: all, or those of one server."""
+        """Returns the databases that have not been permanently removed, optionally only those on `server`."""
         return [each for each in self.members if not each.left and server in (None, each.server)]
 
     @contextlib.contextmanager
     def excused(self, server: Server) -> Iterator[None]:
-        """The jobs of a server may wait from now until the replicas have had time to connect again."""
-        # Each run reads the list anew, so it cannot do without that server.
+        """Exempts a server's jobs from their delay bounds until `RECONNECT_S` after the context exits."""
+        # Every `relay run --until-idle` process reads the list at startup, so all databases depend on its server.
         has_list = server is self.servers[0] and self.plan.has("until_idle")
         excuses = [
             Exemption(time.monotonic(), database=each.name) for each in self.served(None if has_list else server)
@@ -77,7 +77,7 @@ class Experiment:
 
     @contextlib.asynccontextmanager
     async def outage(self, server: Server, since: datetime | None = None) -> AsyncIterator[None]:
-        """Takes the server's turn for a fault during which no replica can write an outcome there."""
+        """Holds the server's fault lock and records a period in which no replica can write outcomes to that server."""
         async with server.turn:
             began = since or datetime.now(UTC)
             yield
@@ -88,9 +88,9 @@ class Experiment:
 
 @contextlib.asynccontextmanager
 async def start_experiment(installation: Installation, folder: Path, plan: Plan) -> AsyncIterator[Experiment]:
-    """Yields the experiment, synced and with its replicas started. Its application has not started."""
+    """Yields the experiment after syncing and starting the replicas. The producers have not started yet."""
     async with contextlib.AsyncExitStack() as stack:
-        # In memory, a commit takes `commit_ms` and no more, although it needs fsync for that.
+        # Slow commits require fsync. With the data directory in memory, a commit still takes only `commit_ms`.
         new_home = new_sandbox if plan.has("slow_commits") else Sandbox
         homes = [stack.enter_context(new_home()) for _ in range(3 if plan.has("databases") else 1)]
         servers = [_server(stack, home, plan) for home in homes]
@@ -156,7 +156,7 @@ def _start_pooler(stack: contextlib.AsyncExitStack, home: Sandbox, server: Serve
 async def _restart_pooler(
     experiment: Experiment, stack: contextlib.AsyncExitStack, home: Sandbox, server: Server
 ) -> None:
-    """PgBouncer 1.18 can crash when a client gives up a cancel request, which then counts as an outage."""
+    """Restarts PgBouncer after a crash, and records an outage. Version 1.18 can crash on an aborted cancel request."""
     while True:
         began = datetime.now(UTC)
         await asyncio.sleep(0.5)
@@ -170,7 +170,7 @@ async def _restart_pooler(
 
 
 def _tls(folder: Path) -> tuple[ssl.SSLContext, Path]:
-    """The receiver's context, and the file with its authority."""
+    """Returns the receiver's TLS context and the path of its CA certificate."""
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(context)
     authority.cert_pem.write_to_path(folder / "ca.pem")

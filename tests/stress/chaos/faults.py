@@ -1,4 +1,4 @@
-"""Injected faults and the acts of operators, drawn from a seed: what is done, to whom, and when."""
+"""Injects faults and operator actions. The seed determines their kind, target and timing."""
 
 import asyncio
 import random
@@ -24,33 +24,33 @@ from tests.stress.chaos.settings import FLAKY_DESTINATIONS
 T = TypeVar("T")
 Fault = Callable[[], Awaitable[None]]
 
-#: So long that another replica can reclaim the jobs: it takes an expired lease at its second look.
+#: Long enough for another replica to reclaim the jobs, which takes two sweeps after the lease expires.
 FREEZE_S = LEASE_S + 4.0
 _BACKENDS = b"SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'relay %' ORDER BY pid"
-# With a single database, every so many faults one is a crash of its server.
+# In a single-database run, one in this many faults is a server crash.
 _CRASH_EVERY = 3
-# A signal takes a moment to arrive.
+# Allowance for the time that a signal takes to arrive.
 _SIGNAL = timedelta(seconds=0.1)
 
 
 class FaultInjector:
-    """Injects one fault after another, while operators act. The system can recover from each."""
+    """Injects recoverable faults one at a time, while simulated operators run commands concurrently."""
 
     def __init__(self, experiment: Experiment) -> None:
         self.kills = 0
         self.crashes = 0
         self.forgotten_claims = 0
-        #: The replicas that were found to have ended by themselves.
+        #: Replicas that exited unexpectedly.
         self.ended: list[str] = []
         self.done: list[str] = []
         self._experiment = experiment
         self._fleet = experiment.fleet
-        # Each series draws from its own numbers, so that a seed gives the same faults whatever the timing.
+        # Each series has its own random generator, so that a seed produces the same faults regardless of timing.
         self._rng = random.Random(f"{experiment.plan.seed}-faults")
         self._of_operators = random.Random(f"{experiment.plan.seed}-operators")
 
     async def run(self, seconds: float) -> None:
-        """Injects for `seconds`, then undoes what lasts. Even the shortest run has each act of an operator."""
+        """Injects faults for `seconds`, then undoes their lasting effects. Every operator action runs at least once."""
         acts: list[Fault] = [self._pause, self._redrive, self._retry, self._replay, self._reload]
         await asyncio.gather(
             self._series(shuffled_cycle(acts, self._of_operators), seconds, self._of_operators, least=len(acts)),
@@ -68,7 +68,7 @@ class FaultInjector:
         return self._rng.choices(list(weights), list(weights.values()))[0]
 
     async def _series(self, faults: Iterator[Fault], seconds: float, rng: random.Random, least: int = 0) -> None:
-        """Injects for `seconds`, and at least so many faults."""
+        """Injects faults until `seconds` have passed and at least `least` faults have been injected."""
         end_s = time.monotonic() + seconds
         for number, fault in enumerate(faults):
             if number >= least and time.monotonic() > end_s:
@@ -92,7 +92,7 @@ class FaultInjector:
         return self._rng.choice(self._fleet.names)
 
     def _reachable(self, rng: random.Random) -> AppDatabase:
-        """A database whose server has no fault at the moment, if there is one."""
+        """Returns a random database, preferring those whose server currently has no fault."""
         served = self._experiment.served()
         return rng.choice([each for each in served if not each.server.turn.locked()] or served)
 
@@ -119,7 +119,7 @@ class FaultInjector:
         await self._fleet.roll_out()
 
     def _strike(self, name: str, number: signal.Signals, away_s: float) -> None:
-        """Makes a replica stop moving for `away_s`, and takes note of the time."""
+        """Sends a signal that kills or freezes a replica for `away_s`, and records the fault window."""
         experiment, began, now_s = self._experiment, datetime.now(UTC), time.monotonic()
         experiment.installation.latest[name].signal(number)
         blow = FaultWindow(name, began, datetime.now(UTC) + _SIGNAL)
@@ -127,7 +127,7 @@ class FaultInjector:
         journal = experiment.journal
         for member in experiment.members:
             member.blows.append(blow)
-            # The wake requests that it has accepted, and the times that only it knows, wait for its return.
+            # Wake requests that this replica accepted, and due times that only it knows, are delayed until it returns.
             if any(each[:2] == (member.name, name) for each in experiment.balancer.accepted):
                 before = frozenset(each.job for each in journal.expected if each.database == member.name)
                 journal.excuses.append(Exemption(now_s, now_s + away_s, member.name, jobs=before))
@@ -149,7 +149,7 @@ class FaultInjector:
 
     async def _crash_of(self, server: Server, rng: random.Random) -> None:
         async with server.turn:
-            # The first one gets a burst of jobs, so it should be one that is served.
+            # The first database receives a burst of jobs, so databases that are still served are sorted first.
             members = sorted(
                 (each for each in self._experiment.members if each.server is server), key=lambda each: each.left
             )
@@ -186,6 +186,6 @@ class FaultInjector:
 
 
 def shuffled_cycle(choices: Sequence[T], rng: random.Random) -> Iterator[T]:
-    """Yields all choices in a random order, again and again."""
+    """Yields all choices in random order, reshuffling and repeating forever."""
     while True:
         yield from rng.sample(choices, len(choices))

@@ -1,4 +1,4 @@
-"""The replicas of an installation, or its runs: their files, their rollouts, and the commands beside them."""
+"""Manages the replicas of a chaos run, including their config files and rollouts, and runs CLI commands."""
 
 import asyncio
 import contextlib
@@ -18,36 +18,37 @@ from tests.support.ports import free_port, wait_for_port
 from tests.support.waiting import eventually
 
 REPLICAS = ("replica-a", "replica-b", "replica-c")
-# A rollout starts a replica under the one name that is free, before it stops an old one.
+# A rollout starts a new replica under the unused name before it stops an old replica.
 _NAMES = (*REPLICAS, "replica-d")
 ADMIN_TOKEN = "token-for-a-laboratory-only"
-# As behind a proxy: links name this origin, and nothing connects to it.
+# Portal links use this origin, as they would behind a reverse proxy. Nothing connects to it.
 PORTAL_ORIGIN = "https://portal.example"
 _OPERATOR = "operator"
 
 
 class Ports(NamedTuple):
-    """Where a replica serves pages."""
+    """A replica's HTTP ports."""
 
     web: int
     portal: int
 
 
 class Fleet:
-    """`groups` returns the configuration for a `replica`, a `revision` and `routed`; see `settings.groups`.
+    """Starts, stops and configures the replicas.
 
-    The commands and their output go to `transcript`. No wait for a process has a limit here, since the watchdog says
-    more about a hang.
+    `groups` returns the configuration for a given `replica`, `revision` and `routed`; see `settings.build_config`.
+    Commands and their output are logged to `transcript`. Waits for processes have no timeout, because the watchdog
+    gives better diagnostics for a hang.
     """
 
     def __init__(
         self, installation: Installation, plan: Plan, groups: Callable[..., Groups], wake_port: int, transcript: Path
     ) -> None:
         self.installation = installation
-        #: The replicas that should run.
+        #: The replicas that should be running.
         self.names = list(REPLICAS)
         self.ports = {name: Ports(free_port(), free_port()) for name in (*_NAMES, _OPERATOR)}
-        #: What the next files have.
+        #: Values used the next time that a config file is written.
         self.revision, self.generation, self.routed = 0, 0, False
         self.freezes: list[Freeze] = []
         self._plan = plan
@@ -60,7 +61,7 @@ class Fleet:
         self.write(_OPERATOR)
 
     def write(self, name: str, **further: Mapping[str, object]) -> None:
-        """Writes the file of a replica, which reloads it."""
+        """Writes a replica's config file, which the replica reloads automatically."""
         plan, ports = self._plan, self.ports[name]
         own: Groups = {
             "registry": {"generation": self.generation},
@@ -79,12 +80,12 @@ class Fleet:
             self.installation.configure_one(name, **groups)
 
     def reload(self) -> None:
-        """Writes the files of all replicas, and that of the commands."""
+        """Rewrites the config files of all replicas and the config file for CLI commands."""
         for name in self.ports:
             self.write(name)
 
     async def start(self, name: str) -> None:
-        """Starts a replica with the newest file; it is not waited for."""
+        """Starts a replica with the current configuration, without waiting for it to become ready."""
         self.write(name)
         await self.installation.spawn(name, self._arguments())
         self._unready.discard(name)
@@ -97,7 +98,7 @@ class Fleet:
         return name in self.installation.latest and self.installation.latest[name].is_alive
 
     async def end(self, name: str, number: signal.Signals = signal.SIGTERM) -> None:
-        """Sends a signal to a replica, and waits until it has ended."""
+        """Sends a signal to a replica and waits for it to exit."""
         replica = self.installation.latest[name]
         self._unready.add(name)
         replica.signal(number)
@@ -105,15 +106,15 @@ class Fleet:
         await replica.ended()
 
     async def stop(self) -> None:
-        """Stops all replicas as Kubernetes does."""
+        """Stops all replicas with SIGTERM, as Kubernetes does."""
         await asyncio.gather(*map(self.end, self.names))
 
     async def close(self) -> None:
-        """Kills what is left of the replicas."""
+        """Kills any replicas that are still running."""
         await self.installation.kill_all()
 
     async def freeze(self, name: str, seconds: float) -> None:
-        """Freezes a replica, which gets no wake requests meanwhile."""
+        """Freezes a replica for `seconds`. The load balancer sends it no wake requests during that time."""
         began_s = time.monotonic()
         self._unready.add(name)
         await self.installation.latest[name].freeze(seconds)
@@ -129,7 +130,7 @@ class Fleet:
         return [each.process.pid for each in self.installation.latest.values() if each.is_alive]
 
     async def roll_out(self) -> None:
-        """Syncs a new generation, and replaces each replica by one that serves before the old one stops."""
+        """Syncs a new generation and replaces the replicas one by one. Each new one starts before the old one stops."""
         self.generation += 1
         self.write(_OPERATOR)
         await self.command("sync", "--skip-unreachable")
@@ -142,10 +143,10 @@ class Fleet:
 
     async def _serves(self, name: str) -> None:
         await wait_for_port(self.ports[name].web)
-        await asyncio.sleep(1.0)  # for its first visits
+        await asyncio.sleep(1.0)  # time for its first database visits
 
     async def command(self, *arguments: str) -> tuple[int, str]:
-        """Runs a relay command to its end; its exit code, and what it has printed or else what it complains of."""
+        """Runs a relay command. Returns its exit code and its stdout, or its stderr if stdout is empty."""
         done = await self.installation.command(*arguments, within_s=None)
         at = time.strftime("%H:%M:%S", time.gmtime())
         with self._transcript.open("a") as transcript:
@@ -154,12 +155,12 @@ class Fleet:
 
 
 class CronFleet(Fleet):
-    """Each replica is a series of `relay run --until-idle`, as cron would start them."""
+    """A fleet in which each replica is a series of `relay run --until-idle` processes, as if started by cron."""
 
     _cron: asyncio.Task[None] | None = None
 
     async def start(self, name: str) -> None:
-        """Starts a run unless one is under way, and from then on another whenever it has ended."""
+        """Starts a process unless one is running under this name, and keeps restarting it after it exits."""
         if not self.alive(name):
             await super().start(name)
         self._cron = self._cron or asyncio.create_task(self._repeat())
@@ -168,24 +169,24 @@ class CronFleet(Fleet):
         return ["run", "--until-idle", f"--time-limit={self._plan.time_limit_s}s", "--json"]
 
     async def _serves(self, name: str) -> None:
-        """A run opens no port."""
+        """Does not wait, because `relay run --until-idle` opens no port."""
 
     async def stop(self) -> None:
-        """Starts no more runs, and stops those under way."""
+        """Stops scheduling new processes and gracefully stops the running ones."""
         self._end_cron()
         await super().stop()
 
     async def close(self) -> None:
-        """Starts no more runs, and kills what is left of them."""
+        """Stops scheduling new processes and kills the running ones."""
         self._end_cron()
         await super().close()
 
     def endings(self, why: str) -> int:
-        """How many runs have ended for this reason."""
+        """Returns the number of processes that exited for the reason `why`."""
         return sum(each.get("ended") == why for run in self.installation.replicas for each in run.events)
 
     async def ends_idle(self) -> bool:
-        """Waits up to a minute for a further run to find nothing more to do."""
+        """Waits up to a minute for one more process to exit because it is idle. Returns whether one did."""
         before = self.endings("idle")
         with contextlib.suppress(TimeoutError):
             await eventually(lambda: self.endings("idle") > before, every_s=0.2)

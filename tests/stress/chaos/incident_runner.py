@@ -1,4 +1,4 @@
-"""Brings about the incidents of a run, lets them stand, and repairs them as their findings advise."""
+"""Starts the incidents of a chaos run, keeps them active, and then repairs them as their findings recommend."""
 
 import asyncio
 import contextlib
@@ -16,26 +16,26 @@ from tests.stress.chaos.liveness import Exemption
 from tests.stress.chaos.oracle import RunResult
 from tests.support.waiting import eventually
 
-# The incidents stand for a bound after the random faults, but for no longer than this.
+# After the random faults, incidents stay active long enough for jobs to exceed their delay bound, up to this maximum.
 _LONGEST_S = 35.0
-# How long the run waits for what should long have happened.
+# Timeout for conditions that should be met much sooner.
 _PATIENCE_S = 60.0
-# If commands wake no database, the next wake request comes when a replica's row would no longer count as alive.
+# If commands send no wake requests, the next wake request is delayed until replica heartbeats have gone stale.
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
-# After an outage of up to ten minutes, delivery resumes within the first time without a command.
-# The delayed jobs follow a first delivery within the second time.
+# After an outage of up to ten minutes, delivery resumes automatically within `_RESUMES_S`. The delayed jobs follow
+# within `_FOLLOWS_S` of the first delivery.
 _RESUMES_S, _FOLLOWS_S = 90.0, 60.0
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
-# A replica that has left maintenance to another one comes back after 15 s. While it is connected, it beats and does
-# not visit.
+# Finds recent replica activity in a database. A replica that left maintenance to another replica returns after 15 s. A
+# connected replica writes heartbeats instead of visits.
 _LATELY_SEEN = b"""
 SELECT FROM outbox.visit WHERE seen_at > now() - interval '17 s'
  UNION ALL
 SELECT FROM outbox.replica WHERE seen_at > now() - interval '17 s' AND destinations <> '{}'
 """
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
-# The destinations that have delivered nothing since the failure of a job that has then expired.
+# Destinations that have delivered nothing since a failed attempt of a job that later expired.
 _FAILED_LAST = b"""
 SELECT DISTINCT j.destination
   FROM outbox.job j
@@ -47,7 +47,11 @@ SELECT DISTINCT j.destination
 
 
 class IncidentRunner:
-    """The random faults soon excuse most waits. When they have ended, only the incidents remain, and excuse few."""
+    """Runs the plan's incidents.
+
+    During the random faults, exemptions cover most delays. Afterward only the incidents remain, and they exempt few
+    jobs, so the delay checks become strict.
+    """
 
     def __init__(self, experiment: Experiment) -> None:
         self._experiment = experiment
@@ -57,7 +61,7 @@ class IncidentRunner:
         self._excuses: dict[str, list[Exemption]] = {each.name: [] for each in self._incidents}
 
     async def begin(self, seconds: float) -> None:
-        """Breaks each destination before its first job, or within the first half of so many seconds."""
+        """Breaks each incident's destination, either before its first job or within the first half of `seconds`."""
         times = {each.name: self._rng.choice((0.0, self._rng.uniform(0.0, seconds / 2))) for each in self._incidents}
         await asyncio.gather(*(self._break(each, times[each.name]) for each in self._incidents if each.has_jobs))
 
@@ -82,7 +86,10 @@ class IncidentRunner:
         self._journal.excuses.append(excuse)
 
     async def stand(self, verdict: RunResult) -> None:
-        """Adds the incidents without jobs, waits for a bound, looks at the findings, and ends those incidents."""
+        """Keeps all incidents active for one delay bound, and then records the findings.
+
+        The incidents that involve no jobs (`silent` and `misconfigured`) are only active during this step.
+        """
         experiment = self._experiment
         refuser, began_s = experiment.fleet.names[0], time.monotonic()
         if "misconfigured" in self._excuses:
@@ -96,7 +103,7 @@ class IncidentRunner:
                     await self._wait_and_inspect()
                 finally:
                     outages.signal_all(experiment.servers[1].postgres, signal.SIGCONT)
-            # After so long, a replica tries a sleeping database only once a minute, unless it is asked to.
+            # After such a long outage, a replica retries a sleeping database only once a minute unless it is woken.
             for excuse in self._excuses["silent"]:
                 excuse.ended_s = time.monotonic() + RECONNECT_S
             for each in experiment.served(experiment.servers[1]):
@@ -111,7 +118,7 @@ class IncidentRunner:
     async def _wait_and_inspect(self) -> None:
         seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._experiment.members))
         if "bad_topic" in self._excuses:
-            seconds = _LONGEST_S  # the repair would otherwise free a starving job within its longer bound
+            seconds = _LONGEST_S  # otherwise the repair would deliver a starved job within its longer bound
         await self._until(lambda: False, seconds)
         self._journal.inspections.append(await self._experiment.operators.inspect())
 
@@ -126,10 +133,11 @@ class IncidentRunner:
         experiment = self._experiment
         experiment.answers.broken.clear()
         repaired_s = time.monotonic()
-        # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
+        # Requests that reached the broken receiver must settle first, or their retries would be scheduled after the
+        # remedy command.
         with contextlib.suppress(TimeoutError):
             await eventually(self._is_settled, within_s=3 * _PATIENCE_S, every_s=0.3)
-        # A probe, a sync or a replay wakes databases, which would hide what the other remedies fail to do.
+        # Probes, syncs and replays wake databases, which would hide other remedies that fail to wake them.
         await self._recover([each for each in self._incidents if each.is_outage], repaired_s)
         if experiment.plan.wakes:
             await self._fall_asleep()
@@ -144,7 +152,11 @@ class IncidentRunner:
             await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=experiment.plan.reload_s)
 
     async def _recover(self, incidents: list[Incident], repaired_s: float) -> None:
-        """Waits for early tries. Where time causes none, each database gets one new job, whose delivery is evidence."""
+        """Waits for early tries to deliver the delayed jobs after an outage.
+
+        If no timer triggers early tries, each database gets one new job, whose delivery shows that the receiver
+        recovered.
+        """
         experiment = self._experiment
         for each in incidents:
             ended_s = repaired_s + _RESUMES_S
@@ -161,7 +173,7 @@ class IncidentRunner:
         return [each for each in self._experiment.served() if each.name in names]
 
     async def _fall_asleep(self) -> None:
-        """Lets the first database fall asleep for good, since a replica that visits notices a remedy untold."""
+        """Waits until the first database is asleep, because a visit would detect a remedy without a wake request."""
 
         async def sleeps() -> bool:
             return not await self._experiment.members[0].rows(_LATELY_SEEN)
@@ -170,7 +182,7 @@ class IncidentRunner:
             await eventually(sleeps, within_s=_PATIENCE_S, every_s=1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: RunResult, after_s: float = 0.0) -> None:
-        """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
+        """Runs the remedy commands and waits for the jobs. Their delay bounds apply from `after_s` seconds later."""
         experiment = self._experiment
         for each in incidents:
             await self._remedy(each, verdict)
@@ -185,7 +197,7 @@ class IncidentRunner:
         await self._all_arrived()
 
     async def _all_arrived(self, seconds: float = _PATIENCE_S) -> None:
-        """Waits for the jobs that have a bound."""
+        """Waits until all expected jobs with a finite delay bound have arrived."""
         arrivals = self._experiment.answers.arrivals
         await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), seconds)
 
@@ -200,9 +212,9 @@ class IncidentRunner:
                 pause.ended_s = min(pause.ended_s, time.monotonic())
         for words in incident.remedy:
             arguments = [word.format(name=incident.name) for word in words]
-            # These two work on all databases at once.
+            # `resume` and `sync` apply to all databases in one invocation.
             for member in [None] if words[0] in {"resume", "sync"} else self._affected(incident):
-                # A command skips a job that a replica claims at that moment, and says to try again.
+                # A command skips jobs that a replica is claiming at that moment, and asks the operator to run it again.
                 for _ in range(_TRIES):
                     if await experiment.operators.command(member, *arguments, wakes=False):
                         break
@@ -210,7 +222,7 @@ class IncidentRunner:
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
     async def judge_all_clear(self, verdict: RunResult) -> None:
-        """Once all is delivered, only dead letters and expired jobs may have a finding, and dead letters must."""
+        """Checks that after recovery, dead letters have a finding, and nothing else does except expired jobs."""
         began_s, bound_s = time.monotonic(), self._experiment.members[0].canaries.bound_s
         wrong: dict[tuple[str, str, str], bool] = {}
 
@@ -227,19 +239,22 @@ class IncidentRunner:
         ]
 
     async def _wrong_findings(self) -> dict[tuple[str, str, str], bool]:
-        """The database, code and subject of each finding that is wrong, and whether it is there or missing."""
+        """Maps the (database, code, subject) of each wrong finding to True if it is unexpected, False if missing."""
         findings, wrong = (await self._experiment.operators.inspect()).findings, {}
         for member in self._experiment.served():
             dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
             found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
-            # The last attempt at a destination may have been that of a dead letter, or of a job that has expired.
+            # A destination still counts as failing if its last attempt was for a job that then died or expired.
             found -= {("destination_failing", name) for _, name in dead}
             found -= {("destination_failing", name) for (name,) in await member.rows(_FAILED_LAST)}
             wrong |= {(member.name, *each): each in found for each in found ^ dead}
         return wrong
 
     async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
-        """Waits for so many seconds of the machine's running, but for at most three times as long."""
+        """Waits until `holds()` is true or `seconds` pass.
+
+        Machine stalls do not count, but the wait never lasts more than three times `seconds`.
+        """
         began_s = time.monotonic()
 
         def is_over() -> bool:

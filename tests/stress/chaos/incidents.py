@@ -1,11 +1,11 @@
-"""Things that break, and stay broken until they are repaired. Each has a destination or topic of its name."""
+"""Incidents: failures that persist until they are repaired. Most have a destination or topic of the same name."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-#: The destination that never fails, and the endpoint that never does.
+#: The destination and the endpoint that never fail.
 STEADY, STEADY_ENDPOINT = "steady", "endpoint-steady"
-#: As an answer: none within the deadline.
+#: Special value of `Incident.answer`: the receiver does not respond within the deadline.
 HANGS = 0
 #: The topic whose jobs fail in the incident `bad_topic`.
 BAD = "bad_topic.bad"
@@ -16,12 +16,12 @@ _RETRY = (("resume", "--now", "{name}"), ("job", "retry", "--destination={name}"
 
 @dataclass(frozen=True)
 class Incident:
-    """One of the findings with these `codes` must explain it, and the `remedy` must end it.
+    """A persistent failure. A finding with one of `codes` must report it, and the `remedy` commands must end it.
 
-    One that has jobs and no remedy must end without a command.
+    An incident that affects jobs and has no remedy must recover automatically.
 
-    While it lasts, the receiver gives the `answer`, and with `one_database` only to the jobs of one of several. With a
-    `bad_topic` it gives it only to the jobs of that topic, and with `per_s` only to requests beyond that capacity.
+    During the incident, the receiver responds with the status `answer`. `one_database` limits that response to the jobs
+    of a single database, `bad_topic` to the jobs of that topic, and `per_s` to requests above that rate.
     """
 
     name: str
@@ -32,24 +32,24 @@ class Incident:
     one_database: bool = False
     bad_topic: str | None = None
     per_s: int | None = None
-    #: If its jobs come in bursts: the topic of each job of one.
+    #: If the incident's jobs are inserted in bursts, the topic of each job in a burst.
     burst: tuple[str, ...] = ()
-    #: Whether it is about the jobs of a destination or topic. The others begin when the random faults have ended.
+    #: Whether the incident affects the jobs of a destination or topic. Other incidents start after the random faults.
     has_jobs: bool = True
-    #: Whether timed early tries end it.
+    #: Whether timer-driven early tries are enough to recover from the incident.
     has_timed_tries: bool = False
 
     @property
     def is_outage(self) -> bool:
-        """Whether the receiver fails every job of a database, which early tries must then deliver."""
+        """Whether the receiver fails all jobs of a database, and recovery relies on early tries alone."""
         return self.codes == _FAILING and not self.remedy
 
     def spares(self, topic: str) -> bool:
-        """Whether the jobs of this topic are healthy, so that they must arrive while it lasts."""
+        """Whether jobs with this topic are healthy, and must therefore be delivered during the incident."""
         return self.per_s is not None or self.bad_topic not in {None, topic}
 
     def fits(self, features: Collection[str]) -> bool:
-        """Whether an installation with these features can have it."""
+        """Whether the incident can occur in an installation with these features."""
         if self.name == "misconfigured":
             return "until_idle" not in features
         return "databases" in features or not (self.one_database or self.name == "silent")
@@ -63,15 +63,16 @@ INCIDENTS = {
         Incident("refusing", _FAILING, answer=401, has_timed_tries=True),
         Incident("hanging", _FAILING, answer=HANGS),
         Incident("partial", _FAILING, answer=500, one_database=True),
-        # The first burst is more than the receiver takes in a second, and the second one opens a breaker.
+        # The first burst exceeds the receiver's capacity per second, and the second burst opens the circuit breaker.
         Incident("small_receiver", (), answer=429, per_s=20, burst=("small_receiver",) * 30),
-        # Only a successful retry shows that a topic works again, and with `retry_base_s` that can take an hour.
-        # The healthy job is not the last of its burst, since a probe of the newest job would find it without sifting.
+        # Only a successful retry shows that a topic works again, which can take an hour with a large `retry_base_s`.
+        # The healthy job is not last in its burst, because a probe sends the newest job and would find it without
+        # sifting.
         Incident("bad_topic", _FAILING, _RETRY, 500, bad_topic=BAD, burst=(*[BAD] * 23, "bad_topic", BAD)),
         Incident("fatal", ("dead_letters",), (("dead", "redrive", "--destination={name}", "--force", "--yes"),), 422),
         Incident("paused", ("destination_paused",), (("resume", "{name}"),)),
         Incident("unrouted", ("jobs_unrouted",), (("sync",), ("route",))),
-        # A server does not answer; one replica has a file that it refuses.
+        # `silent` freezes a database server. `misconfigured` gives one replica an invalid config file.
         Incident("silent", ("database_unavailable",), has_jobs=False),
         Incident("misconfigured", ("configuration_refused",), has_jobs=False),
     )

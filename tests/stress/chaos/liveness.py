@@ -1,7 +1,8 @@
-"""The oracles of progress, effect and truth. No I/O; all times are monotonic seconds.
+"""Liveness oracles: jobs arrive in time, commands take effect, and findings explain every delay.
 
-A job's *wait* is the time that no excuse covers. So a fault takes nothing from the bound of the jobs that it does not
-concern, and a machine that stands still makes nobody late.
+A job's *wait* only counts time that no exemption or machine stall covers. A fault therefore does not relax the bound
+for unaffected jobs, and a stalled machine does not make jobs late. This module performs no I/O, and all times are
+monotonic seconds.
 """
 
 import math
@@ -14,21 +15,23 @@ from tests.stress.chaos.incidents import INCIDENTS, STEADY
 from tests.stress.chaos.oracle import RunResult
 from tests.stress.chaos.responder import ReceivedRequest
 
-# One or two jobs that fail after deliveries are "a retry" for a minute, and no finding (docs/operate/status.md).
+# If only one or two jobs fail at a working destination, `relay status` treats them as ordinary retries for a minute and
+# reports no finding (docs/operate/status.md).
 _A_RETRY_S, _SEVERAL = 60.0, 3
-# These explain the wait of a job that no incident concerns.
+# Finding codes that can explain the delay of a job that no incident affects.
 _OF_ANY = ("jobs_overdue", "destination_failing", "jobs_failing", "endpoints_overdue", "endpoints_failing")
-# Behind bad jobs, a healthy one is sent within the first time, plus the second for each untried job ahead of it.
+# A healthy job behind failing jobs must be sent within `_BEHIND_BAD_S`, plus `_FOR_EACH_UNTRIED_S` per untried job
+# ahead of it.
 _BEHIND_BAD_S, _FOR_EACH_UNTRIED_S = 15.0, 0.2
-# A backlog uses at least this share of a small receiver's capacity.
+# While there is a backlog, the relay must use at least this fraction of a rate-limited receiver's capacity.
 _SHARE_OF_CAPACITY = 0.7
 
 
 class ExpectedJob(NamedTuple):
-    """A job that must arrive, because it was committed or a `command` has said so, at `since_s`.
+    """A job that must arrive within `bound_s` of `since_s`, the time when it was committed or `command` requeued it.
 
-    A request that began before `after_s` does not count. Without a finite `bound_s` any request does, at any time.
-    A job that `is_spared` is a healthy one of a destination with an incident, and has no excuse from that incident.
+    Requests that began before `after_s` do not count. If `bound_s` is infinite, a failed request also counts, however
+    late. `is_spared` marks a healthy job at a destination with an incident, so that incident does not exempt the job.
     """
 
     database: str
@@ -43,9 +46,9 @@ class ExpectedJob(NamedTuple):
 
 @dataclass
 class Exemption:
-    """A time in which jobs may wait: those of one `database`, one `destination` or these `jobs`, or all.
+    """A period that does not count toward delay bounds. `database`, `destination` and `jobs` optionally narrow it.
 
-    An `incident` is no excuse for a missing finding. It ends when the `command` that repairs it has returned.
+    An exemption for an `incident` still requires a finding, and ends when the repairing `command` returns.
     """
 
     began_s: float
@@ -57,7 +60,7 @@ class Exemption:
     command: str = ""
 
     def concerns(self, each: ExpectedJob) -> bool:
-        """Whether it is about this job."""
+        """Whether the exemption applies to the job."""
         if self.database not in {None, each.database} or self.destination not in {None, each.destination}:
             return False
         if each.is_spared and self.incident == each.destination:
@@ -67,7 +70,7 @@ class Exemption:
 
 @dataclass
 class Pause:
-    """A pause that `relay pause` has confirmed. The jobs above `last_job` were inserted after that."""
+    """A pause that `relay pause` confirmed. Jobs with ids above `last_job` were inserted after the confirmation."""
 
     database: str
     destination: str
@@ -76,7 +79,7 @@ class Pause:
 
 
 class StatusSnapshot(NamedTuple):
-    """What `relay status` said between two times: the code and subject of each finding, by database."""
+    """The result of one `relay status` call: its start and end, and the (code, subject) of each finding by database."""
 
     began_s: float
     ended_s: float
@@ -85,21 +88,21 @@ class StatusSnapshot(NamedTuple):
 
 @dataclass
 class Journal:
-    """What the application, the operators and the faults have done."""
+    """The record of the producers' jobs, operator commands and faults that the liveness oracles check against."""
 
     expected: list[ExpectedJob] = field(default_factory=list)
     excuses: list[Exemption] = field(default_factory=list)
     pauses: list[Pause] = field(default_factory=list)
     #: When each revision of the steady destination's URL was written to the files.
     reloads: dict[int, float] = field(default_factory=dict)
-    #: The replica, the start and the end of each time in which its file was not valid.
+    #: (replica, start, end) of each period in which a replica's config file was invalid.
     refusals: list[tuple[str, float, float]] = field(default_factory=list)
     inspections: list[StatusSnapshot] = field(default_factory=list)
-    #: The times in which the machine stood still, in their order.
+    #: (start, end) of each machine stall, in chronological order.
     stalls: list[tuple[float, float]] = field(default_factory=list)
 
     def running_s(self, since_s: float, until_s: float, excuses: Iterable[Exemption] = ()) -> float:
-        """The seconds between two times that neither a stall nor one of these excuses covers."""
+        """Returns the seconds between `since_s` and `until_s`, excluding machine stalls and the given exemptions."""
         left_s, reached_s = 0.0, since_s
         for began_s, ended_s in sorted([*self.stalls, *((each.began_s, each.ended_s) for each in excuses)]):
             if began_s >= until_s:
@@ -109,7 +112,7 @@ class Journal:
         return left_s + max(0.0, until_s - reached_s)
 
     def unmet(self, arrivals: Sequence[ReceivedRequest]) -> list[ExpectedJob]:
-        """The jobs that have not arrived, and have no excuse that lasts."""
+        """Returns the expected jobs that have not arrived and have no open-ended exemption."""
         arrived_s = _arrival_times(arrivals)
         lasting = [each for each in self.excuses if each.ended_s == math.inf]
         waiting = (each for each in self.expected if arrived_s(each) == math.inf)
@@ -117,7 +120,7 @@ class Journal:
 
 
 def check(journal: Journal, arrivals: Sequence[ReceivedRequest], ended_s: float, verdict: RunResult) -> None:
-    """Adds to the verdict what is late, what a command has not brought about, and what no finding has explained."""
+    """Adds late jobs, commands that had no effect, and delays without a finding to `verdict`."""
     arrived_s = _arrival_times(arrivals)
     expected = [
         each._replace(bound_s=_bound_of_spared_s(each, arrived_s(each), journal, arrivals)) if each.is_spared else each
@@ -144,7 +147,7 @@ def check_reloads(
     freezes: Sequence[tuple[str, float, float]],
     verdict: RunResult,
 ) -> None:
-    """Counts as late each request to a URL that was replaced in the file more than `bound_s` before."""
+    """Counts a request as late if its URL had been replaced in the config file more than `bound_s` earlier."""
     for each in arrivals:
         if each.destination == STEADY and (written_s := journal.reloads.get(each.revision + 1)):
             unable = [Exemption(*times) for name, *times in (*freezes, *journal.refusals) if name == each.replica]
@@ -168,10 +171,10 @@ def _arrival_times(arrivals: Sequence[ReceivedRequest]) -> Callable[[ExpectedJob
 def _bound_of_spared_s(
     job: ExpectedJob, arrived_s: float, journal: Journal, arrivals: Sequence[ReceivedRequest]
 ) -> float:
-    """Adds the time for the other jobs of its destination, in all databases, that may go first."""
+    """Returns a healthy job's delay bound, extended by the time for its destination's jobs that may be sent first."""
     requests = [each for each in arrivals if each.destination == job.destination]
     if per_s := INCIDENTS[job.destination].per_s:
-        # A refused job loses its place, so later jobs count too.
+        # A throttled job loses its place in the queue, so jobs inserted later count too.
         taken = sum(each.status == 204 and job.since_s <= each.began_s < arrived_s for each in requests)
         return job.bound_s + taken / (_SHARE_OF_CAPACITY * per_s)
     earlier = (each for each in journal.expected if each.destination == job.destination and each.since_s <= job.since_s)
@@ -197,7 +200,7 @@ def _truth(
     journal: Journal,
     verdict: RunResult,
 ) -> None:
-    """`tried` has each database and destination at which an attempt has failed."""
+    """Checks that a finding explains each overdue job. `tried` lists the (database, destination) pairs that failed."""
     at_s = inspection.began_s
     overdue: dict[tuple[str, str], list[tuple[ExpectedJob, float]]] = defaultdict(list)
     for each in waiting:
@@ -215,7 +218,7 @@ def _truth(
         elif (database, destination) not in tried or "jobs_failing" not in codes or not _is_a_retry(jobs):
             verdict.unexplained += len(jobs)
             sentence = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
-            # Without an incident they are merely late, which a slow machine can cause.
+            # Without an incident, the jobs only count as late, because a slow machine can cause that.
             (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
 
 

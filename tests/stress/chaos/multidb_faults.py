@@ -1,4 +1,4 @@
-"""The faults of a run with several databases: of the replicas, of the servers and of the list, all at once."""
+"""Fault injection for multi-database runs: concurrent replica faults, server faults and database list changes."""
 
 import asyncio
 import random
@@ -14,7 +14,7 @@ from tests.support.postgres import Postgres
 
 
 class MultiDbFaultInjector(FaultInjector):
-    """Even the shortest run kills a replica, and has each fault of a server and each change of the list."""
+    """Injects at least one replica kill and every kind of server fault and list change, even in a short run."""
 
     def __init__(self, experiment: Experiment, listing: DatabaseList) -> None:
         super().__init__(experiment)
@@ -38,7 +38,7 @@ class MultiDbFaultInjector(FaultInjector):
         await self._crash_of(next(self._targets), self._of_servers)
 
     async def _silent(self) -> None:
-        # Either shorter than a lease, or long enough for a reclaim.
+        # The freeze is either shorter than a lease, or long enough for jobs to be reclaimed.
         await self._outage(outages.silent, self._of_servers.choice((4.0, FREEZE_S)))
 
     async def _read_only(self) -> None:
@@ -54,7 +54,7 @@ class MultiDbFaultInjector(FaultInjector):
         await self._listing.join()
 
     async def _away(self) -> None:
-        """Takes a database off the list for a moment, so that it may return while the replicas still drain it."""
+        """Removes a database from the list briefly, so that it may be added back while replicas still drain it."""
         member = self._of_list.choice(self._experiment.served()[1:])
         await self._listing.remove(member)
         await asyncio.sleep(self._of_list.uniform(0.5, 4.0))
@@ -64,7 +64,7 @@ class MultiDbFaultInjector(FaultInjector):
         await self._listing.leave(self._of_list.choice(self._spare()))
 
     def _spare(self) -> list[AppDatabase]:
-        """The busy listed databases that are not the last of their server."""
+        """Returns the databases that may be dropped: busy, listed by the query, and not the last on their server."""
         return [
             each
             for each in self._experiment.served()[1:]

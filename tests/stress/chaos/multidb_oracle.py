@@ -1,4 +1,4 @@
-"""What must hold between databases. `oracle.judge` checks loss and order within each."""
+"""Checks isolation between databases. `oracle.check` checks for lost and reordered jobs within each database."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,7 +13,7 @@ from tests.stress.chaos.oracle import RunResult
 from tests.stress.chaos.responder import LATE_STATUS, ReceivedRequest, success_status
 
 PAGE_KINDS = ("API", "dashboard", "portal")
-# A replica frees the slot of a request that it gives up before its event loop has closed the connection.
+# When a replica abandons a request, it frees the slot up to this long before the connection is closed.
 _NOTICE_S = 0.2
 
 _JOBS = b"SELECT id, idempotency_key, convert_to(payload::text, 'UTF8') FROM outbox.job"
@@ -22,7 +22,7 @@ _FAILURES = b"SELECT job_id, convert_from(response, 'UTF8') FROM outbox.attempt"
 
 
 class Page(NamedTuple):
-    """A response to somebody who asked about `database`, and the databases whose marks it has."""
+    """The response to a page request for `database`. `marks` lists the databases whose tags appear in it."""
 
     kind: str
     database: str
@@ -33,7 +33,7 @@ class Page(NamedTuple):
 
 @dataclass(frozen=True)
 class Record:
-    """What a database has at the end: id, key and body of each job, and the responses that it has stored by job."""
+    """The final state of a database: the (id, key, body) of each job, and the stored responses with their job ids."""
 
     jobs: set[tuple[int, str, bytes]]
     successes: Sequence[tuple[int, int]] = ()
@@ -51,7 +51,7 @@ async def read(connection: AsyncConnection) -> Record:
 def check(
     records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest], pages: Sequence[Page], verdict: RunResult
 ) -> None:
-    """Adds to the verdict. `records` are by the name of their database."""
+    """Adds cross-database violations to `verdict`. `records` is keyed by database name."""
     verdict.pages = sum(bool(page.marks) for page in pages)
     for figure, sentence in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
         setattr(verdict, figure, getattr(verdict, figure) + 1)
@@ -59,7 +59,7 @@ def check(
 
 
 def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict: RunResult) -> None:
-    """Counts the requests that each replica had open at each configured destination, over all databases."""
+    """Checks that no replica exceeded `max_in_flight` at a configured destination, summed over all databases."""
     still_open: dict[tuple[str, str], list[ReceivedRequest]] = defaultdict(list)
     most: dict[tuple[str, str], int] = defaultdict(int)
     for later in sorted((each for each in arrivals if not each.is_endpoint), key=lambda each: each.began_s):
@@ -76,7 +76,7 @@ def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict
 
 
 def check_page_coverage(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = PAGE_KINDS) -> list[str]:
-    """Returns a sentence for each kind of page that has never shown anything of a database."""
+    """Returns an error message for each database and kind of page where the database's own tag never appeared."""
     sentences = []
     for name, kind in product(served, kinds):
         asked = [page for page in pages if (page.database, page.kind) == (name, kind)]

@@ -1,4 +1,4 @@
-"""What operators do with the command line. The journal gets what their commands promise, where a run can tell it."""
+"""Simulated operators who run CLI commands and record the expected effects in the journal."""
 
 import contextlib
 import json
@@ -18,10 +18,10 @@ _REPLAY = ("--since=1h", "--yes", "--rate=1000")
 
 
 class Operators:
-    """Most commands are for one database, so that the exit code says what has become of that one."""
+    """Runs operator commands. Most target a single database, so that the exit code applies to that database alone."""
 
     def __init__(self, fleet: Fleet, journal: Journal, *, commands_wake: bool) -> None:
-        #: How many commands of each kind have reported success.
+        #: The number of successful commands of each kind.
         self.done: dict[str, int] = {}
         self._fleet = fleet
         self._journal = journal
@@ -29,9 +29,9 @@ class Operators:
         self._unresumed: list[tuple[AppDatabase, str]] = []
 
     async def command(self, member: AppDatabase | None, *arguments: str, wakes: bool = True) -> bool:
-        """Runs a command for one database, or for all. Returns whether it has succeeded.
+        """Runs a command for the database `member`, or for all databases if it is None. Returns whether it succeeded.
 
-        If commands send no wake requests, the application does after one that `wakes`.
+        If commands are not configured to send wake requests and `wakes` is set, the application sends one afterward.
         """
         database = [f"--database={member.name}"] if member and member.name else []
         code, _ = await self._fleet.command(*arguments, *database)
@@ -46,7 +46,7 @@ class Operators:
         """Pauses a destination."""
         self._unresumed.append((member, destination))
         if await self.command(member, "pause", destination):
-            # The server may have crashed since.
+            # The server may have crashed since the command returned.
             with contextlib.suppress(psycopg.OperationalError):
                 [[last_job]] = await member.rows(_LAST_JOB)
                 self._journal.pauses.append(Pause(member.name, destination, last_job or 0))
@@ -61,18 +61,18 @@ class Operators:
         return resumed
 
     async def resume_the_rest(self, but: str) -> None:
-        """Repeats the resumes that a fault has made fail."""
+        """Retries the `relay resume` commands that failed because of a fault, except for the destination `but`."""
         for member, destination in set(self._unresumed):
             if destination != but and not member.left:
                 await self.resume(member, destination)
 
     async def redrive(self, member: AppDatabase, destination: str) -> None:
-        """Redrives the dead letters of a destination that fails at random, so they need only be tried again."""
+        """Redrives a flaky destination's dead letters. Each job must be attempted again, but need not succeed."""
         if ids := [id_ for (id_,) in await member.rows(_JOBS, destination, "dead")]:
             await self._sends(member, destination, ids, ("dead", "redrive", "--force", "--yes", *map(str, ids)))
 
     async def replay(self, member: AppDatabase, destination: str) -> None:
-        """Sends the delivered jobs of a destination again; of one that fails at random, only the first 30."""
+        """Replays delivered jobs: all of them for the steady destination, and at most 30 for a flaky destination."""
         if destination != STEADY:
             await self.command(member, "replay", f"--destination={destination}", "--limit=30", *_REPLAY)
             return
@@ -94,7 +94,7 @@ class Operators:
         self.done["reload"] = self._fleet.revision
 
     async def inspect(self) -> StatusSnapshot:
-        """Runs `relay status`."""
+        """Runs `relay status` and returns its findings."""
         began_s = time.monotonic()
         _, said = await self._fleet.command("status", "--json")
         lines = [json.loads(line) for line in said.splitlines() if line.startswith("{")]

@@ -1,4 +1,4 @@
-"""What must hold, computed from the receiver's record and from the table and its history."""
+"""The chaos run's main oracle, which checks the receiver's request log against the job table and its history."""
 
 import math
 from collections import defaultdict
@@ -17,29 +17,29 @@ from tests.support.history import OVERTAKEN, rules
 
 Row = tuple[Any, ...]
 
-# In this time a process that was let go notices what it has missed.
+# Time that a replica needs after SIGCONT to notice that its leases have expired.
 _NOTICE_S = 0.5
 _JOBS = b"""
 SELECT id, destination, entity_key, status, holds_lane, idempotency_key, convert_to(payload::text, 'UTF8'),
        discard_reason
   FROM outbox.job
 """
-# Nothing is old enough to be deleted.
+# Finds committed jobs that no longer exist. No job in a run is old enough for retention to delete it.
 _VANISHED = b"""
 SELECT h.job_id, h.destination, h.entity_key
   FROM chaos.history h
  WHERE h.was IS NULL AND NOT EXISTS (SELECT FROM outbox.job j WHERE j.id = h.job_id)
 """
-# What the relay gave up at its deadline is sent again, and the receiver, slow on a busy machine, may have accepted it.
+# Attempts that hit the deadline are retried, although a receiver on a busy machine may have accepted them.
 _GIVEN_UP = b"SELECT job_id, attempt FROM outbox.attempt WHERE error_class = 'deadline'"
-# Such a request may overlap with the lane's next job only if its own job has then died or was discarded.
+# A timed-out request may overlap with the lane's next job only if its own job later died or was discarded.
 _ABANDONED = b"""
 SELECT a.job_id, a.attempt
   FROM outbox.attempt a
  WHERE a.error_class = 'deadline'
    AND EXISTS (SELECT FROM chaos.history h WHERE h.job_id = a.job_id AND h.status IN ('dead', 'discarded'))
 """
-# tenant_oracle.py judges the jobs that were discarded for these reasons.
+# tenant_oracle.py checks the jobs that were discarded for these reasons.
 _OF_TENANTS = ("endpoint deleted", "no subscriber")
 _UNFINISHED = ("pending", "blocked", "running", "unrouted")
 # Counts only the events that events.sql checks.
@@ -50,9 +50,9 @@ SELECT count(*) FROM outbox.job
 
 
 class FaultWindow(NamedTuple):
-    """A time in which the replicas whose names are LIKE `replicas` could not write their outcomes.
+    """A period in which the replicas matching the LIKE pattern `replicas` could not record outcomes.
 
-    `sent` are the jobs that were in flight at a crash, as the receiver saw it.
+    For a server crash, `sent` lists the jobs that the receiver saw in flight.
     """
 
     replicas: str
@@ -62,7 +62,7 @@ class FaultWindow(NamedTuple):
 
 
 class Freeze(NamedTuple):
-    """A time, longer than a lease, in which a replica stood still."""
+    """A period, longer than a lease, in which a replica was stopped with SIGSTOP."""
 
     replica: str
     began_s: float
@@ -71,7 +71,7 @@ class Freeze(NamedTuple):
 
 @dataclass
 class RunResult:
-    """The figures of a run. `faults` says in words what was broken, and `delays` what was only late."""
+    """The counters of a run. `faults` lists violated guarantees, and `delays` lists jobs that were only late."""
 
     seed: int
     jobs: int = 0
@@ -108,7 +108,7 @@ class RunResult:
     endpoint_deleted: int = 0
     timers_fired: int = 0
     timers_taken_back: int = 0
-    # Timers that had fired when the application tried to take them back.
+    # Timers that had already fired when the application tried to cancel them.
     timers_too_late: int = 0
     leaked: int = 0
     stale: int = 0
@@ -121,25 +121,25 @@ class RunResult:
     most_in_flight: int = 0
     awaited: int = 0
     late: int = 0
-    # The longest wait.
+    # The longest wait of any job, as a percentage of that job's delay bound.
     percent_of_bound: int = 0
     ineffective: int = 0
     explained: int = 0
     unexplained: int = 0
     stalled_s: int = 0
-    # Whether the database has left the list, so that jobs may be unfinished.
+    # Whether the database was removed from the list, in which case unfinished jobs are allowed.
     left: bool = False
-    # The jobs that may have arrived again, where that is known.
+    # The jobs that may be delivered twice, or None if they are unknown.
     repeatable: set[int] | None = None
     faults: list[str] = field(default_factory=list)
     delays: list[str] = field(default_factory=list)
 
     def as_json(self) -> dict[str, object]:
-        """The figures."""
+        """Returns the integer counters."""
         return {key: value for key, value in asdict(self).items() if type(value) is int}
 
     def add(self, database: str, part: "RunResult") -> None:
-        """Adds the verdict on one database."""
+        """Adds the counters and violations of one database to this result."""
         self.databases += 1
         for name, value in vars(part).items():
             if type(value) is int and name != "seed":
@@ -147,7 +147,7 @@ class RunResult:
         self.faults += [f"{database}: {fault}" if database else fault for fault in part.faults]
 
     def untested(self, features: Collection[str]) -> list[str]:
-        """Returns a sentence for each thing that should have happened in some database, and did not."""
+        """Returns a message for each behavior that the run should have exercised but that occurred in no database."""
         happened = {"no event was written: the run does not test them": self.events}
         if "endpoints" in features:
             happened["no endpoint got a job: the run does not test tenants"] = self.endpoint_deliveries
@@ -159,7 +159,7 @@ class RunResult:
 
 
 async def in_flight(connection: AsyncConnection, blows: Sequence[FaultWindow]) -> list[int]:
-    """Returns the jobs that ran during a blow, each once for every blow."""
+    """Returns the ids of the jobs that were in flight during the fault windows, once per window."""
     columns = [[getattr(blow, name) for blow in blows] for name in ("replicas", "began", "ended")]
     found = await connection.execute((Path(__file__).parent / "in_flight.sql").read_bytes(), columns)
     sent = {(number, id_) for number, blow in enumerate(blows, 1) for id_ in blow.sent}
@@ -169,8 +169,8 @@ async def in_flight(connection: AsyncConnection, blows: Sequence[FaultWindow]) -
 async def check(
     connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze] = ()
 ) -> None:
-    """Fills the verdict."""
-    # A run ends before autovacuum has looked: planned without, the search for overtaken claims takes minutes.
+    """Checks one database for lost, duplicated, altered, reordered and overlapping jobs, and updates `verdict`."""
+    # A run ends before autovacuum analyzes the tables. Without statistics, the `OVERTAKEN` query takes minutes.
     await connection.execute("ANALYZE outbox.job, chaos.history")
     rows = await (await connection.execute(_JOBS)).fetchall()
     jobs = {row[0]: row for row in rows}
@@ -190,7 +190,7 @@ async def check(
 
 
 async def check_events(connection: AsyncConnection, verdict: RunResult) -> None:
-    """Compares the events of the relay with the changes that they report."""
+    """Checks that the relay wrote exactly one event for each state change that it must report."""
     [[verdict.events]] = await (await connection.execute(_EVENTS)).fetchall()
     differences = await connection.execute((Path(__file__).parent / "events.sql").read_bytes())
     for topic, destination, job_ids, missing in await differences.fetchall():
@@ -201,7 +201,7 @@ async def check_events(connection: AsyncConnection, verdict: RunResult) -> None:
 
 
 async def check_rules(connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult) -> None:
-    """Checks the jobs that `judge` has counted as discarded by a rule, and those that were sent in spite of one."""
+    """Checks for jobs that a discard rule wrongly discarded, and for jobs that were sent despite a rule."""
     unsent = [sentence for _, sentence in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
     unsent += [
         f"job {id_} is a last state, and was skipped" for id_ in await rules.find_skipped_last_states(connection)
@@ -212,7 +212,7 @@ async def check_rules(connection: AsyncConnection, arrivals: list[ReceivedReques
 
 
 def overlapping_work(requests: Sequence[oracle.Request]) -> list[tuple[oracle.Request, oracle.Request]]:
-    """The overlaps with a request that the receiver went on to accept, unless the relay had repeated that one."""
+    """Returns overlapping pairs whose earlier request was accepted and was not retried before the later one began."""
     begun_s: dict[int, list[float]] = defaultdict(list)
     for each in requests:
         begun_s[each.job].append(each.began_s)
@@ -244,7 +244,7 @@ def _check_final_states(
         elif destination != "events" and discard_reason not in _OF_TENANTS:
             verdict.lost += 1
             verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
-    # Who is frozen until after the answer finds it in time: its own clock stood still too.
+    # A replica that is frozen until a late response arrives treats it as on time, because its timeout could not fire.
     taken = {a.sequence for a in arrivals if a.status == LATE_STATUS and _is_frozen(freezes, a.replica, a.ended_s)}
     done = {row[0] for row in rows if row[3] == "done"}
     for id_ in oracle.lost(map(_request, arrivals), done - taken):
@@ -253,7 +253,7 @@ def _check_final_states(
 
 
 def _check_duplicates(arrivals: list[ReceivedRequest], given_up: set[Row], verdict: RunResult) -> None:
-    """Counts the duplicates that follow an answer in time. The retries of a repeat are no further duplicates."""
+    """Counts the requests that repeat a job after a timely success response. Retries of a duplicate are not counted."""
     by_job: dict[int, list[ReceivedRequest]] = defaultdict(list)
     for arrival in arrivals:
         by_job[arrival.sequence].append(arrival)
@@ -279,7 +279,7 @@ def _check_order(
     arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze], abandoned: Collection[Row] = ()
 ) -> None:
     requests = [_request(each) for each in arrivals if not each.redrive]
-    # A process frozen between its last look at the lease and its send is late, and nobody can prevent it.
+    # A replica that is frozen between its last lease check and the send delivers late. This cannot be prevented.
     late = {each for each in oracle.inversions(requests) if _was_just_thawed(freezes, each.source)}
     verdict.late_sends += len(late)
     prompt = [each for each in requests if each not in late]
@@ -290,17 +290,18 @@ def _check_order(
             verdict.inversions += 1
             verdict.faults.append(f"job {each.job} of {each.lane} arrived after a later one")
     for earlier, later in overlapping_work(prompt):
-        # A job can die or expire while the receiver is stalled, which then reads its requests with those of the next.
+        # A job can die or expire while the receiver is stalled. The receiver then reads that job's requests together
+        # with the next job's.
         if (earlier.job, earlier.source.attempt) not in abandoned:
             verdict.overlaps += 1
             verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
 
 
 def _check_lane_overlaps(arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze]) -> None:
-    """Counts requests that began while a live replica waited for the answer to another job of the lane.
+    """Counts requests that began while a live replica was waiting for the response to another job in the same lane.
 
-    One that was killed has no request open any more, since the kernel closes its connections; one that is frozen is
-    not live, nor is what it sends in the moment after.
+    A killed replica has no open requests, because the kernel closes its connections. A frozen replica does not count as
+    live, and requests sent just after it resumes are ignored.
     """
     awaited = [
         replace(_request(each), ended_s=math.inf if each.closed_s is None else each.closed_s)
@@ -317,7 +318,7 @@ def _check_lane_overlaps(arrivals: list[ReceivedRequest], verdict: RunResult, fr
 
 
 def _request(arrival: ReceivedRequest) -> oracle.Request:
-    """It ends when the receiver has finished it, even if its sender has gone before."""
+    """Converts a request for the shared oracle. It ends when the receiver finishes, even if the sender left earlier."""
     return oracle.Request(
         arrival.sequence,
         None if arrival.entity_key is None else f"{arrival.destination}/{arrival.entity_key}",

@@ -1,4 +1,4 @@
-"""Faults of a whole server that last: it is silent, or read-only. crash.py has the crash."""
+"""Lasting faults that make a whole server unresponsive or read-only. crash.py injects server crashes."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from tests.support.postgres import Postgres
 
 
 def signal_all(postgres: Postgres, number: signal.Signals) -> None:
-    """Sends a signal to all processes of the server. It is stopped first, so that it starts no other meanwhile."""
+    """Sends a signal to all server processes. The postmaster is stopped first, so that it cannot fork new ones."""
     server = postgres.pid
     if server is None:
         raise RelayError("PostgreSQL does not run")
@@ -25,7 +25,7 @@ def signal_all(postgres: Postgres, number: signal.Signals) -> None:
 
 
 async def silent(postgres: Postgres, seconds: float) -> None:
-    """Freezes the server. The kernel still accepts its connections and acknowledges data, so only timeouts tell."""
+    """Freezes the server. The kernel still accepts connections and acknowledges data, so clients only see timeouts."""
     try:
         signal_all(postgres, signal.SIGSTOP)
         await asyncio.sleep(seconds)
@@ -34,7 +34,7 @@ async def silent(postgres: Postgres, seconds: float) -> None:
 
 
 async def read_only(postgres: Postgres, seconds: float) -> None:
-    """Restarts the server as a standby, and promotes it. The relay would override a read-only default."""
+    """Restarts the server as a standby and later promotes it. The relay would override a mere read-only default."""
     await asyncio.to_thread(postgres.stop)
     await asyncio.to_thread(postgres.start, standby=True)
     await asyncio.sleep(seconds)

@@ -1,4 +1,4 @@
-"""Producers of two kinds: those that lock the entity's row before they insert, and those that do not."""
+"""Producers for the chaos run. They lock the entity's row before inserting for some entities, but not for others."""
 
 import asyncio
 import contextlib
@@ -20,16 +20,16 @@ INSERT = b"INSERT INTO outbox.job (topic, entity_key, payload, priority) VALUES 
 
 
 class Producer:
-    """Runs transactions until told to stop; a lost connection is opened anew, its transaction is not counted.
+    """Runs random transactions until `stopping` is set. If the connection fails, reconnects and skips that transaction.
 
-    Payloads have the mark of `database`. `rest_s` is added to the pause after each transaction.
+    Payloads contain the tag of `database`. `rest_s` is added to the pause after each transaction.
     """
 
     def __init__(self, dsn: str, seed: str, *, database: str = "", rest_s: float = 0.0) -> None:
         self.committed = 0
         self.rolled_back = 0
         self.stopping = False
-        #: While this is set, it begins no transaction.
+        #: While this is set, the producer starts no transactions.
         self.is_idle = False
         self.on_commit: Callable[[], None] = lambda: None
         self._dsn = dsn
@@ -38,7 +38,7 @@ class Producer:
         self._rng = random.Random(seed)
 
     async def run(self) -> None:
-        """Inserts until `stopping`."""
+        """Inserts jobs until `stopping` is set."""
         while not self.stopping:
             with contextlib.suppress(psycopg.Error, OSError):
                 async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
@@ -65,7 +65,7 @@ class Producer:
     async def _transaction(self, connection: AsyncConnection) -> None:
         rng = self._rng
         await self._insert(connection)
-        # Some commits come late: the window in which ids and commits can be in different orders.
+        # Delay some commits, so that job ids and commits can be in different orders.
         await asyncio.sleep(rng.choice((0.0, 0.0, 0.005, 0.02, 0.3)))
         if rng.random() < 0.07:
             await connection.rollback()
@@ -78,7 +78,7 @@ class Producer:
 
 
 class RulesProducer(Producer):
-    """Inserts the jobs of the destination with rules."""
+    """Inserts jobs for the destination that has discard rules."""
 
     async def _insert(self, connection: AsyncConnection) -> None:
         await rules.insert(connection, self._rng)

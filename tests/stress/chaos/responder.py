@@ -1,4 +1,4 @@
-"""The receiver's answers, which follow a seeded rule; and what the oracles need to know of each request."""
+"""The chaos run's receiver, which chooses responses from the seed and records each request for the oracles."""
 
 import asyncio
 import hashlib
@@ -17,11 +17,11 @@ from tests.stress.chaos.database_tags import database_tag
 from tests.stress.chaos.incidents import HANGS, INCIDENTS, STEADY, STEADY_ENDPOINT, Incident
 from tests.support.receiver import Arrival
 
-# A poisoned job fails this often for each destination: its whole budget, and no more after a redrive.
+# A poison job fails this many times per destination. That uses up `max_attempts`, and it succeeds after a redrive.
 POISON_FAILS = 6
-# Recorded for an answer that comes after the sender's deadline, whatever it says: to the sender it is a failure.
+# The status recorded for a response sent after the deadline, which the sender always treats as a failure.
 LATE_STATUS = 299
-#: The setting `requests` of a destination that is shaped, and the body that it makes.
+#: The `requests` setting of destinations that use a body template. `_SHAPED` matches the resulting body.
 REQUEST_TEMPLATES = {"*": {"method": "PUT", "path": "/documents", "body": {"id": "{sequence}", "data": "{$}"}}}
 _SHAPED = re.compile(rb'{"id":"(\d+)","data":(.*)}', re.DOTALL)
 _SIGNED = ("webhook-timestamp", "webhook-signature")
@@ -29,11 +29,11 @@ _SIGNED = ("webhook-timestamp", "webhook-signature")
 
 @dataclass
 class ReceivedRequest:
-    """One request as the receiver saw it; times are monotonic seconds, `status` None while it is unanswered.
+    """One request as the receiver saw it. Times are monotonic seconds, and `status` is None until the response.
 
-    `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed. An endpoint's
-    path also has the `revision` of its URL. `database` is the one that an endpoint's URL names, or else the header
-    `relay_database`.
+    `closed_s` is the time of the response, or the earlier time at which the sender timed out or was killed. `revision`
+    is the URL revision in the request path. `database` comes from the URL for endpoints, and otherwise from the
+    `Relay-Database` header.
     """
 
     destination: str
@@ -55,30 +55,31 @@ class ReceivedRequest:
 
     @property
     def is_endpoint(self) -> bool:
-        """Whether it came to an endpoint, and not to a configured destination."""
+        """Whether the request went to a tenant's endpoint rather than a configured destination."""
         return self.destination.startswith("endpoint-")
 
     def was_open_at(self, at_s: float) -> bool:
-        """Whether its sender still waited for the answer at a time after it began."""
+        """Whether the sender was still waiting for the response at `at_s`, which must be after `began_s`."""
         return self.closed_s is None or self.closed_s > at_s
 
 
 def success_status(database: str) -> int:
-    """The status that is sent for a recorded 204. It differs between databases, since a done job stores it."""
+    """Returns the status actually sent for a recorded 204. It identifies the database, because done jobs store it."""
     return 210 + int(database.removeprefix("db")) % 80 if database else 204
 
 
 class Responder:
-    """The `answer` of a receiver that `cancels`. The first segment of a path names the destination.
+    """The request handler for a `Receiver` with `cancels=True`. The first path segment names the destination.
 
-    Some answers come only after `hang_s`, and with `slow_s` a good share after anything up to that. The destinations of
-    canaries accept everything, unless they are `broken`. Those that are `shaped` must send `REQUEST_TEMPLATES`.
+    Some responses are delayed by `hang_s`. If `slow_s` is set, more are delayed by a random time up to `slow_s`. Canary
+    destinations accept every request unless they are in `broken`. Destinations in `shaped` must send requests that
+    match `REQUEST_TEMPLATES`.
     """
 
     def __init__(self, seed: int, hang_s: float, slow_s: float = 0.0, shaped: Collection[str] = ()) -> None:
         self.arrivals: list[ReceivedRequest] = []
         self.calm = False
-        #: For a destination: its incident, and the only database that it concerns.
+        #: Maps a destination to its active incident and the affected database, or None for all databases.
         self.broken: dict[str, tuple[Incident, str | None]] = {}
         self._shaped = shaped
         self._seed = seed
@@ -88,7 +89,7 @@ class Responder:
         self._capacities = {name: Capacity(it.per_s, at_once=at_once) for name, it in INCIDENTS.items() if it.per_s}
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
-        # The requests of each destination that are being handled.
+        # The requests in progress, by destination.
         self._handled: dict[str, dict[int, tuple[Arrival, ReceivedRequest]]] = defaultdict(dict)
 
     async def __call__(self, request: Arrival) -> web.Response:
@@ -110,7 +111,7 @@ class Responder:
         self._answering.add(answering)
         answering.add_done_callback(self._answering.discard)
         try:
-            # Whoever receives goes on with what it does, also when the sender has gone.
+            # Like a real receiver, keep processing the request after the sender has disconnected.
             await asyncio.shield(answering)
         finally:
             del handled[id(request)]
@@ -120,7 +121,7 @@ class Responder:
         return web.Response(status=status, text=database_tag(arrival.database), headers=incident and incident.headers)
 
     def _during(self, incident: Incident, topic: str) -> tuple[int, float]:
-        """The status and the delay of an answer during an incident."""
+        """Returns the status and the delay of a response during an incident."""
         if capacity := self._capacities.get(incident.name):
             return (204, capacity.answer_s) if capacity.takes(time.monotonic()) else (incident.answer, 0.0)
         if incident.spares(topic):
@@ -148,7 +149,7 @@ class Responder:
         )
 
     def _payload(self, request: Arrival, destination: str, further: str) -> bytes:
-        """Takes the payload out of the body. A request of the wrong form gets one that no job has."""
+        """Extracts the payload from the body. For a malformed request, returns a value that matches no job."""
         form = request.method, further
         if destination not in self._shaped:
             return request.body if form == ("POST", "") else b"misshapen"
@@ -172,7 +173,7 @@ class Responder:
             return 500, 0.0
         if b'"slow": true' in arrival.body and time_seen == 1:
             return 204, self._slow_s
-        # Seeded by what is delivered, so that the same seed gives the same receiver whatever the timing.
+        # The generator is seeded per job and request, so that a seed gives the same responses regardless of timing.
         text = f"{self._seed} {arrival.database}{arrival.destination} {arrival.sequence} {time_seen}"
         dice = random.Random(hashlib.sha256(text.encode()).digest())
         roll = dice.random()

@@ -1,4 +1,4 @@
-"""One run: random faults, then only the incidents, then their repair; and what all oracles say of it."""
+"""Runs the phases of a chaos run (random faults, incidents only, and repair), and then checks all oracles."""
 
 import asyncio
 import contextlib
@@ -28,7 +28,7 @@ _NEVER_LOGGED = {"a traceback": "Traceback (most", "a secret": SECRET.removepref
 
 
 async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
-    """Injects random faults for `seconds`; returns the verdict."""
+    """Runs all phases, with `seconds` of random faults, and returns the result."""
     plan, fleet = experiment.plan, experiment.fleet
     verdict, standing = oracle.RunResult(plan.seed), IncidentRunner(experiment)
     faults = MultiDbFaultInjector(experiment, experiment.listing) if experiment.listing else FaultInjector(experiment)
@@ -44,7 +44,7 @@ async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
         await asyncio.gather(*(member.stop() for member in experiment.members))
     experiment.answers.calm = True
     await standing.repair(verdict)
-    # Half of the runs redrive the dead first; the others end with lanes standing.
+    # Half of the runs redrive the dead letters first. The others end with lanes that dead letters still block.
     redrives = random.Random(f"{plan.seed}-drain").random() < 0.5
     await asyncio.gather(*(_drain(each, experiment, verdict, redrives=redrives) for each in experiment.served()))
     await standing.judge_all_clear(verdict)
@@ -53,7 +53,7 @@ async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
         verdict.faults += [f"{name} ended by itself" for name in ended]
     elif not await fleet.ends_idle():
         verdict.faults.append("no run has ended by itself, although nothing was left to send")
-    # A replica may write an event at any time, which would arrive while the oracle reads.
+    # Stop the replicas first, because they could deliver a new event while the oracles are reading.
     await fleet.stop()
     await _judge(experiment, pages, verdict)
     verdict.kills, verdict.crashes, verdict.forgotten_claims = faults.kills, faults.crashes, faults.forgotten_claims
@@ -65,7 +65,10 @@ async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
 
 @contextlib.asynccontextmanager
 async def _visited(experiment: Experiment, verdict: oracle.RunResult) -> AsyncIterator[list[multidb_oracle.Page]]:
-    """Reads the pages of several databases meanwhile, and those of each once more at the end. A run has no pages."""
+    """In a multi-database run, reads pages in the background and checks each database's pages again at the end.
+
+    Does nothing with `relay run --until-idle`, which serves no pages.
+    """
     if experiment.listing is None or isinstance(experiment.fleet, CronFleet):
         yield []
         return
@@ -113,7 +116,7 @@ async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], verdi
 
 
 def _accept_what_stalls_let_through(experiment: Experiment) -> None:
-    """A replica that had no core at its deadline may find the late answer first, and rightly takes it."""
+    """Treats late responses during machine stalls as successes, because the replica may read them before timing out."""
     for each in experiment.answers.arrivals:
         was_awaited = each.status == LATE_STATUS and (each.closed_s or 0.0) >= (each.ended_s or 0.0)
         if was_awaited and experiment.journal.running_s(each.began_s, each.ended_s or 0.0) < DEADLINE_S + 0.5:
@@ -123,7 +126,7 @@ def _accept_what_stalls_let_through(experiment: Experiment) -> None:
 async def _judge_database(
     member: AppDatabase, experiment: Experiment, verdict: oracle.RunResult
 ) -> multidb_oracle.Record:
-    """Adds to the verdict what holds within one database; returns what is needed to compare it with the others."""
+    """Adds one database's oracle results to `verdict`. Returns the data for the cross-database checks."""
     arrivals = [each for each in experiment.answers.arrivals if each.database == member.name]
     part = oracle.RunResult(verdict.seed, left=member.left, samples=member.sampler.samples)
     part.doubled = member.sampler.doubled
@@ -144,7 +147,7 @@ async def _judge_database(
 
 
 async def _excuse_leases(connection: AsyncConnection, member: AppDatabase, experiment: Experiment) -> None:
-    """A job that was claimed when a fault came may wait until it is reclaimed."""
+    """Exempts jobs that were claimed when a fault occurred from their delay bounds until they can be reclaimed."""
     to_monotonic_s = time.monotonic() - time.time()
     for blow in (*member.blows, *member.cuts):
         began_s, ended_s = (each.timestamp() + to_monotonic_s for each in (blow.began, blow.ended))

@@ -1,4 +1,4 @@
-"""Looks at the table again and again: at no instant may two jobs of a lane run."""
+"""Polls the job table to check that two jobs in the same lane are never running at the same time."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ SELECT count(*)
 
 
 class Sampler:
-    """Samples until it is told to stop; while the database is away it tries again."""
+    """Samples the job table until `stopping` is set, and reconnects while the database is unavailable."""
 
     def __init__(self, dsn: str, rest_s: float = 0.0) -> None:
         self.samples = 0
@@ -24,7 +24,7 @@ class Sampler:
         self._every_s = _EVERY_S + rest_s
 
     async def run(self) -> None:
-        """Counts the instants looked at, and the lanes of which two jobs ran at one of them."""
+        """Counts the samples in `samples`, and the lanes found with more than one running job in `doubled`."""
         while not self.stopping:
             try:
                 async with await AsyncConnection.connect(self._dsn, autocommit=True) as connection:

@@ -1,4 +1,4 @@
-"""The configuration of an installation, apart from its databases and ports."""
+"""Builds the relay configuration for a chaos run, except for its databases and ports."""
 
 from pathlib import Path
 
@@ -12,19 +12,20 @@ from tests.support.history import rules
 #: The destinations that fail at random.
 FLAKY_DESTINATIONS = ("block", "skip")
 RETRY = {"max_attempts": POISON_FAILS, "base_s": 0.05, "factor": 2, "cap_s": 0.5}
-# The limits for the fleet. They are below what the producers insert at times.
+# Fleet-wide limits. They are low enough that the producers sometimes exceed them.
 _TOTALS = {"block": {"max_in_flight_total": 8}, "skip": {"rate_per_s_total": 60}, STEADY: {"max_in_flight_total": 50}}
 
 
 def templated_destinations(plan: Plan) -> set[str]:
-    """The destinations that have `requests`."""
+    """Returns the destinations that use request templates (the `requests` setting)."""
     return {"block", STEADY, "down", captures.NAME} if plan.has("bodies") else set()
 
 
 def build_config(plan: Plan, origin: str, ca_file: Path | None, *, replica: str, revision: int, routed: bool) -> Groups:
-    """The groups for one replica, whose name each request carries in the header `X-Replica`.
+    """Returns the configuration for one replica, which sends its name in the `X-Replica` header of each request.
 
-    `revision` is that of the steady destination's URL. With `routed`, the topic `unrouted` has a destination.
+    `revision` is the revision of the steady destination's URL. If `routed` is set, the topic `unrouted` has a
+    destination.
     """
     tls = {"tls": {"ca_file": str(ca_file)}} if ca_file else {}
     timing = {"deadline_s": DEADLINE_S, "connect_timeout_s": DEADLINE_S - 1, "failing_after_s": 0.5, "retry": RETRY}
@@ -70,7 +71,7 @@ def build_config(plan: Plan, origin: str, ca_file: Path | None, *, replica: str,
         },
     }
     if plan.has("endpoints"):
-        # Endpoints inherit no header from `defaults`, so a signature's prefix names the replica.
+        # Endpoints do not inherit headers from `defaults`, so the replica name is sent as a signature prefix.
         own = {"keys": [{"env": "ENDPOINT_KEY"}], "signatures": [{"header": "X-Replica", "prefix": f"{replica}="}]}
         found["endpoints"] = {**tenants.SETTINGS, **own, **timing, **tls}
     return found
@@ -91,7 +92,7 @@ def _destinations(plan: Plan, *, routed: bool) -> Groups:
         if each.bad_topic:
             found[each.name] |= {"topics": [each.name, each.bad_topic]}
         if each.per_s:
-            # A refused job must arrive without a remedy, so it is retried within half a second.
+            # A throttled job must be delivered without an operator command, so it is retried within half a second.
             found[each.name] = {"retry": {"max_attempts": retry["max_attempts"], "base_s": 0.05, "cap_s": 0.5}}
     if "fatal" in found:
         found["fatal"] = {"permanent_statuses": [INCIDENTS["fatal"].answer]}

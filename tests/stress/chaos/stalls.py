@@ -1,4 +1,4 @@
-"""Notes the times in which the machine stands still for the run, so that no bound counts them."""
+"""Records machine stalls, in which the test or a replica gets no CPU time, so that delay bounds can exclude them."""
 
 import asyncio
 import contextlib
@@ -12,10 +12,10 @@ _SLIGHT_S = 0.01
 
 
 async def watch(pids: Callable[[], Iterable[int]], stalls: list[tuple[float, float]]) -> None:
-    """Runs until it is cancelled.
+    """Appends each stall to `stalls` until the task is canceled.
 
-    A stall is as long as this loop has overslept, or as the longest time for which one of the processes has waited for
-    a core. Only Linux tells the latter.
+    A stall's length is the time by which this loop overslept, or the longest time that any of the processes waited for
+    a CPU, whichever is greater. CPU wait times are only available on Linux.
     """
     before: dict[int, float] = {}
     began_s = time.monotonic()

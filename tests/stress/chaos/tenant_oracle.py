@@ -1,4 +1,4 @@
-"""What must hold for tenants. `oracle.judge` checks order, and that a done job has arrived, for endpoints too."""
+"""Checks that tenant events reach exactly the right endpoints. `oracle.check` checks their ordering and delivery."""
 
 import base64
 import hmac
@@ -25,7 +25,7 @@ SELECT idempotency_key, destination, discard_reason
 
 
 class Endpoint(NamedTuple):
-    """An endpoint that was added. Requests have its `path` as their destination."""
+    """An endpoint that a tenant added. Its requests have `path` as their `ReceivedRequest.destination`."""
 
     name: str
     path: str
@@ -34,7 +34,7 @@ class Endpoint(NamedTuple):
 
 
 class EndpointSnapshot(NamedTuple):
-    """An endpoint as an INSERT saw it."""
+    """The state of an endpoint at the time of an event's INSERT."""
 
     name: str
     state: str
@@ -50,7 +50,7 @@ class Event(NamedTuple):
     endpoints: Sequence[EndpointSnapshot]
 
     def wanted_by(self) -> dict[str, EndpointSnapshot]:
-        """The endpoints that must get it, by name."""
+        """Returns the endpoints that must receive the event, by name."""
         return {
             each.name: each
             for each in self.endpoints
@@ -61,7 +61,7 @@ class Event(NamedTuple):
 
 
 class EndpointJob(NamedTuple):
-    """A job of an endpoint, or one that was discarded for lack of one."""
+    """A job for an endpoint, or a job that was discarded because no endpoint subscribed to it."""
 
     key: str
     destination: str | None
@@ -70,7 +70,7 @@ class EndpointJob(NamedTuple):
 
 @dataclass(frozen=True)
 class Record:
-    """What the database has at the end. Events are listed by their idempotency keys."""
+    """The final state of the database. `events` is keyed by idempotency key."""
 
     endpoints: Sequence[Endpoint]
     events: Mapping[str, Event]
@@ -93,7 +93,7 @@ async def read(connection: AsyncConnection) -> Record:
 
 
 def check(record: Record, arrivals: Sequence[ReceivedRequest], verdict: RunResult) -> None:
-    """Adds to the verdict."""
+    """Adds lost, leaked and stale endpoint deliveries to `verdict`."""
     theirs = [each for each in arrivals if each.is_endpoint]
     verdict.endpoint_changes = record.changes
     verdict.endpoint_deliveries = len({each.sequence for each in theirs if each.status == 204})

@@ -1,4 +1,4 @@
-"""Tenants who keep changing their endpoints, and the producer of their events."""
+"""Simulated tenants who keep changing their endpoints, and the producer of their events."""
 
 import asyncio
 import base64
@@ -23,15 +23,15 @@ SETTINGS = {
     "reveal": ["sequence"],
     "probe_cap_s": 0.5,
 }
-#: The names differ only in ways that a careless comparison or encoding would lose.
+#: The names differ only in ways that an incorrect comparison or encoding would lose.
 TENANTS = ("acme", "Acme", "acme ", "acmé", "acm%C3%A9")
 _PATTERNS = (["*"], ["*"], ["order.*"], ["order.paid", "invoice.sent"], ["invoice.*"])
-# Configured destinations subscribe to this topic, which is not in the catalogue.
+# Configured destinations subscribe to this topic, which is not in the endpoint topic catalog.
 _INTERNAL = "event"
 _ENTITIES = ("order-0", "order-1", "order-2", None)
-_MOST = 12
+_MAX_ENDPOINTS = 12
 
-#: The states that a change leads from and to.
+#: The endpoint state before and after each kind of change.
 _STATES = {
     "pause": ("active", "paused"),
     "resume": ("paused", "active"),
@@ -71,28 +71,28 @@ SELECT outbox.enqueue_ordered(%(topic)s, %(entity)s, %(payload)s::json,
 
 
 def endpoint_secret(path: str, database: str = "") -> str:
-    """The secret that the endpoint with this path imports in this database."""
+    """Returns the signing secret of the endpoint with this path in this database."""
     return "whsec_" + base64.b64encode(hashlib.sha256(f"{path} {database}".encode()).digest()).decode()
 
 
 async def record_event(connection: AsyncConnection, key: str, tenant: str, topic: str) -> None:
-    """Records an event, with the endpoints that its tenant has."""
+    """Records an event for the oracle, together with the current state of its tenant's endpoints."""
     await connection.execute(_NOTE, {"key": key, "tenant": tenant, "topic": topic})
 
 
 async def add_steady_endpoint(connection: AsyncConnection, origin: str, database: str) -> None:
-    """Adds the endpoint that nobody changes."""
+    """Adds the steady endpoint, which never fails and is never changed."""
     url, secret = f"{origin}/{STEADY_ENDPOINT}/0?database={database}", endpoint_secret(STEADY_ENDPOINT, database)
     endpoint = {"tenant": STEADY, "path": STEADY_ENDPOINT, "url": url, "description": f"0 {database_tag(database)}"}
     await connection.execute(_ADD, {**endpoint, "topics": ["*"], "on_dead": "block", "secret": secret})
 
 
 class TenantProducer(Producer):
-    """Inserts events of tenants, and notes in the same snapshot which endpoints they have."""
+    """Inserts tenant events, and records each tenant's endpoints in the same database snapshot."""
 
     @cached_property
     def _numbers(self) -> Iterator[int]:
-        """Each database has the same keys."""
+        """Numbers the idempotency keys, which are deliberately the same in every database."""
         return count()
 
     async def _insert(self, connection: AsyncConnection) -> None:
@@ -108,7 +108,7 @@ class TenantProducer(Producer):
 
 
 class EndpointChanger(Producer):
-    """Makes one change in each transaction, and every kind of change in each round."""
+    """Makes one endpoint change per transaction, and cycles through all kinds of change."""
 
     def __init__(self, dsn: str, seed: str, origin: str, *, database: str, rest_s: float) -> None:
         super().__init__(dsn, seed, database=database, rest_s=rest_s)
@@ -117,7 +117,7 @@ class EndpointChanger(Producer):
         self._numbers = count()
 
     async def resume_all(self) -> None:
-        """Makes every endpoint active, so that the jobs it has kept are sent."""
+        """Makes every endpoint active, so that its waiting jobs are sent."""
         async with await AsyncConnection.connect(self._dsn) as connection:
             await connection.execute(_RESUME_ALL)
 
@@ -130,7 +130,7 @@ class EndpointChanger(Producer):
         endpoints = await (await connection.execute(_ENDPOINTS)).fetchall()
         before, after = _STATES.get(kind, (None, None))
         possible = [each for each in endpoints if before in {None, each[2]}]
-        if kind == "add" and len(endpoints) < _MOST:
+        if kind == "add" and len(endpoints) < _MAX_ENDPOINTS:
             await self._add(connection)
         elif kind != "add" and possible:
             tenant, name, _, path, revision = rng.choice(possible)
@@ -146,7 +146,7 @@ class EndpointChanger(Producer):
 
     async def _add(self, connection: AsyncConnection) -> None:
         rng, number = self._rng, next(self._numbers)
-        # The path decides the name (tenants.sql), so a name has the same tenant in every database.
+        # The path determines the endpoint name (tenants.sql), so a name has the same tenant in every database.
         path, tenant = f"endpoint-{number}", TENANTS[number % len(TENANTS)]
         endpoint = {"tenant": tenant, "path": path, "url": self._url(path, 0), "description": self._description(0)}
         choices = {"topics": rng.choice(_PATTERNS), "on_dead": rng.choice(("skip", "skip", "block"))}
@@ -160,7 +160,10 @@ class EndpointChanger(Producer):
 
 
 def _rounds(rng: random.Random) -> Iterator[str]:
-    """Additions, resumptions and enablings come twice, so that most endpoints are active."""
+    """Yields random kinds of endpoint change forever.
+
+    `add`, `resume` and `enable` occur twice per round, so that most endpoints stay active.
+    """
     kinds = [*_CHANGES, "add", "resume", "enable"]
     yield from ["add"] * len(TENANTS)
     while True:

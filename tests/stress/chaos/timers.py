@@ -1,6 +1,6 @@
-"""An application that sets timers and takes them back just as they fire, and what must hold of their jobs.
+"""A producer that schedules timers and cancels them around the time they fire, and the oracle for their jobs.
 
-`oracle.judge` checks that exactly the jobs in the table arrive, in the order of their ids.
+`oracle.check` separately checks that exactly the jobs in the table arrive, in id order.
 """
 
 import json
@@ -17,7 +17,7 @@ from tests.stress.chaos.oracle import RunResult
 from tests.stress.chaos.producers import LOCK, Producer
 
 ENTITIES = [f"timed-{n}" for n in range(6)]
-#: Each row commits with the call that it records. The entity's lock makes the ids the order of its calls.
+#: Each row commits with the call that it records. The entity lock keeps each entity's rows in call order by id.
 SETUP_SQL = b"""
 CREATE TABLE chaos.timer_call (id bigserial, entity text, token text, run_at timestamptz, took_back boolean)
 """
@@ -43,7 +43,10 @@ _WAITING = b"SELECT payload ->> 'token' FROM outbox.timer"
 
 
 class Call(NamedTuple):
-    """A committed schedule that returned `run_at`, or an unschedule that returned `took_back` and inserted a job."""
+    """A committed call: `schedule`, which returned `run_at`, or `unschedule`, which returned `took_back`.
+
+    Each `unschedule` call also inserts a job.
+    """
 
     entity: str
     token: str
@@ -52,7 +55,7 @@ class Call(NamedTuple):
 
 
 class Job(NamedTuple):
-    """The job of the call with this token."""
+    """A job created by the call that has this `token`."""
 
     id: int
     destination: str
@@ -61,7 +64,7 @@ class Job(NamedTuple):
 
 
 class TimerProducer(Producer):
-    """Sets or moves an entity's timer, or takes it back and inserts a job."""
+    """Either schedules or reschedules an entity's timer, or cancels the timer and inserts a job."""
 
     async def _insert(self, connection: AsyncConnection) -> None:
         rng, token = self._rng, uuid.uuid4().hex
@@ -78,13 +81,13 @@ class TimerProducer(Producer):
 
 
 async def read(connection: AsyncConnection) -> tuple[list[Call], list[Job], list[str]]:
-    """Returns the first arguments of `judge`."""
+    """Returns the calls, the jobs and the tokens of the waiting timers, for `check`."""
     calls, jobs, waiting = [await (await connection.execute(each)).fetchall() for each in (_CALLS, _JOBS, _WAITING)]
     return [Call(*row) for row in calls], [Job(*row) for row in jobs], [token for (token,) in waiting]
 
 
 def check(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], verdict: RunResult) -> None:
-    """Compares the jobs with what the calls have returned. `waiting` has the tokens of the timers that are left."""
+    """Checks the jobs against the results of the calls. `waiting` contains the tokens of timers that have not fired."""
     of_token: dict[str, list[Job]] = defaultdict(list)
     for job in jobs:
         of_token[job.token].append(job)
@@ -105,7 +108,10 @@ def check(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], 
 
 
 def _fault(run_at: datetime, fired: list[Job], then: Call | None, later: list[Job], *, waits: bool) -> str | None:
-    """`then` is the entity's next call, and `later` has its jobs. A timer that was replaced may have fired before."""
+    """Returns a description of what went wrong with a timer, or None.
+
+    `then` is the entity's next call, and `later` contains that call's jobs. A timer may fire before it is replaced.
+    """
     is_replaced, is_taken_back = (then.run_at is not None, bool(then.took_back)) if then else (False, False)
     faults = {
         "has fired twice": len({job.destination for job in fired}) < len(fired),

@@ -1,4 +1,4 @@
-"""Ends a run that hangs, and says where."""
+"""Aborts a chaos run that hangs, and prints stack traces."""
 
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ _LAST_EVENTS = 5
 async def watchdog(seconds: float, installation: Installation) -> AsyncIterator[None]:
     """Raises TimeoutError after `seconds`.
 
-    It first prints what each task waits for, here and in each replica, since cancelling can hang too.
+    It first prints the stack of every task in this process and in each replica, because cancellation can also hang.
     """
 
     async def expire() -> None:

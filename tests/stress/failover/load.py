@@ -1,4 +1,4 @@
-"""Two replicas and a producer that go on through a change of the primary, and what must hold of their jobs."""
+"""Two replicas and a producer that keep running through a failover, and the checks on their deliveries."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -24,7 +24,7 @@ VALUES ('order.paid', 'shop', %s, %s, '{}')
 async def start_replicas(
     sandbox: Sandbox, folder: Path, dsn: str, receiver: Receiver
 ) -> AsyncIterator[Sequence[Replica]]:
-    """Two replicas on the empty database at `dsn`, which names both servers. They must run until the end."""
+    """Starts two replicas on the empty database at `dsn`, which lists both servers. Fails if a replica exits early."""
     await migrate(dsn)
     async with Installation(sandbox, folder, dsn, fresh=True) as installation:
         installation.configure(
@@ -39,7 +39,7 @@ async def start_replicas(
 
 
 async def produce(dsn: str, keys: Sequence[str]) -> list[str]:
-    """Inserts one job after the other, through a failover too; the keys whose commit was acknowledged."""
+    """Inserts one job per key, reconnecting after a failover. Returns the keys whose commit was acknowledged."""
     acknowledged: list[str] = []
     waiting = list(enumerate(keys))
     while waiting:
@@ -50,19 +50,19 @@ async def produce(dsn: str, keys: Sequence[str]) -> list[str]:
                     await connection.execute(INSERT, (f"entity-{number % ENTITIES}", key))
                     acknowledged.append(key)
         except psycopg.OperationalError:
-            # The last one may be committed or not: nobody was told.
+            # The last insert may or may not have committed, so it does not count as acknowledged.
             continue
     return acknowledged
 
 
 async def wait_for_delivery(receiver: Receiver, keys: Sequence[str]) -> None:
-    """Returns when each of `keys` has been answered."""
+    """Waits until the receiver has responded to a request for every key."""
     wanted = set(keys)
     await receiver.wait_until(lambda arrivals: wanted <= {arrival.key for arrival in arrivals}, timeout_s=60)
 
 
 def check_order_and_duplicates(receiver: Receiver) -> None:
-    """A claim or an outcome may not have reached the standby: what was in flight, and what was being written."""
+    """Checks ordering and limits duplicates, which occur if a claim or an outcome did not reach the standby."""
     requests = oracle.from_arrivals(receiver.arrivals)
     assert oracle.find_violations(requests) == []
     assert len(oracle.duplicates(requests)) <= 2 * 2 * SLOTS * 5

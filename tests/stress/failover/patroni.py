@@ -16,7 +16,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually_sync
 
 BINARIES = Path("/usr/lib/postgresql/15/bin")
-# The shortest that Patroni accepts. A killed leader is replaced when its key in etcd has expired.
+# The minimum that Patroni accepts. A killed leader is replaced when its key in etcd expires.
 TTL_S = 20
 
 
@@ -31,7 +31,7 @@ class Node:
     data: Path
 
     def kill(self) -> None:
-        """Ends Patroni and PostgreSQL at once, as a machine does that loses its power."""
+        """Kills Patroni and PostgreSQL immediately, to simulate a power failure."""
         server = int((self.data / "postmaster.pid").read_text().splitlines()[0])
         self.process.kill()
         os.kill(server, signal.SIGQUIT)
@@ -45,7 +45,7 @@ class Cluster:
     settings: Path
 
     def dsn(self, database: str = "postgres") -> str:
-        """The DSN of `database` on the primary, whichever of the two it is."""
+        """Returns a DSN for `database` that connects to whichever node is the primary."""
         hosts = ",".join(f"127.0.0.1:{node.port}" for node in self.nodes)
         return f"postgresql://postgres@{hosts}/{database}?target_session_attrs=read-write"
 
@@ -56,18 +56,18 @@ class Cluster:
         return next(node for node in self.nodes if node.port == port)
 
     def roles(self) -> dict[str, str]:
-        """What Patroni says that each node is."""
+        """Returns each node's role as reported by Patroni."""
         members = json.loads(self._patronictl("list", "--format", "json") or "[]")
         return {member["Member"]: member["Role"] for member in members}
 
     def switch_over(self) -> None:
-        """Exchanges the two servers' roles in an orderly way, as a maintenance window does."""
+        """Performs a planned switchover, as during a maintenance window."""
         leader = self.leader().name
         [candidate] = self.roles().keys() - {leader}
         self._patronictl("switchover", "--force", "--master", leader, "--candidate", candidate)
 
     def wait(self) -> None:
-        """Returns when the standby follows synchronously, since only then no acknowledged commit can be lost."""
+        """Waits until the standby is synchronous, because until then a failover can lose acknowledged commits."""
 
         def follows() -> bool:
             assert [node.process.poll() for node in self.nodes] == [None, None]
@@ -82,7 +82,7 @@ class Cluster:
 
 @contextmanager
 def patroni() -> Iterator[Cluster]:
-    """A primary and its synchronous standby."""
+    """Starts a cluster with a primary and a synchronous standby."""
     with Sandbox() as sandbox:
         folder = sandbox.path / "cluster"
         folder.mkdir()

@@ -1,4 +1,7 @@
-"""Each fault has a PostgreSQL of its own. pytest stays in their namespaces, so run these tests apart from others."""
+"""Fixtures for the fault injection tests, each of which gets its own PostgreSQL server.
+
+The pytest process enters new Linux namespaces and cannot leave them, so run these tests separately from all others.
+"""
 
 from collections.abc import AsyncIterator, Iterator
 
@@ -19,7 +22,7 @@ from tests.support.receiver import Receiver
 
 @pytest.fixture
 def sandbox() -> Iterator[Sandbox]:
-    """A folder and processes of this fault's."""
+    """A sandbox for the test's files and processes, inside private network and mount namespaces."""
     namespace.enter()
     with Sandbox() as sandbox:
         yield sandbox
@@ -27,7 +30,7 @@ def sandbox() -> Iterator[Sandbox]:
 
 @pytest.fixture
 def server(sandbox: Sandbox) -> Iterator[Postgres]:
-    """A PostgreSQL that also listens where only the replicas look for it."""
+    """A PostgreSQL server that also listens on 127.0.0.2, an address that only the replicas use."""
     options = {**OPTIONS, "listen_addresses": "127.0.0.1,127.0.0.2"}
     with Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as server:
         yield server
@@ -35,14 +38,14 @@ def server(sandbox: Sandbox) -> Iterator[Postgres]:
 
 @pytest.fixture
 async def traffic(sandbox: Sandbox, server: Postgres) -> AsyncIterator[Traffic]:
-    """Its replicas reach the database at 127.0.0.2."""
+    """Running producers and replicas. The replicas connect to the database at 127.0.0.2."""
     async with start_traffic(sandbox, server, server.create_database("faults"), host="127.0.0.2") as traffic:
         yield traffic
 
 
 @pytest.fixture
 async def jobs(server: Postgres) -> AsyncIterator[Jobs]:
-    """There are none yet."""
+    """A migrated database with the destination `shop`, its receiver, and no jobs."""
     dsn = server.create_database("faults")
     await migrate(dsn)
     async with connected(dsn) as connection, Receiver() as receiver:
@@ -52,7 +55,7 @@ async def jobs(server: Postgres) -> AsyncIterator[Jobs]:
 
 @pytest.fixture
 async def installation(sandbox: Sandbox, server: Postgres, jobs: Jobs) -> AsyncIterator[Installation]:
-    """It is configured for `jobs`, and the test starts its replicas. None may log a crash or the secret."""
+    """An installation for `jobs`, with no replicas started. Fails if a replica logs a crash or the secret."""
     installation = Installation(sandbox, sandbox.path, server.dsn("faults"), fresh=True)
     installation.base_settings = SETTINGS
     installation.configure(jobs.destinations)

@@ -1,4 +1,4 @@
-"""The jobs of replicas that lack something, and what must hold of them all the same."""
+"""Inserts jobs for replicas that run short of a resource, and checks that the jobs are still delivered correctly."""
 
 import asyncio
 import time
@@ -15,8 +15,8 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
 
 LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
-# What a replica has let go of is taken back after its lease: seen by the next sweep, and taken by one 2 s later. It may
-# then need all of its deadline.
+# Maximum recovery time for a job that a replica abandoned. The lease expires, the next sweep notices it, and a sweep 2
+# s later reclaims the job. The new attempt may then take the whole deadline.
 BACK_S = LEASE_S + 2 * SWEEP_S + 2.0 + DEADLINE_S
 SETTINGS: Groups = {
     "replica": {"lease_s": LEASE_S, "poll_s": 0.2, "drain_s": 8, "termination_grace_s": 18},
@@ -33,35 +33,35 @@ _UNANSWERED = "SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
 
 
 async def respond_slowly(_: Arrival) -> web.StreamResponse:
-    """Accepts after a moment, so that many requests are out at once."""
+    """Returns 204 after a short delay, so that many requests are in flight concurrently."""
     await asyncio.sleep(0.3)
     return web.Response(status=204)
 
 
 async def stop_replica(replica: Replica) -> int:
-    """Sends SIGTERM; the exit code, which must come within 30 s."""
+    """Sends SIGTERM and returns the exit code. The replica must exit within 30 s."""
     return await asyncio.wait_for(replica.stop(), 30)
 
 
 @dataclass
 class Jobs:
-    """The jobs of the destination `shop`."""
+    """Inserts and checks the jobs of the destination `shop`."""
 
     connection: Connection
     receiver: Receiver
 
     @property
     def destinations(self) -> Groups:
-        """For the configuration."""
+        """The `destinations` section of the configuration."""
         return {"shop": {"url": self.receiver.url()}}
 
     async def insert(self, jobs: int, *, payload_bytes: int = 10, destination: str = "shop") -> list[int]:
-        """Commits so many jobs, half of them in five lanes; their ids."""
+        """Inserts `jobs` jobs, half of them spread over five lanes, and returns their ids."""
         rows = await self.connection.execute(_INSERT, [destination, payload_bytes, jobs])
         return [id_ for [id_] in await rows.fetchall()]
 
     async def all_done(self, replica: Replica, within_s: float = 90.0) -> None:
-        """Waits until every job is done; the replica must live meanwhile."""
+        """Waits until every job is done. Fails if the replica exits first."""
 
         async def are_done() -> bool:
             undone = await value(self.connection, _UNDONE)
@@ -71,16 +71,16 @@ class Jobs:
         await eventually(are_done, "all jobs to be done", within_s=within_s, every_s=0.05)
 
     async def recovers(self, within_s: float = BACK_S) -> str:
-        """Inserts a job, which must be accepted within so many seconds. Returns a line for the report."""
+        """Inserts a job and checks that the receiver accepts it within `within_s`. Returns a line for the report."""
         since_s = time.monotonic()
         [job] = await self.insert(1)
         await self.receiver.wait_until(lambda all_: any(a.status == 204 and a.sequence == job for a in all_), within_s)
         return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
 
     async def judged(self) -> str:
-        """Holds what the receiver saw against the table, when all is done. Returns a line for the report.
+        """Checks the received requests against the job table after all jobs are done. Returns a line for the report.
 
-        Each duplicate needs an attempt without an answer that accounts for it.
+        The number of duplicates must not exceed the number of attempts that got no response.
         """
         jobs = {*await column(self.connection, "SELECT id FROM outbox.job WHERE destination = 'shop'")}
         requests = oracle.from_arrivals(self.receiver.arrivals)

@@ -1,4 +1,4 @@
-"""A network and a mount table of this process's own: rules and mounts that nobody else sees."""
+"""Private network and mount namespaces, so that firewall rules and mounts do not affect the rest of the machine."""
 
 import ctypes
 import subprocess
@@ -9,9 +9,9 @@ _NEW_MOUNTS, _NEW_NETWORK = 0x0002_0000, 0x4000_0000  # CLONE_NEWNS, CLONE_NEWNE
 
 @cache
 def enter() -> None:
-    """Leaves the machine's namespaces for good; children and threads that are started later follow.
+    """Permanently moves this process into new namespaces. Child processes and threads started later inherit them.
 
-    Raises OSError unless this process is root, in a container with CAP_SYS_ADMIN.
+    Raises OSError unless the process runs as root and, in a container, has CAP_SYS_ADMIN.
     """
     if ctypes.CDLL(None, use_errno=True).unshare(_NEW_MOUNTS | _NEW_NETWORK) != 0:
         raise OSError(ctypes.get_errno(), "no namespaces of our own: be root, and in a container have CAP_SYS_ADMIN")
@@ -20,5 +20,5 @@ def enter() -> None:
 
 
 def run(*argv: str) -> None:
-    """Runs a command of the system's; raises CalledProcessError when it fails."""
+    """Runs a system command. Raises CalledProcessError if it fails."""
     subprocess.run(argv, check=True)

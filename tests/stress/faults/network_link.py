@@ -1,6 +1,6 @@
-"""Loses, refuses or slows down packets to one address and port.
+"""Drops, rejects or slows down the packets to one address and port.
 
-Packets are dropped where they arrive. If they were dropped where they leave, the sender would get an error.
+Packets are dropped in the INPUT chain, because dropping them in the OUTPUT chain would return an error to the sender.
 """
 
 from collections.abc import Iterator
@@ -16,30 +16,30 @@ BOTH: tuple[Way, ...] = ("there", "back")
 
 @dataclass(frozen=True)
 class NetworkLink:
-    """TCP to `port` on `address`, in this process's network namespace. A fault lasts as long as its context."""
+    """TCP traffic to `address` and `port` in this network namespace. Each fault is a context manager."""
 
     address: str
     port: int
 
     @contextmanager
     def drops(self, share: float = 1.0, ways: tuple[Way, ...] = BOTH) -> Iterator[None]:
-        """Loses this share of the packets, at random."""
+        """Randomly drops the fraction `share` of the packets."""
         chance = () if share >= 1 else ("-m", "statistic", "--mode", "random", "--probability", str(share))
         with self._rules(ways, *chance, "-j", "DROP"):
             yield
 
     @contextmanager
     def resets(self) -> Iterator[None]:
-        """Answers every packet to the address with RST, as a firewall that has forgotten the connection.
+        """Responds to every packet for the address with RST, like a firewall that has lost the connection's state.
 
-        The other end hears nothing of it.
+        The server is not notified.
         """
         with self._rules(("there",), "-j", "REJECT", "--reject-with", "tcp-reset"):
             yield
 
     @contextmanager
     def slow(self, rate: str) -> Iterator[None]:
-        """Lets through no more than `rate`, as tc writes it, with up to 400 ms in the queue; all of this namespace."""
+        """Limits all traffic in this namespace to `rate`, in tc syntax. Packets are queued for up to 400 ms."""
         bucket = ("tbf", "rate", rate, "burst", "16kb", "latency", "400ms")
         run("tc", "qdisc", "add", "dev", "lo", "root", *bucket)
         try:

@@ -1,4 +1,4 @@
-"""The traffic that a fault meets, from two producers through two replicas; and what must hold of it afterwards."""
+"""Background traffic for the fault injection tests, from two producers through two replicas, and its final checks."""
 
 import asyncio
 import math
@@ -29,10 +29,10 @@ REPLICAS = ["replica-a", "replica-b"]
 TIMEOUT_S = 120.0
 DEADLINE_S, LEASE_S = 0.5, 6.0
 STATEMENT_S = 4.0
-# A statement without an answer is given up 2 s after its limit, and once more after 10 s in which it was asked to stop.
-# Then loops look again every 5 s, with jitter upward of a half, and wait up to 2 s for a connection.
+# Maximum recovery time after a database fault. The client cancels an unanswered statement 2 s after its timeout, and
+# abandons it 10 s after that. Loops then retry within 5 s plus 50% jitter, and wait up to 2 s for a connection.
 DATABASE_RECOVERY_S = STATEMENT_S + 2.0 + 10.0 + 7.5 + 2.0
-# The times are short, so that much happens during a fault.
+# Timeouts and intervals are short, so that many of them elapse during a fault.
 _SETTINGS: Groups = {
     "database": {"connect_timeout_s": 2, "statement_timeout_s": STATEMENT_S},
     "replica": {"lease_s": LEASE_S, "poll_s": 0.2, "drain_s": 5.8, "termination_grace_s": 16},
@@ -41,13 +41,13 @@ _SETTINGS: Groups = {
 }
 _NEVER_LOGGED = ('loop_crashed"', 'attempt_crashed"', SECRET.removeprefix("whsec_"))
 _PROBE = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('event', %s, %s, '{}')"
-# What may have reached the receiver although the relay knows of no answer.
+# Attempts that got no response, although the request may have reached the receiver.
 _UNANSWERED = "SELECT job_id, attempt, extract(epoch FROM failed_at)::float8 FROM outbox.attempt WHERE status IS NULL"
 
 
 @dataclass
 class Traffic:
-    """`dsn` connects the producers and the oracle to the database, and no fault affects it."""
+    """The running producers, replicas and receiver. Producers and the oracle use `dsn`, which bypasses the faults."""
 
     dsn: str
     server: Postgres
@@ -58,16 +58,16 @@ class Traffic:
     probes: int = 0
 
     async def flows(self, number: int = 100) -> None:
-        """Returns when so many more requests have arrived."""
+        """Waits until `number` more requests have arrived."""
         wanted = len(self.answers.arrivals) + number
         await eventually(lambda: len(self.answers.arrivals) >= wanted, "more requests", within_s=TIMEOUT_S)
 
     async def says(self, event: str) -> None:
-        """Returns when a replica has logged this event."""
+        """Waits until a replica has logged `event`."""
         await eventually(lambda: self.installation.logged(event), event, within_s=TIMEOUT_S)
 
     async def recovers(self, within_s: float) -> str:
-        """Inserts a job, which both destinations must accept within so many seconds. Returns a line for the report."""
+        """Checks that both destinations accept a new job within `within_s`. Returns a line for the report."""
         self.probes += 1
         since_s, key = time.monotonic(), f"probe-{self.probes}"
 
@@ -81,10 +81,10 @@ class Traffic:
         return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
 
     async def judged(self, *, closes_lost: bool = False) -> str:
-        """Stops the producers, waits until nothing moves and asks the oracle. Returns a line for the report.
+        """Stops the producers, waits for the outbox to drain and runs the oracle. Returns a line for the report.
 
-        With `closes_lost`, the fault may have kept the receiver from hearing that a replica gave a request up. Such a
-        request counts as open only until its deadline; see `_close_given_up`.
+        Set `closes_lost` if the fault may have kept the receiver from noticing that a replica closed a connection. A
+        request then counts as open only until its deadline; see `_close_given_up`.
         """
         for producer in self.producers:
             producer.stopping = True
@@ -104,14 +104,14 @@ class Traffic:
         return f"{verdict.jobs} jobs, {verdict.duplicates} duplicates (bound {len(unanswered)})"
 
     def _close_given_up(self, unanswered: list[tuple]) -> None:
-        """Ends each request at its deadline, or when its replica has recorded that it got no answer.
+        """Marks each request as closed by its deadline, or by the time its replica recorded that it got no response.
 
-        The record can be the earlier time, since lost packets can delay a request's arrival until its deadline.
+        The recorded time can be the earlier one, because packet loss can delay a request's arrival until its deadline.
         """
         to_monotonic_s = time.monotonic() - time.time()
         for each in self.answers.arrivals:
             times_s = [at_s + to_monotonic_s for *key, at_s in unanswered if key == [each.sequence, each.attempt]]
-            # A redrive repeats the numbers of attempts.
+            # A redrive reuses attempt numbers, so ignore records from before this request began.
             recorded_s = [at_s for at_s in times_s if at_s >= each.began_s]
             each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S, *recorded_s)
 
@@ -127,10 +127,10 @@ async def start_traffic(
     receivers: SilencingProxy | None = None,
     defaults: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Traffic]:
-    """Yields the traffic of the empty database at `dsn`.
+    """Starts producers, replicas and a receiver for the empty database at `dsn`.
 
-    The replicas reach it at `host` and `port`, as a role whose sessions begin with the settings `defaults`, and the
-    receiver directly or by the proxy `receivers`.
+    The replicas connect to the database at `host` and `port`, as a role whose default session settings are `defaults`.
+    They reach the receiver through the proxy `receivers`, if one is given.
     """
     await _prepare(dsn, defaults or {})
     of_relay = make_conninfo(dsn, user="relay_faults", host=host, port=port or server.port)

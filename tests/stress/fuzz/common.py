@@ -1,4 +1,4 @@
-"""What all kinds of input share: a count of what its cases came to, and texts that break things."""
+"""Helpers shared by the fuzz tests: counters for test case outcomes, and strings that often break programs."""
 
 import asyncio
 from collections import Counter
@@ -10,25 +10,25 @@ from hypothesis import strategies as st
 
 
 class Fuzz(Protocol):
-    """The fixture `fuzz`."""
+    """The type of the `fuzz` fixture."""
 
     def __call__(self, check: Callable[[], None], *, share: float, each: int = 1) -> None:
-        """Gives a function with `@given` its `share` of all cases. One drawn value makes `each` cases."""
+        """Runs a `@given` function for the fraction `share` of all cases. Each example counts as `each` cases."""
 
 
 OUTCOME_COUNTS: Counter[str] = Counter()
-# Stands for every secret; no error, no log and no page may show it.
+# The value of every secret. It must never appear in an error, a log or a page.
 SECRET = "hunter2-0123456789-0123456789"
 
 
 def count_outcome(what: str) -> None:
-    """Counts a case."""
+    """Counts one test case with the outcome `what`."""
     OUTCOME_COUNTS[what] += 1
 
 
 @contextmanager
 def private_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
-    """A loop that a synchronous check can run, and a stack that is closed in it. The session's loop stays current."""
+    """Yields a runner and an async exit stack for a synchronous check, without replacing the session's event loop."""
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
         stack = AsyncExitStack()
         try:
@@ -37,8 +37,8 @@ def private_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
             runner.run(stack.aclose())
 
 
-# Each has broken some program: controls, text of other directions, half characters, what SQL, HTML, shells, YAML,
-# paths and headers take for their own, and numbers beyond every type.
+# Strings known to break programs: control characters, bidirectional text, lone surrogates, out-of-range numbers, and
+# special syntax of SQL, HTML, shells, YAML, paths and headers.
 NASTY_STRINGS = [
     "", " ", "\0", "a\0b", "\r\n", "a\r\nX-Injected: 1", "\n", "\x1b[2J", "\x7f", "\x85", "\u2028", "\u202e", "\ufeff",
     "\ud800", "\udcff", "é", "ß", "İ", "👩🏽‍🚀", "𝔘", "\U0010ffff", "a" * 300, "é" * 300, "%", "%s", "%(x)s", "%00",
@@ -50,5 +50,5 @@ NASTY_STRINGS = [
     "|", ">", "@", "localhost", "127.0.0.1", "0.0.0.0", "[::1]", "::ffff:127.0.0.1", "169.254.169.254", "2130706433",
 ]  # fmt: skip
 
-# Texts as PostgreSQL and files can have them, and those that they cannot.
+# Generates strings, including some that PostgreSQL and files cannot store.
 texts = st.one_of(st.sampled_from(NASTY_STRINGS), st.text(max_size=40), st.text("abcXYZ019._-/: \t", max_size=20))

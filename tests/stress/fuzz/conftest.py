@@ -1,4 +1,4 @@
-"""Whatever comes in from outside, drawn by Hypothesis from the seed. Each file has one kind of input."""
+"""Fuzz tests for external input, which Hypothesis generates from the seed. Each test file covers one kind of input."""
 
 import math
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from tests.support.scenario import Length
 
 @pytest.fixture
 def fuzz(length: Length, seed: int, report: Callable[[object], None]) -> Fuzz:
-    """Runs a check. The first case that fails is made as small as it gets, and is shown."""
+    """Returns a function that runs a Hypothesis check, and shrinks and reports the first failing case."""
 
     def run(check: Callable[[], None], *, share: float, each: int = 1) -> None:
         limits = hypothesis.settings(
@@ -28,7 +28,8 @@ def fuzz(length: Length, seed: int, report: Callable[[object], None]) -> Fuzz:
             limits(hypothesis.seed(seed)(check))()
         finally:
             report(
-                f"{OUTCOME_COUNTS.total()} cases: {', '.join(f'{count} {what}' for what, count in sorted(OUTCOME_COUNTS.items()))}"
+                f"{OUTCOME_COUNTS.total()} cases: "
+                f"{', '.join(f'{count} {what}' for what, count in sorted(OUTCOME_COUNTS.items()))}"
             )
 
     return run

@@ -1,4 +1,4 @@
-"""Bytes that a receiver might send for an answer."""
+"""Hypothesis strategies for valid and malformed HTTP responses from a receiver."""
 
 import gzip
 import random
@@ -49,7 +49,7 @@ _BODY = st.one_of(
 
 @st.composite
 def answer(draw: st.DrawFn) -> bytes:
-    """Something like an answer of HTTP/1.1."""
+    """Generates bytes that resemble an HTTP/1.1 response, but may be malformed."""
     lines = [b" ".join((draw(_VERSION), draw(_STATUS), draw(st.sampled_from([b"OK", b"", b"\xff\x00"]))))]
     lines += draw(st.lists(_HEADER, max_size=5))
     return b"".join(line + draw(_ENDS) for line in (*lines, b"")) + draw(_BODY)
@@ -57,7 +57,7 @@ def answer(draw: st.DrawFn) -> bytes:
 
 @st.composite
 def fuzzed_responses(draw: st.DrawFn) -> bytes:
-    """Answers in a row, with some bytes of them changed."""
+    """Generates consecutive responses, sometimes with corrupted bytes."""
     text = b"".join(draw(st.lists(answer(), min_size=1, max_size=3)))
     text = b"HTTP/1.1 102 X\r\nX: y\r\n\r\n" * draw(st.sampled_from([0] * 20 + [1, 16, 17, 3000])) + text
     for _ in range(draw(st.sampled_from([0, 0, 0, 1, 3]))):
@@ -67,7 +67,7 @@ def fuzzed_responses(draw: st.DrawFn) -> bytes:
 
 
 def split_randomly(text: bytes, cuts: int) -> list[bytes]:
-    """The text cut at places that `cuts` decides: up to 8 of them."""
+    """Splits `text` at up to 8 random positions. `cuts` is the random seed and also determines their number."""
     dice = random.Random(cuts)
     places = sorted(dice.randrange(len(text) + 1) for _ in range(cuts % 9))
     return [text[start:end] for start, end in pairwise([0, *places, len(text)]) if end > start]

@@ -1,4 +1,4 @@
-"""One database and a connection for each actor, with at most one statement running on each."""
+"""Gives each actor in an interleaving test its own database connection, which runs one statement at a time."""
 
 import asyncio
 from collections import Counter
@@ -24,7 +24,7 @@ SELECT pid, locktype = 'advisory', objid::integer FROM pg_catalog.pg_locks WHERE
 
 @dataclass(eq=False)
 class Actor:
-    """A connection like the relay's own. `closed` is the stop point at which it is paused."""
+    """A database connection like the relay's. `closed` is the stop point at which the actor will pause, if any."""
 
     number: int
     database: Database
@@ -137,14 +137,14 @@ class Actors:
                 (self.stops if at_gate else self.tally)[what] += 1
 
     async def join(self) -> None:
-        """Opens every gate and waits until all work is done."""
+        """Resumes all paused actors and waits until all work is done."""
         for actor in self.all:
             await self.open(actor)
         for actor in self.all:
             await self._end(actor)
 
     async def abandon(self) -> None:
-        """Cancels all work, after an error of the test itself."""
+        """Cancels all work after an error in the test itself."""
         for actor in self.all:
             if actor.task:
                 actor.task.cancel()

@@ -1,4 +1,7 @@
-"""One history: random moves, each made while every other statement is blocked, and then only claims."""
+"""Generates one history: a random interleaving of operations (moves), followed by claims until the queue is drained.
+
+Each move starts only when all other statements are blocked or finished.
+"""
 
 import random
 from collections.abc import Awaitable, Callable
@@ -29,11 +32,14 @@ _ATTEMPTS = b"SELECT attempts FROM outbox.job WHERE id = %s"
 
 
 class History:
-    """History `number` of a seed. Its destination has a name of its own, so histories share the table.
+    """One random interleaving, determined by `seed` and `number`.
 
-    A `silent` history ends without a new job, which would unblock a stranded lane. Half of these have a `scenario`: a
-    lower id is committed late while an operator ends the job that its lane waits for; see `_begin_scenario`. Half of
-    the histories without one are `ruled`: their destination has expiry, latest only and a filter.
+    Each history has its own destination, so all histories can share the job table.
+
+    A `silent` history inserts no job at the end, because a new job would unblock a stranded lane. Half of the silent
+    histories start with a `scenario`, in which a lower id commits late while an operator ends the job that blocks the
+    lane; see `_begin_scenario`. Half of the histories without a scenario are `ruled`: their destination has
+    `max_age_s`, `latest_only` and a filter.
     """
 
     def __init__(self, actors: Actors, seed: int, number: int) -> None:
@@ -74,7 +80,7 @@ class History:
         return Store(actor.database, locked_by=f"{self.name}-{number}", lease_s=600.0)
 
     async def run(self) -> None:
-        """Makes the moves and ends the history. `record` has the moves and the faults."""
+        """Runs the random moves and drains the queue. The moves and any violations are stored in `record`."""
         if self.scenario:
             await self._begin_scenario()
             steps = self.rng.randint(0, 8)
@@ -89,7 +95,7 @@ class History:
     async def _move(self, *, producing: bool) -> None:
         actors = self._actors
         moves: list[tuple[int, Callable[[], Awaitable[None]]]] = []
-        # A settle during a claim is the case that matters most.
+        # A settle that runs during a claim is the most important case, so it gets a higher weight.
         eager = 20 if any(actor.task for actor in actors.claimers) else 5
         for replica in self._replicas:
             if actors.claimers[replica.number].task is None:
@@ -165,7 +171,7 @@ class History:
         self.record.moves.append(f"the lease of {[row[0] for row in found]} expires")
         if job in replica.unknown:
             replica.unknown.remove(job)
-        # Half of the results are lost, as by a killed process, and the others come late.
+        # Half of the expired jobs are never settled, as if the process were killed. The others are settled late.
         elif found and self.rng.random() < 0.5:
             replica.held.remove(job)
 
@@ -179,7 +185,7 @@ class History:
         await self._begin(self._actors.sweeper, work, "reclaims", "reclaim", "settle_lanes")
 
     async def _judge_deaths(self, ids: list[int]) -> None:
-        """Checks that a job only dies of an expired lease after one attempt more than its budget."""
+        """Checks that an expired lease only makes a job a dead letter once its attempts exceed `max_attempts`."""
         for id_ in ids:
             row = await (await self._actors.control.execute(_ATTEMPTS, (id_,))).fetchone()
             if row and row[0] <= self._policy.retry.max_attempts:
@@ -211,9 +217,9 @@ class History:
         await self._actors.quiet()
 
     async def _begin_scenario(self) -> None:
-        """Ends the job that a lane waits for by an operation that is paused between two statements.
+        """Starts an operator command that ends the job blocking a lane, and usually pauses the command midway.
 
-        Meanwhile a lower id is committed, runs and ends. Its settle may be paused as well.
+        Meanwhile, a job with a lower id commits, runs and finishes. Its settle may also be paused.
         """
         replica, lane = self._replicas[0], self._lanes[0]
         dies = self._policy.on_dead == "block"
@@ -255,7 +261,7 @@ class History:
         await self._actors.open(actor)
 
     async def _end(self) -> None:
-        """Settles or reclaims all running jobs, and then claims until there are no more."""
+        """Settles or reclaims all running jobs, and then claims and delivers jobs until none are left."""
         for n in range(len(self._open)):
             await self._finish_producer(n, commits=not self.silent)
         await self._actors.join()

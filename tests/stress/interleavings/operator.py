@@ -1,4 +1,4 @@
-"""An operator's actions in a history, and those of the sweep on dead jobs."""
+"""Operator commands and dead letter maintenance, as moves in an interleaving test."""
 
 import random
 from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ _DEAD = b"SELECT id FROM outbox.job WHERE destination = %s AND (status = 'dead' 
 _IDS = b"SELECT id FROM outbox.job WHERE destination = %s ORDER BY id"
 
 Work = Callable[[], Awaitable[None]]
-# A description, the work, and those of its statements that can be paused.
+# A description, the function to run, and the names of its SQL statements that can be paused.
 Action = tuple[str, Work, tuple[str, ...]]
 
 
@@ -43,7 +43,7 @@ class Operator:
         self._rng = rng
 
     async def action(self) -> Action | None:
-        """Returns a random action on existing jobs, or None if there is no job for it."""
+        """Returns a random action, or None if the chosen action needs a dead letter and there is none."""
         dead = [row[0] for row in await (await self._control.execute(_DEAD, (self._destination,))).fetchall()]
         [kind] = self._rng.choices(["cancel", "redrive", "discard", "retain", "unblock"], [2, 2, 4, 2, 2])
         if kind == "cancel":
@@ -62,7 +62,7 @@ class Operator:
                 return self._unblock()
 
     def ends(self, job_id: int, *, dead: bool) -> Action:
-        """Returns a random action that ends this job, which its lane waits for."""
+        """Returns a random action that stops this job from blocking its lane."""
         if not dead:
             return self._cancel(job_id)
         return self._rng.choice([self._discard([job_id]), self._retain(), self._unblock(), self._cancel(job_id)])

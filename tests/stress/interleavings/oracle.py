@@ -1,4 +1,4 @@
-"""Checks the end of each history, from the table and from the log of every change in it."""
+"""Checks each finished history against the job table and the log of all job status changes."""
 
 from psycopg import AsyncConnection
 
@@ -22,7 +22,7 @@ SELECT h.job_id, h.entity_key
  WHERE h.destination = %(name)s AND h.was IS NULL AND NOT EXISTS (SELECT FROM outbox.job j WHERE j.id = h.job_id)
    AND NOT EXISTS (SELECT FROM chaos.history d WHERE d.job_id = h.job_id AND d.was = 'dead' AND d.status = 'deleted')
 """
-# Jobs that started while another job of their lane ran.
+# Jobs that started while another job in the same lane was running.
 _OVERLAPS = b"""
 SELECT job_id, entity_key, other
   FROM (SELECT job_id, entity_key, status,
@@ -35,7 +35,7 @@ SELECT job_id, entity_key, other
 
 
 async def find_violations(connection: AsyncConnection, name: str) -> list[str]:
-    """Returns the faults of a finished history, by its name."""
+    """Returns a message for each stranded, vanished or overlapping job in the finished history `name`."""
     unfinished = await (await connection.execute(_UNFINISHED, {"name": name})).fetchall()
     vanished = await (await connection.execute(_VANISHED, {"name": name})).fetchall()
     overlaps = await (await connection.execute(_OVERLAPS, {"name": name})).fetchall()
@@ -47,7 +47,7 @@ async def find_violations(connection: AsyncConnection, name: str) -> list[str]:
 
 
 async def find_order_violations(connection: AsyncConnection) -> dict[str, list[str]]:
-    """Returns the claims that overtook a visible lower id, by the name of the history."""
+    """Returns the claims that overtook a visible, unfinished job with a lower id, grouped by history name."""
     found: dict[str, list[str]] = {}
     for id_, name, lane, lower, _ in await (await connection.execute(OVERTAKEN)).fetchall():
         found.setdefault(name, []).append(f"job {id_} of {lane} was claimed before {lower}, which was unfinished")

@@ -1,4 +1,4 @@
-"""One replica in a history, which claims and settles jobs."""
+"""A simulated replica for interleaving tests, which claims and settles jobs."""
 
 import random
 from collections import Counter
@@ -16,13 +16,13 @@ from tests.stress.interleavings.rules import Rules
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
 
-# With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
+# If a settle's two statements share one snapshot, locking a changed row also raises a serialization failure.
 RACE_ERRORS = (*CONFLICT_ERRORS, errors.SerializationFailure)
 
 
 @dataclass
 class HistoryLog:
-    """The moves of a history and its faults. `expired` has the (id, claims) of expired leases."""
+    """The moves and violations of a history. `expired` contains the (id, claims) of each expired lease."""
 
     moves: list[str] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
@@ -32,10 +32,10 @@ class HistoryLog:
 
 
 class Replica:
-    """Claims on one connection and settles on another, like the relay's two loops.
+    """Claims on one connection and settles on another, like the relay's claim and settle loops.
 
-    `held` are its running jobs. `unknown` are those whose claim got no reply, so it does not know of them. With
-    `rules`, a job to which one applies is discarded instead of getting its outcome.
+    `held` lists its running jobs. `unknown` lists the jobs that it claimed but does not know about, because the reply
+    was lost. If `rules` is set, a job that matches a discard rule is discarded instead of getting its outcome.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class Replica:
         self._rng = rng
 
     async def claim(self, free: int, width: int, *, certain: bool = False) -> bool:
-        """Claims jobs. Returns whether there were any. The reply may be lost unless `certain`."""
+        """Claims jobs and returns whether there were any. Unless `certain` is set, the reply is sometimes lost."""
         ranges = [
             ClaimRange(self._policy.name, priority, free, width, retries=retries)
             for priority in (0, 1, 2, 3)
@@ -74,7 +74,7 @@ class Replica:
         return bool(jobs)
 
     async def bring_along(self, most: int) -> None:
-        """Makes waiting retries due, also those that are not the holders of their lanes, or have no attempt left."""
+        """Makes waiting retries due, including jobs that do not hold their lane or have no attempts left."""
         self._record.has_new_retry = False
         name, reach_s = self._policy.name, {"*": 3_600.0}
         page = expedite_parameters(name, self._policy, reach_s, RetryCursor(), max_due=most, immediate_only=True)
@@ -82,7 +82,7 @@ class Replica:
         self._record.moves.append(f"{self.number} has brought {row.jobs} jobs along")
 
     def outcomes(self) -> list[Settlement]:
-        """Takes some of its running jobs and returns a random outcome for each."""
+        """Removes a random subset of the jobs from `held` and returns a random outcome for each."""
         batch = self._rng.sample(self.held, self._rng.randint(1, len(self.held)))
         self.held = [job for job in self.held if job not in batch]
         return [self._outcome(job) for job in batch]
@@ -102,7 +102,7 @@ class Replica:
         return Settlement(job, "done", chain=chain)
 
     async def settle(self, outcomes: list[Settlement]) -> None:
-        """Settles these outcomes. After a conflict the jobs stay running and are settled another time."""
+        """Settles the outcomes. After a conflict, the unsettled jobs return to `held` to be settled later."""
         left = outcomes
         try:
             if self.rules is not None:
@@ -131,7 +131,7 @@ class Replica:
                 record.faults.append(f"the result of job {job.id} was refused, but its lease had not expired")
 
     async def finish(self) -> None:
-        """Delivers its running jobs."""
+        """Settles all held jobs as delivered."""
         while self.held:
             held, self.held = self.held, []
             await self.settle([Settlement(job, "done") for job in held])

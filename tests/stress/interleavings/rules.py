@@ -1,4 +1,4 @@
-"""The three rules in a history: jobs to which they apply, and the replica's own code that applies them."""
+"""Discard rules (expiry, `latest_only` and filters) for interleaving tests, applied with the relay's own code."""
 
 import json
 import random
@@ -19,7 +19,7 @@ from relay.rules.matching.filter_syntax import parse_filter
 from tests.support.history.rules import SETTINGS
 
 MAX_AGE_S = 86_400
-# No job expires during a history, so that a seed repeats it: a job has expired at its insert, or has an hour.
+# A job is either already expired when inserted or valid for at least an hour, so that histories are reproducible.
 _INSERT = b"""
 INSERT INTO outbox.job (destination, entity_key, priority, topic, payload, expires_at, created_at)
 VALUES (%s, %s, %s, %s, %s::json, now() + %s::integer * interval '1 h', now() - %s::integer * interval '1 d')
@@ -27,13 +27,13 @@ VALUES (%s, %s, %s, %s, %s::json, now() + %s::integer * interval '1 h', now() - 
 
 
 def with_rules(destination: Destination) -> Destination:
-    """Returns the destination with the rules that the oracle knows."""
+    """Returns a copy of the destination with the discard rules that the oracle expects."""
     latest_only, payload_filter = tuple(SETTINGS["latest_only"]), parse_filter(SETTINGS["filter"])
     return replace(destination, max_age_s=MAX_AGE_S, latest_only=latest_only, filter=payload_filter)
 
 
 async def insert(connection: AsyncConnection, place: tuple[str, str, int], rng: random.Random) -> None:
-    """Inserts one or two jobs with this destination, entity key and priority."""
+    """Inserts one or two random jobs. `place` is their (destination, entity key, priority)."""
     for _ in range(rng.choice([1, 2])):
         topic, payload = rng.choice(["state"] * 4 + ["note"]), json.dumps({"wanted": rng.random() < 0.85})
         hours, days_old = rng.choice([None] * 7 + [-1, 1, 2]), rng.choice([0] * 15 + [2])
@@ -52,7 +52,7 @@ class Rules:
         self._tally.update(job.discard_reason for job in jobs)
 
     async def applied(self, outcome: Settlement) -> Settlement:
-        """Returns the discard of a claimed job in place of its outcome, if a rule applies."""
+        """Returns a discard settlement if a rule applies to the claimed job, and otherwise the original outcome."""
         job, destination = outcome.job, self._destination
         discard = check_expiry(job, destination, time.monotonic()) or check_filter(job, destination)
         if discard is None and may_be_superseded(job, destination):

@@ -1,6 +1,7 @@
-"""The points at which a history can pause the relay's statements: gates inserted into the text of the SQL files.
+"""Stop points at which an interleaving test can pause the relay's SQL statements.
 
-A gate is an advisory lock of (actor, stop point). An actor waits at a closed gate with its snapshot and its locks.
+A gate is inserted into the SQL text at each stop point. It takes an advisory lock on (actor, stop point). While the
+test holds that lock, the actor waits and keeps its snapshot and locks.
 """
 
 from collections.abc import Mapping
@@ -20,7 +21,7 @@ $$;
 
 @dataclass(frozen=True)
 class Point:
-    """A point in one statement. `anchor` is the text of the file at that point, `gated` the same text with a gate."""
+    """A stop point in a statement. `anchor` is the SQL text to find, and `gated` is its replacement with a gate."""
 
     name: str
     statement: str
@@ -79,9 +80,9 @@ def stop_points(*statements: str) -> list[int]:
 
 
 def insert_barriers(statements: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Returns the statements that have stop points, with their gates.
+    """Returns the statements that have stop points, with the gates inserted.
 
-    Raises ValueError if an anchor is not in its file exactly once. Then the file has changed, and needs another anchor.
+    Raises ValueError unless each anchor occurs exactly once in its file. Update the anchor if the file has changed.
     """
     texts = {point.statement: statements[point.statement].decode() for point in STOP_POINTS}
     for number, point in enumerate(STOP_POINTS):

@@ -1,4 +1,7 @@
-"""Of 5,000 destinations, 1,000 hang and 1,000 refuse connections. The control has only the 3,000 healthy ones."""
+"""Mass failure scenario: of 5,000 destinations, 1,000 hang and 1,000 refuse connections.
+
+The control run has only the 3,000 healthy destinations.
+"""
 
 import asyncio
 import contextlib
@@ -34,9 +37,10 @@ _RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND destina
 
 @dataclass(frozen=True)
 class Plan:
-    """Healthy destinations get `per_s` jobs a second. Once all broken ones have failed, `turns` are measured.
+    """The scenario's parameters. The healthy destinations receive a total of `per_s` jobs per second.
 
-    The turns together are longer than the deadline, so no request from before them is open at their end.
+    Once every broken destination has failed, latency is measured in `turns` intervals of `turn_s`. The intervals
+    together last longer than the deadline, so no earlier request is still open at the end.
     """
 
     hard_limit: int
@@ -50,7 +54,7 @@ class Plan:
 
 @dataclass(frozen=True)
 class Measurement:
-    """One replica. The times are those of healthy jobs; the `first` ones were committed before the turns."""
+    """Results for one replica. Latencies are for healthy jobs, and `first_*` covers those before the measured turns."""
 
     first_p50_s: float
     first_longest_s: float
@@ -66,7 +70,7 @@ class Measurement:
 
 
 async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Destinations) -> list[Measurement]:
-    """Runs a replica for each side, all at the same time and with the same healthy jobs."""
+    """Runs one replica per set of destinations in `sides`, concurrently and with the same healthy jobs."""
     async with contextlib.AsyncExitStack() as stack:
         limits = {"backlog": plan.backlog, "hard_limit": plan.hard_limit}
         groups = {"defaults": {"deadline_s": plan.deadline_s}, "replica": {"notify": plan.notify}}
@@ -91,7 +95,7 @@ async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Dest
 
 
 async def _all_have_failed(runs: Sequence[Traffic], plan: Plan) -> None:
-    """Returns when each broken destination has failed, which takes at least a deadline. A control waits as long."""
+    """Waits until every broken destination has failed, which takes at least one deadline. A control run also waits."""
     for _ in range(round(plan.deadline_s)):
         await asyncio.sleep(1)
         for run in runs:
@@ -100,12 +104,12 @@ async def _all_have_failed(runs: Sequence[Traffic], plan: Plan) -> None:
     async def have_failed() -> bool:
         return not any([await _not_tried(run) for run in runs])
 
-    with contextlib.suppress(TimeoutError):  # `broken_not_tried` shows those that are left
+    with contextlib.suppress(TimeoutError):  # `broken_not_tried` reports the remaining destinations
         await eventually(have_failed, within_s=_ALL_FAIL_WITHIN_S, every_s=0.5)
 
 
 async def _not_tried(run: Traffic) -> int:
-    """The broken destinations that have not failed yet."""
+    """Returns the number of broken destinations that have no failed attempt yet."""
     broken = [*run.destinations.hanging, *run.destinations.refusing]
     return len(broken) - await value(run.connection, _FAILED, broken)
 
@@ -113,7 +117,7 @@ async def _not_tried(run: Traffic) -> int:
 async def _produce(
     runs: Sequence[Traffic], names: Iterator[str], plan: Plan, is_over: Callable[[], bool]
 ) -> list[list[int]]:
-    """Commits one job at a time in each run; returns their ids for each run."""
+    """Commits the same jobs in every run, one at a time, until `is_over()`. Returns the job ids of each run."""
     ids: list[list[int]] = [[] for _ in runs]
     next_s = time.monotonic()
     while not is_over():
@@ -156,10 +160,10 @@ async def _measured(
 
 
 def find_violations(plan: Plan, crowd: Measurement, control: Measurement, *, noisy: bool) -> list[str]:
-    """What does not hold.
+    """Returns a message for each requirement that the mass failure run (`crowd`) violated.
 
-    A `noisy` machine can make any job late, but not most of them, and can spoil any turn, but not most. There, the
-    median of the first jobs counts instead of the longest wait, and the median turn of each side instead of all.
+    A `noisy` machine can delay individual jobs or turns, but not most of them. In that case, the check uses the median
+    instead of the maximum wait of the first jobs, and the median of the per-turn p99 instead of the overall p99.
     """
     first_s = crowd.first_p50_s if noisy else crowd.first_longest_s
     p99_ms, control_ms = (

@@ -1,4 +1,4 @@
-"""One replica with a limit of open files, in a database of its own, beside receivers that answer, hang and refuse."""
+"""Runs one replica with an open file limit and its own database, against healthy, hanging and unreachable receivers."""
 
 import contextlib
 import socket
@@ -31,7 +31,7 @@ _CHARGED = "SELECT count(*) FROM outbox.attempt a JOIN outbox.job j ON j.id = a.
 
 @dataclass(frozen=True)
 class Destinations:
-    """The names of each kind. The kinds are mixed in the configuration, and in the order of their names."""
+    """Destination names by receiver behavior. The kinds are interleaved, both by name and in the configuration."""
 
     healthy: Sequence[str]
     hanging: Sequence[str] = ()
@@ -40,7 +40,7 @@ class Destinations:
 
 @dataclass
 class Traffic:
-    """The jobs of a replica, and what they cost it. `most_files` is the most open files that `count_files` has seen."""
+    """Inserts jobs for a replica and measures it. `most_files` is the peak open file count that `count_files` saw."""
 
     destinations: Destinations
     connection: Connection
@@ -56,22 +56,22 @@ class Traffic:
         return ids
 
     async def waits_s(self, ids: Sequence[int], patience_s: float) -> list[float]:
-        """The seconds from commit to receiver. A job that is missing after `patience_s` counts as arriving then."""
+        """Returns each job's seconds from commit to arrival. Jobs missing after `patience_s` count as arriving then."""
         at_s, until_s = self.arrivals.at_s, time.monotonic() + patience_s
         with contextlib.suppress(TimeoutError):
             await eventually(lambda: all(id_ in at_s for id_ in ids), within_s=patience_s)
         return [at_s.get(id_, until_s) - self._committed_s[id_] for id_ in ids]
 
     async def charged(self) -> int:
-        """The failed attempts of healthy destinations."""
+        """Returns the number of failed attempts at healthy destinations."""
         return await value(self.connection, _CHARGED, list(self.destinations.healthy))
 
     async def postgres_s(self) -> float:
-        """The CPU time of the replica's sessions."""
+        """Returns the CPU time used by the replica's PostgreSQL backends."""
         return sum(map(cpu.process_cpu_s, await value(self.connection, _BACKENDS)))
 
     def count_files(self) -> None:
-        """Updates `most_files`."""
+        """Counts the replica's open files and updates `most_files`."""
         self.most_files = max(self.most_files, sum(1 for _ in Path(f"/proc/{self.replica.process.pid}/fd").iterdir()))
 
 
@@ -85,9 +85,9 @@ async def start_traffic(
     hard_limit: int,
     **groups: Mapping[str, object],
 ) -> AsyncIterator[Traffic]:
-    """Starts a replica with a soft limit of 1,024 files. Each broken destination has `backlog` due jobs by then.
+    """Inserts `backlog` jobs per broken destination, and starts a replica with a soft limit of 1,024 open files.
 
-    It does not wait for the replica, so that two sides begin at nearly the same time.
+    It does not wait for the replica to be ready, so that the test and control runs start at nearly the same time.
     """
     folder = sandbox.path / f"crowd_{time.monotonic_ns()}"
     folder.mkdir()
@@ -114,7 +114,7 @@ async def start_traffic(
 
 
 def _each(urls: Mapping[str, str]) -> dict[str, dict[str, object]]:
-    """Destinations with different maximum ages share no connections, as if each had a host of its own."""
+    """Returns the destination settings. Each gets its own `connection_max_age_s`, so that none share connections."""
     return {
         name: {"url": urls[name], "connection_max_age_s": 60 + number / 10_000}
         for number, name in enumerate(sorted(urls))

@@ -1,4 +1,4 @@
-"""The entries of mutations.toml, and those of mechanisms.toml as faults."""
+"""Loads the mutations defined in mutations.toml and mechanisms.toml."""
 
 import re
 import shlex
@@ -13,7 +13,7 @@ _SCHEDULER = "docs/design/scheduler.md"
 
 @dataclass(frozen=True)
 class Replacement:
-    """An edit of one file, whose path is from the root of the repository."""
+    """A text replacement in one file. `file` is relative to the repository root."""
 
     file: str
     old: str
@@ -29,7 +29,7 @@ class Replacement:
 
 @dataclass(frozen=True)
 class Mutation:
-    """A mistake in the product, and the check that must catch it. mutations.toml explains the fields."""
+    """A deliberate bug in the product, and the check that must catch it. mutations.toml explains the fields."""
 
     name: str
     mistake: str
@@ -40,7 +40,7 @@ class Mutation:
 
 
 def load_mutations() -> list[Mutation]:
-    """Returns the entries in the order of the file."""
+    """Returns the mutations in mutations.toml, in file order."""
     entries = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())["fault"]
     return [
         Mutation(
@@ -51,7 +51,7 @@ def load_mutations() -> list[Mutation]:
 
 
 def mechanism_tests() -> dict[str, str]:
-    """Returns each mechanism's test, of which the scheduler's table has the file and the words of the name."""
+    """Maps each scheduler mechanism to the pytest node id of its test, using the table in docs/design/scheduler.md."""
     found = {}
     for mechanism, *_, test in table(_SCHEDULER, "mechanism"):
         if name := re.match(r"\*\*(.+)\*\*", mechanism):
@@ -61,7 +61,7 @@ def mechanism_tests() -> dict[str, str]:
 
 
 def mechanism_mutations() -> list[Mutation]:
-    """Returns a fault for each mechanism that mechanisms.toml switches off. An assertion of its test has to fail."""
+    """Returns one mutation per mechanism that mechanisms.toml disables. The mechanism's test must fail an assertion."""
     tests, edits = mechanism_tests(), tomllib.loads(Path(__file__).with_name("mechanisms.toml").read_text())
     return [
         Mutation(

@@ -1,4 +1,4 @@
-"""Plants a fault in a copy of the repository, and runs the check that must catch it."""
+"""Applies a mutation to a copy of the repository, and runs the check that must catch it."""
 
 import os
 import shutil
@@ -15,7 +15,7 @@ LAST_LINES = 40
 
 
 def copy_repository(copy: Path) -> None:
-    """Copies the tracked files as they are now. The copy shares the environment, the cache and the commits."""
+    """Copies the tracked files from the working tree. The copy shares `.venv`, `.cache` and the Git objects."""
     for name in _git(ROOT, "ls-files", "-z").split("\0"):
         if name and os.path.lexists(ROOT / name):
             (copy / name).parent.mkdir(parents=True, exist_ok=True)
@@ -23,7 +23,7 @@ def copy_repository(copy: Path) -> None:
     (ROOT / ".cache").mkdir(exist_ok=True)
     for shared in (".venv", ".cache"):
         (copy / shared).symlink_to(ROOT / shared)
-    # The tests of upgrades take earlier releases from the history.
+    # The upgrade tests read earlier releases from the Git history.
     _git(copy, "init")
     objects = ROOT / _git(ROOT, "rev-parse", "--git-path", "objects").strip()
     (copy / ".git/objects/info/alternates").write_text(f"{objects}\n")
@@ -34,13 +34,13 @@ def _git(folder: Path, *arguments: str) -> str:
 
 
 def run_check(fault: Mutation) -> tuple[int, str]:
-    """Runs the check on a copy that has the fault. Returns its exit code and its output."""
+    """Runs the mutation's check on a mutated copy of the repository. Returns the exit code and the output."""
     with Sandbox() as sandbox:
         copy, log = sandbox.path, sandbox.path / "check.log"
         copy_repository(copy)
         for each in fault.replace:
             (copy / each.file).write_text(each.applied(copy))
-        # PYTHONPATH precedes the editable install. The tests give their replicas the `relay` that they have imported.
+        # PYTHONPATH overrides the editable install. Tests start replicas from the `relay` package that they imported.
         path = os.pathsep.join(str(copy / folder) for folder in ("", "producers/python", "receivers/python"))
         check = sandbox.start([sys.executable, *fault.check], log=log, env={**os.environ, "PYTHONPATH": path})
         code = check.wait()
@@ -49,7 +49,7 @@ def run_check(fault: Mutation) -> tuple[int, str]:
 
 
 def run_mutation(fault: Mutation) -> str:
-    """Returns CAUGHT if the check fails with the entry's text, or else why not. Prints its last lines."""
+    """Returns CAUGHT if the check fails with the expected text, or else the reason. Prints the end of the output."""
     try:
         code, output = run_check(fault)
     except (FileNotFoundError, ValueError) as error:

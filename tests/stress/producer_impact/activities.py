@@ -1,4 +1,4 @@
-"""What the relay does beside the producers. Each activity fails unless it has done its work."""
+"""Relay activities that run alongside the producers, such as retention or a replay. Each verifies its own result."""
 
 import asyncio
 import json
@@ -17,8 +17,8 @@ _PATIENCE_S = 600
 _QUIET_S = 5
 _REPEATS = 3
 
-# Jobs of the producers' own entities, with the keys that producers use. Those that are past retention have finished in
-# one burst, which makes a replica delete at its highest pace.
+# Seeds jobs with the same entity and idempotency keys that the producers use. Jobs past retention all finished in one
+# burst, which makes a replica delete them at its maximum rate.
 _SEED = f"""
 INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, tenant, payload, status, holds_lane, claims,
                         created_at, run_at, finished_at)
@@ -42,32 +42,32 @@ _USUAL = {
 
 @dataclass(frozen=True)
 class Outbox:
-    """The jobs that an activity works on, and how many `rows` they are."""
+    """The outbox that an activity works on. `rows` is the number of jobs or rows that the activity processes."""
 
     installation: Installation
     connection: Connection
     rows: int
 
     async def seed(self, jobs: int, **columns: object) -> None:
-        """Inserts jobs of an earlier time."""
+        """Inserts backdated jobs. `columns` overrides the defaults in `_USUAL`."""
         async with self.connection.transaction():
-            # The trigger of producers would take most of the time.
+            # Skip the insert triggers, which would take most of the time.
             await self.connection.execute("SET LOCAL session_replication_role = replica")
             await self.connection.execute(_SEED.encode(), {**_USUAL, **columns, "jobs": jobs})
 
     async def command(self, line: str, *, codes: tuple[int, ...] = (0,)) -> Any:
-        """Runs a command of the relay, and returns the last line of its JSON."""
+        """Runs a relay command with `--json` and returns its last output line, parsed."""
         done = await self.installation.command(*line.split(), "--json", within_s=_PATIENCE_S)
         assert done.code in codes, done
         return json.loads(done.output.splitlines()[-1])
 
     async def until(self, query: LiteralString, *parameters: object) -> None:
-        """Waits until the query is true. It asks rarely, since the query may be slow."""
+        """Waits until the query returns true. Polls infrequently, because the query may be slow."""
         await eventually(lambda: value(self.connection, query, *parameters), query, within_s=_PATIENCE_S, every_s=0.25)
 
 
 class Activity(NamedTuple):
-    """`prepare` runs before the replica and the producers start. The short form has a fifth of the `rows`."""
+    """An activity. `prepare` runs before the replica and producers start. The short test uses a fifth of `rows`."""
 
     rows: int
     prepare: Callable[[Outbox], Awaitable[None]]
@@ -138,7 +138,7 @@ async def _snapshot(outbox: Outbox) -> None:
 
 
 async def _scheduled_holders(outbox: Outbox) -> None:
-    """A job waits behind each one, so every batch of the cancel makes jobs due."""
+    """Seeds scheduled jobs that each block another job, so that every batch of the cancel unblocks jobs."""
     await outbox.seed(outbox.rows, status="pending", entities=outbox.rows, due_in="1 h")
     await outbox.seed(outbox.rows, status="blocked", entities=outbox.rows, topic="order.next")
 
@@ -165,14 +165,14 @@ async def _personal(outbox: Outbox) -> None:
 
 
 async def _erase(outbox: Outbox) -> None:
-    # The producers go on with this entity and this tenant, so a running job may be left, with the exit code 5.
+    # The producers keep using this entity and tenant, so a running job may remain, which gives exit code 5.
     report = await outbox.command("job erase --entity order-0 --discard --yes --why test", codes=(0, 5))
     tenant = await outbox.command("endpoint erase-tenant tenant-0 --yes --why test", codes=(0, 5))
     assert report["changed"] + tenant["deleted"] >= outbox.rows
 
 
 async def _planted(outbox: Outbox) -> None:
-    """Does under the relay's name what the relay must not: it locks the table, and commits a change with a NOTIFY."""
+    """Impersonates a misbehaving relay, which locks the job table and commits a row change together with a NOTIFY."""
     async with await AsyncConnection.connect(outbox.installation.dsn, application_name="relay planted") as connection:
         for _ in range(50):
             await connection.execute("LOCK TABLE outbox.job IN SHARE MODE; SELECT pg_sleep(0.02)")
@@ -181,7 +181,7 @@ async def _planted(outbox: Outbox) -> None:
             await connection.commit()
 
 
-#: The activity that must break the bounds.
+#: An activity that must violate the bounds, to prove that the checks work.
 NEGATIVE_CONTROL = Activity(0, _nothing, _planted)
 ACTIVITIES: Mapping[str, Activity] = {
     "quiet": Activity(0, _nothing, _quiet),

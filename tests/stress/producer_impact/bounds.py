@@ -1,20 +1,20 @@
-"""The bounds of docs/deploy/application.md, and whether the observations of an activity keep them."""
+"""Checks an activity's observed impact on producers against the bounds documented in docs/deploy/application.md."""
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 # A replica has five connections, and one more while its LISTEN connects. A command has two.
-_MOST_CONNECTIONS = 8
-# What a wait may take beyond a commit. A snapshot's step takes 100 ms, and the rest is for a busy machine.
+_MAX_CONNECTIONS = 8
+# How much longer than a commit a lock wait may take. A snapshot batch takes 100 ms, and the rest is for a busy machine.
 _LONGEST_WAIT_MS = 500
-# The relay's time limit is 30 s, which no transaction of these activities should come near.
+# Maximum age of a relay transaction. The relay's own limit is 30 s, but these activities should stay far below it.
 _OLDEST_S = 5.0
-_MOST_NOTIFY_SHARE = 0.25
+_MAX_NOTIFY_SHARE = 0.25
 
 
 class LockWait(NamedTuple):
-    """A session of the application waits for a type of lock that another session holds. Both go by their names."""
+    """An application session's wait for a lock of the type `lock`. `waiter` and `holder` are application names."""
 
     waiter: str
     lock: str
@@ -23,10 +23,11 @@ class LockWait(NamedTuple):
 
 @dataclass
 class Observations:
-    """What the samples and the log show of one activity.
+    """What the samples and the server log recorded during one activity.
 
-    `notify_in_change` and `notify_in_trigger` count the samples in which the relay held the NOTIFY lock through a
-    commit that waits for the disk: by a NOTIFY of its own, or by that of the trigger, as a producer does.
+    `notify_in_change` and `notify_in_trigger` count the samples in which the relay held the NOTIFY lock during a
+    synchronous commit. The first counts the relay's explicit NOTIFYs, and the second counts those sent by the insert
+    trigger, as for any producer.
     """
 
     samples: int = 0
@@ -42,7 +43,7 @@ class Observations:
 
 
 def bound_name(wait: LockWait) -> str | None:
-    """Returns the name of the stated bound under which a wait falls, or None if no producer may wait like this."""
+    """Returns the name of the documented bound that covers a lock wait, or None if such a wait is never allowed."""
     match wait:
         case LockWait(_, "notify" | "extend" as lock, _):
             return lock
@@ -56,19 +57,20 @@ def bound_name(wait: LockWait) -> str | None:
 
 
 def find_violations(observed: Observations, *, commit_ms: float) -> list[str]:
-    """Returns a sentence for each bound that the activity has broken, if its slowest commit took `commit_ms`."""
+    """Returns a message for each bound that the activity violated. `commit_ms` is the slowest commit's latency."""
     found = []
     for wait in sorted({*observed.sampled, *observed.logged_ms}):
         bound, longest_ms = bound_name(wait), max(observed.logged_ms.get(wait, ()), default=0.0)
-        # A wait for NOTIFY's lock also lasts while other producers have their turns, so the samples judge its holders.
+        # Waits for the NOTIFY lock include time queued behind other producers, so that lock is checked by sampling its
+        # holders instead.
         if bound is None or (bound != "notify" and longest_ms > _LONGEST_WAIT_MS + commit_ms):
             found.append(f"{wait.waiter} waited {longest_ms:.0f} ms for a lock ({wait.lock}) of {wait.holder}")
     if observed.notify_in_change:
         share = observed.notify_in_change / observed.samples
         found.append(f"the relay held the NOTIFY lock through the commit of a change, in {share:.1%} of the samples")
-    if (share := observed.notify_in_trigger / observed.samples) > _MOST_NOTIFY_SHARE:
+    if (share := observed.notify_in_trigger / observed.samples) > _MAX_NOTIFY_SHARE:
         found.append(f"the relay's inserts held the NOTIFY lock in {share:.0%} of the samples")
-    if observed.connections > _MOST_CONNECTIONS:
+    if observed.connections > _MAX_CONNECTIONS:
         found.append(f"the relay had {observed.connections} connections")
     if observed.oldest_s > _OLDEST_S:
         found.append(f"a transaction of the relay was open for {observed.oldest_s:.1f} s: {observed.oldest_doing}")

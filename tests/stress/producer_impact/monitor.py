@@ -1,4 +1,4 @@
-"""Observes an activity from two sides: samples of the server's locks and sessions, and its log for what they miss."""
+"""Observes an activity by sampling the server's locks and sessions, and reads the server log for what samples miss."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ _WAITING = re.compile(r"process \d+ still waiting for \w+ on (.*) after")
 _ACQUIRED = re.compile(r"process \d+ acquired .* after ([\d.]+) ms")
 _HOLDERS = re.compile(r"holding the lock: ([\d, ]*)\.")
 _TEMPORARY = re.compile(r"temporary file: .* size (\d+)")
-# How the log begins the description of a lock, and the lock's type in sample.sql.
+# Maps the start of a lock's description in the server log to the lock type that sample.sql reports.
 _LOCKS = {"object 0 of class 1262": "notify", "extension": "extend", "transaction": "transactionid"}
 
 
@@ -45,7 +45,7 @@ class Monitor:
         self._stopped = False
 
     async def run(self) -> None:
-        """Samples until `stop`, and then reads the log."""
+        """Samples until `stop` is called, and then reads the server log."""
         observed, start = self.observed, self._log.stat().st_size
         lsn = await value(self._connection, "SELECT pg_current_wal_insert_lsn()")
         while not self._stopped:
@@ -67,7 +67,7 @@ class Monitor:
         self._stopped = True
 
     async def _entries(self, start: int) -> list[dict[str, Any]]:
-        """Returns the log from an offset up to now. Another process writes it, so a marker shows its end."""
+        """Returns the log entries after offset `start`. Logging is asynchronous, so it waits for an end marker."""
         await self._connection.execute(f"DO $$ BEGIN RAISE LOG '{_END}'; END $$".encode())
         await eventually(lambda: _END.encode() in self._log.read_bytes()[start:], "the end of the log")
         written = self._log.read_bytes()[start:]
@@ -75,7 +75,10 @@ class Monitor:
 
 
 def read_log(entries: Iterable[Mapping[str, Any]], observed: Observations) -> None:
-    """Adds the application's waits for others, and the relay's temporary files. The log must have every login."""
+    """Adds the application's lock waits and the relay's temporary files from the server log to `observed`.
+
+    Waits between application sessions are ignored. `entries` must include every session's connection message.
+    """
     names: dict[int, str] = {}
     waiting: dict[int, list[LockWait]] = {}
     for entry in entries:
@@ -87,7 +90,7 @@ def read_log(entries: Iterable[Mapping[str, Any]], observed: Observations) -> No
         elif (found := _WAITING.match(message)) and name.startswith(SHOP):
             lock = next((lock for words, lock in _LOCKS.items() if found[1].startswith(words)), found[1].split()[0])
             [pids] = _HOLDERS.findall(entry["detail"])
-            # Only the server's own processes have no login.
+            # Only background processes have no connection message, so assume that an unknown pid is autovacuum.
             holders = {names.get(int(each), "autovacuum worker") for each in re.findall(r"\d+", pids)}
             waiting[pid] = [LockWait(name, lock, holder) for holder in holders if not holder.startswith(SHOP)]
         elif found := _ACQUIRED.match(message):

@@ -1,4 +1,4 @@
-"""The application: one connection for each way to write to the outbox, and one that sends NOTIFYs of its own."""
+"""A simulated application with one connection per way of writing to the outbox, and one that sends its own NOTIFYs."""
 
 import asyncio
 import random
@@ -9,7 +9,7 @@ from typing import LiteralString
 
 from psycopg import AsyncConnection
 
-#: The application's role, and the first word of the name of each of its sessions.
+#: The application's role, which is also the first word of its sessions' `application_name`.
 SHOP = "shop"
 ORDERS = 1_000
 _PER_S = 12
@@ -50,7 +50,7 @@ PRODUCERS: Mapping[str, tuple[LiteralString, ...]] = {
 
 
 class Producers:
-    """Each commits at random times, at a rate that keeps the idle flag raised."""
+    """Runs all producers. Each commits at random times, at a rate low enough that the idle flag stays set."""
 
     def __init__(self, dsn: str, products: int) -> None:
         self._dsn = dsn
@@ -60,7 +60,7 @@ class Producers:
         self.took_ms: defaultdict[str, list[float]] = defaultdict(list)
 
     async def run(self) -> None:
-        """Produces until `stop`. Raises the error of a transaction that fails."""
+        """Runs the producers until `stop` is called. Raises the error if a transaction fails."""
         async with asyncio.TaskGroup() as group:
             for name in PRODUCERS:
                 group.create_task(self._produce(name))

@@ -1,4 +1,4 @@
-"""Real replicas that live through several troubles side by side, each at a destination or an endpoint of its own."""
+"""Runs real replicas through several failure scenarios concurrently, each with its own destination or endpoint."""
 
 import asyncio
 import itertools
@@ -23,7 +23,7 @@ _INSERT = """INSERT INTO outbox.job (topic, destination, tenant, entity_key, pay
 
 @dataclass(frozen=True)
 class Fleet:
-    """Replicas with default settings, apart from `early` and a trouble's `max_attempts`."""
+    """Replicas with default settings, except for `retry.early` and each scenario's `max_attempts`."""
 
     replicas: int = 2
     early: bool = True
@@ -33,7 +33,7 @@ class Fleet:
     async def lived(
         self, troubles: Mapping[str, FailureScenario], until_s: float, seed: int = 1
     ) -> dict[str, SimulatedReceiver]:
-        """Returns each receiver after so long on the fast clock."""
+        """Runs the scenarios for `until_s` seconds on an accelerated clock, and returns their receivers by name."""
         receivers = {name: SimulatedReceiver(each, seed) for name, each in troubles.items()}
         return await fast_clock.on_fast_clock(self.live, receivers, until_s, speed=self.speed, endpoints=self.endpoints)
 

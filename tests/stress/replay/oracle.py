@@ -1,4 +1,4 @@
-"""What the oracle needs to judge a replay. It would excuse any order of replayed jobs, and any repetition."""
+"""Adapts replayed requests for the shared oracle, which otherwise exempts them from ordering and duplicate checks."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -7,10 +7,10 @@ from tests.support.oracle import Request, duplicates
 
 
 def as_ordered_requests(requests: Iterable[Request]) -> list[Request]:
-    """The requests of one replay as ordinary ones: those of each lane from its first replayed job on.
+    """Returns each lane's requests from its first replayed job onward, marked as ordinary requests.
 
-    So a live job may arrive before all replayed jobs of its entity, or after them. Between them it is an inversion,
-    since it has a higher id.
+    A live job may therefore arrive before or after all replayed jobs of its entity. If it arrives between them, the
+    oracle reports an inversion, because the live job has a higher id.
     """
     begun, found = set(), []
     for each in sorted(requests, key=lambda each: each.began_s):
@@ -22,5 +22,5 @@ def as_ordered_requests(requests: Iterable[Request]) -> list[Request]:
 
 
 def duplicate_attempts(requests: Iterable[Request]) -> list[Request]:
-    """The attempts of one replay that came again. What a killed replica had in flight arrives as another attempt."""
+    """Returns requests that repeat an accepted attempt. A job resent after a replica kill has a new attempt number."""
     return duplicates(replace(each, lane=each.source.headers["Relay-Attempt"], is_redrive=False) for each in requests)

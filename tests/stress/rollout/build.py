@@ -1,4 +1,4 @@
-"""The next version of the relay: a copy of this one with another number and one more migration."""
+"""Builds a fake next release of the relay: a copy of this one with a new version number and one more migration."""
 
 import re
 import shutil
@@ -24,7 +24,10 @@ ALTER TABLE outbox.job ADD COLUMN next text;
 
 
 def build_next_version(folder: Path, *, old_replicas: str) -> Path:
-    """Builds it in `folder`; what PYTHONPATH has to say. `old_replicas` is what the migration's header says of them."""
+    """Builds the next version in `folder` and returns the path to use as PYTHONPATH.
+
+    `old_replicas` is the value of the `old replicas` field in the new migration's header.
+    """
     shutil.copytree(ROOT / "relay", folder / "relay", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copytree(ROOT / "schema", folder / "schema")
     init = folder / "relay" / "__init__.py"

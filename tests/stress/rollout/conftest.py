@@ -1,4 +1,4 @@
-"""The receiver of the rollouts."""
+"""The receiver fixture for the rollout tests."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -11,7 +11,7 @@ from tests.support.receiver import Arrival, Receiver, accept
 
 @pytest.fixture
 async def receiver() -> AsyncIterator[Receiver]:
-    """A receiver that takes a moment, so that a signal finds requests in flight."""
+    """A receiver that responds after a short delay, so that requests are in flight when a replica is signaled."""
 
     async def work(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.05)

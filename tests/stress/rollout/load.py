@@ -1,4 +1,4 @@
-"""Producers that go on through a rollout, and what must hold of all that they were told is committed."""
+"""Producers that keep running during a rollout, and a check that all their committed jobs are delivered."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable
@@ -17,7 +17,7 @@ VALUES ('order.paid', 'shop', %s, %s, '{}')
 
 
 class Load:
-    """Producers, each with entities of its own, so that ids are in the order of commits."""
+    """Producers that each use their own entities, so that each entity's job ids are in commit order."""
 
     def __init__(self, dsn: str, receiver: Receiver) -> None:
         self.committed: list[str] = []
@@ -26,7 +26,7 @@ class Load:
         self._stopping = False
 
     async def produce(self, name: int) -> None:
-        """Inserts jobs, one a transaction, until told to stop."""
+        """Inserts one job per transaction until `stop` is called."""
         async with await psycopg.AsyncConnection.connect(self._dsn, autocommit=True) as connection:
             number = 0
             while not self._stopping:
@@ -37,23 +37,23 @@ class Load:
                 await asyncio.sleep(0.01)
 
     def stop(self) -> None:
-        """Ends the producers."""
+        """Stops the producers."""
         self._stopping = True
 
     async def goes_on(self, jobs: int = 100) -> None:
-        """Returns when so many more jobs have been answered."""
+        """Waits until the receiver has responded to `jobs` more requests."""
         before = len(self._receiver.answered)
         await self._receiver.wait_for(before + jobs)
 
     async def delivered(self) -> None:
-        """Returns when each committed job has been answered."""
+        """Waits until the receiver has responded to every committed job."""
         wanted = set(self.committed)
         await self._receiver.wait_until(lambda arrivals: wanted <= {each.key for each in arrivals}, timeout_s=60)
 
 
 @asynccontextmanager
 async def start_load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
-    """Producers at work for as long as the context is open; at its end all that they committed is delivered."""
+    """Runs the producers while the context is open. On exit, waits until all committed jobs are delivered."""
     load = Load(dsn, receiver)
     async with asyncio.TaskGroup() as group:
         for name in range(PRODUCERS):
@@ -66,5 +66,5 @@ async def start_load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
 
 
 def logged_problems(replicas: Iterable[Replica]) -> list[Event]:
-    """What replicas logged as warnings and errors, lapsed leases included."""
+    """Returns the warnings and errors that the replicas logged, including those about expired leases."""
     return [event for replica in replicas for event in replica.events if event["level"] in {"warning", "error"}]

@@ -1,4 +1,4 @@
-"""What happens in the phases. Operators do what the runbook says, with the real commands."""
+"""The actions of the soak test's phases. Simulated operators follow the runbook with the real CLI commands."""
 
 import asyncio
 import subprocess
@@ -11,9 +11,9 @@ from tests.stress.soak.timeline import Timeline
 from tests.support.databases import run
 from tests.support.waiting import eventually
 
-# Four workers take 200 jobs a second at most, so the import needs a third of its phase or more.
+# Four receiver workers handle at most 200 jobs per second, so the import takes at least about a third of its phase.
 _PRODUCTS_PER_S = 60
-# After a repair, delivery resumes within the first time, and the delayed jobs follow within the second.
+# After a repair, delivery resumes within `_RESUMES_S`, and the delayed jobs follow within `_FOLLOWS_S`.
 _RESUMES_S, _FOLLOWS_S = 90.0, 60.0
 _PATIENCE_S = 300
 _IMPORT = """
@@ -34,14 +34,14 @@ SELECT count(*) FROM outbox.job
 
 
 class PhaseActions:
-    """Each public method but `catch_up` is the `act` of a phase. It raises if it cannot do its part."""
+    """Every public method except `catch_up` is the `act` of a phase, and raises an exception if the action fails."""
 
     def __init__(self, production: Production, timeline: Timeline) -> None:
         self.redriven = 0
         self._production, self._say = production, timeline.say
 
     async def roll_out(self, _: Phase) -> None:
-        """Follows docs/deploy/rollouts.md."""
+        """Rolls out the next version as described in docs/deploy/rollouts.md."""
         production, replicas = self._production, self._production.replicas
         replicas.use_version(production.next_version)
         self._say((await replicas.migrate(production.dsn)).strip())
@@ -56,35 +56,35 @@ class PhaseActions:
             self._say(f"{replicas.serving[-1].name} has replaced {old}")
 
     async def import_products(self, phase: Phase) -> None:
-        """Inserts through the pooler, and returns when search has all."""
+        """Bulk inserts product jobs through the pooler, and waits until the destination `search` has received them."""
         products = round(_PRODUCTS_PER_S * phase.seconds)
         await run(self._production.application.dsn, _IMPORT, products)
         self._say(f"{products} jobs are committed")
         await self.catch_up(SEARCH)
 
     async def release_bug(self, _: Phase) -> None:
-        """With the default retries no job would die within the day, so some have their own `max_attempts`."""
+        """Makes billing fail one topic. Adds jobs with `max_attempts` 1, because default retries outlast the test."""
         self._production.receivers.fail_topic(BAD_TOPIC)
         await run(self._production.application.dsn, _WITH_ONE_ATTEMPT, BAD_TOPIC)
 
     async def roll_back(self, _: Phase) -> None:
-        """Follows the remedy of `dead_letters`. The jobs that wait for a retry must arrive by themselves."""
+        """Fixes billing and redrives the dead letters. Jobs that are waiting for a retry must recover automatically."""
         self._production.receivers.fail_topic("")
         [[self.redriven]] = await run(self._production.dsn, _DEAD)
         await self._operate("dead", "redrive", "--destination", BILLING, "--yes")
         await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def stop_billing(self, _: Phase) -> None:
-        """Begins the outage."""
+        """Starts an outage of the billing receiver."""
         await self._production.receivers.stop_billing()
 
     async def start_billing(self, _: Phase) -> None:
-        """Ends the outage. No operator acts."""
+        """Ends the billing outage, and waits for the backlog to drain without operator action."""
         await self._production.receivers.start_billing()
         await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def dump(self, phase: Phase) -> None:
-        """Nobody reads the dump for most of the phase, so it keeps its snapshot as that of a large database would."""
+        """Runs pg_dump and delays reading its output, so that it holds its snapshot for most of the phase."""
         program = self._production.servers.primary.binaries / "pg_dump"
         process = await asyncio.create_subprocess_exec(program, self._production.dsn, stdout=subprocess.PIPE)
         try:
@@ -96,14 +96,14 @@ class PhaseActions:
         self._say(f"pg_dump has written {len(dumped) // 1024} KiB")
 
     async def switch_over(self, _: Phase) -> None:
-        """The replicas find the new primary by themselves."""
+        """Switches over to the standby and repoints PgBouncer. The replicas must find the new primary automatically."""
         await asyncio.to_thread(self._production.servers.switch_over)
         await asyncio.to_thread(self._production.pooler.lead_to, self._production.servers)
         self._say("the new primary has a synchronous standby, and PgBouncer leads to it")
         await self.catch_up()
 
     async def catch_up(self, destination: str = "%", *, within_s: float = _PATIENCE_S) -> None:
-        """Returns when the jobs that exist now are finished."""
+        """Waits until all existing jobs are finished. `destination` is a LIKE pattern that selects the jobs."""
         began_s = time.time()
 
         async def are_finished() -> bool:

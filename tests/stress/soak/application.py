@@ -1,4 +1,4 @@
-"""The shop: each of its sessions makes about one transaction a second, with a business row and a job."""
+"""The soak test's shop application. Each session writes a row and a job in about one transaction per second."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from tests.stress.chaos.producers import Producer
 from tests.stress.soak.phases import BAD_TOPIC, PEAK_LOAD, TENANTS
 
 _TOPICS = {"order.changed": 7, BAD_TOPIC: 1, "cart.viewed": 2}
-# An order gets its events within about a minute, and then makes room for a new one.
+# Each order receives events for about a minute, and is then replaced by a new order.
 _OPEN_ORDERS, _ORDERS_PER_S = 60, 1
 _SAMPLED = 0.05
 _LOCK = b"INSERT INTO shop.entity AS e VALUES (%s) ON CONFLICT (key) DO UPDATE SET version = e.version + 1"
@@ -21,7 +21,7 @@ _INSERT = b"INSERT INTO outbox.job (topic, tenant, entity_key, payload, tracepar
 
 
 class _Session(Producer):
-    """Like every `Producer`, it rolls some transactions back and commits some late."""
+    """An application session. Like every `Producer`, it rolls back some transactions and commits some late."""
 
     def __init__(self, dsn: str, seed: str) -> None:
         super().__init__(dsn, seed, rest_s=0.9)
@@ -30,7 +30,7 @@ class _Session(Producer):
         self._began_s = time.monotonic()
 
     async def _transaction(self, connection: AsyncConnection) -> None:
-        # Debian's PgBouncer does not manage prepared statements.
+        # Debian's PgBouncer version does not support prepared statements.
         connection.prepare_threshold = None
         try:
             await super()._transaction(connection)
@@ -54,7 +54,7 @@ class _Session(Producer):
 
 
 class Application:
-    """Has a session for each transaction in a second of the peak."""
+    """The application, with enough sessions for the peak load at one transaction per second each."""
 
     def __init__(self, dsn: str, seed: int) -> None:
         self.dsn = dsn
@@ -62,17 +62,17 @@ class Application:
 
     @property
     def failures(self) -> int:
-        """How many transactions have ended with an error."""
+        """The number of transactions that failed with an error."""
         return sum(each.failures for each in self._sessions)
 
     def set_load(self, per_s: int) -> None:
-        """Lets so many sessions work."""
+        """Activates `per_s` sessions, which gives about that many transactions per second."""
         for number, each in enumerate(self._sessions):
             each.is_idle = number >= per_s
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """The sessions are connected while the context is open, and finish their transactions at its end."""
+        """Runs the sessions while the context is open. On exit, lets them finish their current transactions."""
         tasks = [asyncio.create_task(each.run()) for each in self._sessions]
         try:
             yield

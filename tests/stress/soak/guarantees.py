@@ -1,4 +1,4 @@
-"""Compares what was committed with what the receivers and the collector got. No I/O."""
+"""Checks the committed jobs against the requests and trace spans that were received. Performs no I/O."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -7,9 +7,9 @@ from tests.stress.soak.phases import TENANTS, PhaseRun
 from tests.support import oracle
 from tests.support.telemetry.collector import Span
 
-# The relay's default deadline is 15 s. After an answer that took half of it, the job may come again.
+# The relay's default deadline is 15 s. If a response took more than half of that, a duplicate is tolerated.
 SLOW_S = 7.5
-#: A job is accepted within this time, unless a phase lets it wait. That covers a timeout with its retry, twice.
+#: A job must be accepted within this time, unless its phase allows a delay. This covers two timeouts and their retries.
 LATE_S = 60.0
 
 
@@ -29,7 +29,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A line of webhook.py. nginx had the request at `queued_s`, and a worker at `began_s`."""
+    """A request logged by webhook.py. nginx received it at `queued_s`, and a worker started on it at `began_s`."""
 
     receiver: str
     key: str
@@ -43,7 +43,10 @@ class Request:
 
 @dataclass
 class GuaranteeResult:
-    """`broken` has the jobs or keys that broke a promise, by `SENTENCES`. `waits_s` is until each job was accepted."""
+    """The result of `check`.
+
+    `broken` lists the offending jobs or keys for each key of `SENTENCES`. `waits_s` is each job's delivery latency.
+    """
 
     broken: dict[str, list[object]] = field(default_factory=lambda: {name: [] for name in SENTENCES})
     waits_s: dict[Job, float] = field(default_factory=dict)
@@ -53,7 +56,7 @@ class GuaranteeResult:
 
     @property
     def faults(self) -> list[str]:
-        """A sentence for each promise that was broken."""
+        """One message per violated guarantee."""
         return [f"{SENTENCES[name]}: {len(some)}, such as {some[:5]}" for name, some in self.broken.items() if some]
 
 
@@ -72,7 +75,7 @@ SENTENCES = {
 def check(
     jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span], day: Sequence[PhaseRun]
 ) -> GuaranteeResult:
-    """Returns what the day has shown of the promises. `spans` are those of attempts."""
+    """Checks the delivery guarantees over the whole soak run. `spans` are the trace spans of delivery attempts."""
     verdict = GuaranteeResult()
     by_content = {(each.receiver, each.key, each.digest): each for each in jobs}
     accepted: dict[Job, Request] = {}
@@ -129,7 +132,7 @@ def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdic
         if not job.traceparent.endswith("-01"):
             continue
         span = delivering.get(job.id)
-        # A tenant is not told the context.
+        # Requests to tenant endpoints must not include the trace context.
         told = None if span is None or job.receiver in TENANTS else _context(span.trace_id, span.span_id)
         links = [_context(each.trace_id, each.span_id) for each in span.links] if span else []
         if links == [job.traceparent[:-3]] and (request.traceparent and request.traceparent[:-3]) == told:

@@ -1,4 +1,4 @@
-"""Looks at the installation every few seconds, as its operators' monitoring would."""
+"""Polls the installation every few seconds during the soak test, as production monitoring would."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ _EVERY_S = 3.0
 
 
 class Monitor:
-    """Collects the signs, the readings of the gauges, and the spans of attempts."""
+    """Collects symptoms (findings, alerts and errors), gauge readings, and the trace spans of delivery attempts."""
 
     def __init__(self, production: Production, timeline: Timeline) -> None:
         self.looks: list[Observation] = []
@@ -30,7 +30,7 @@ class Monitor:
         self._failures = 0
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Polls until the task is canceled."""
         while True:
             await asyncio.sleep(_EVERY_S)
             await self._look()
@@ -38,7 +38,7 @@ class Monitor:
             self.take_spans()
 
     def take_spans(self) -> None:
-        """Empties the collector, since the spans of all claims and settles would fill the memory."""
+        """Keeps the delivery spans and clears the collector, because claim and settle spans would fill the memory."""
         collector = self._production.collector
         self.spans += [each for each in collector.spans if each.name.startswith("deliver ")]
         collector.spans.clear()
@@ -51,7 +51,7 @@ class Monitor:
             self._timeline.say(sign, "-")
         for sign in sorted(signs.keys() - before):
             self._timeline.say(f"{sign}: {signs[sign]}", "+")
-        # The middle, so that a look during which a phase begins belongs to the phase that it has mostly seen.
+        # Use the poll's midpoint, so that a poll that spans two phases is assigned to the phase that it mostly saw.
         self.looks.append(Observation((began_s + time.time()) / 2, frozenset(signs)))
 
     async def _signs(self) -> dict[str, str]:
@@ -71,7 +71,7 @@ class Monitor:
         return signs | {f"{each.name} ended": f"by itself, with {each.process.returncode}" for each in ended}
 
     async def _read_gauges(self) -> None:
-        # A server that is switched over, or a replica that has just ended, leaves a gap.
+        # Skip the reading if a switchover is in progress or a replica has just exited.
         with contextlib.suppress(psycopg.OperationalError, OSError):
             async with connected(self._production.dsn) as connection:
                 pids = {each.name: each.process.pid for each in self._production.replicas.serving}

@@ -1,7 +1,7 @@
-"""The day: its phases, what happens in each, and the signs that the relay must and may show meanwhile.
+"""The phases of the soak test's simulated day, and the symptoms that are required or allowed in each phase.
 
-A *sign* is a finding (`jobs_failing billing`), a firing alert (`RelayBreakerOpen billing`), or one of the observations
-below. A sign that the table does not have for its time fails the run.
+A *symptom*, called a sign in the code, is a finding (`jobs_failing billing`), a firing alert (`RelayBreakerOpen
+billing`), or one of the monitoring errors below. A symptom that `PHASES` does not allow at that time fails the run.
 """
 
 from collections.abc import Collection, Mapping
@@ -18,11 +18,11 @@ USUAL, PEAK_LOAD = 6, 30
 
 @dataclass(frozen=True)
 class Phase:
-    """`act` names a method of `Acts`. The phase lasts for `seconds`, or until that has returned.
+    """One phase. It lasts for `seconds` or until `act`, the name of a `PhaseActions` method, returns, if that is later.
 
-    `must` has the second from which a sign has to show until the phase ends; it may show before that. `lingers` has
-    the seconds for which such a sign may outlast the phase. `load` is the application's transactions in a second.
-    `waiting` has the receivers, or a receiver's topic, whose jobs may be late.
+    `must` maps each required symptom to the second from which it must be present until the phase ends. It may appear
+    earlier. `lingers` maps a symptom to the seconds for which it may outlast the phase. `load` is the application's
+    transactions per second. `waiting` lists the receivers, or receiver and topic pairs, whose jobs may be late.
     """
 
     name: str
@@ -38,7 +38,7 @@ class Phase:
     seconds: float = 0.0
 
 
-# An alert is due after its threshold and its `for`, and 90 s for a sample, a scrape and an evaluation.
+# An alert must fire after its threshold plus its `for` duration, plus 90 s for sampling, scraping and rule evaluation.
 _BAD_RELEASE = {"jobs_failing billing": 90, "dead_letters billing": 20, "RelayDeadLettersGrowing billing": 90}
 _OUTAGE = {
     "destination_failing billing": 30,
@@ -46,12 +46,12 @@ _OUTAGE = {
     "RelayBreakerOpen billing": 300 + 90,
     "RelayBacklogOld billing": 300 + 300 + 90,
 }
-# Each replica's circuit breaker stays open until its own probe, which may come 75 s after the repair.
+# Each replica's circuit breaker stays open until that replica sends a probe, up to 75 s after the repair.
 _LAST_BREAKER = {"destination_failing billing": 75 + 15}
-# A burst starts with all slots, and a receiver that is short of CPU time lets some of those handshakes time out.
+# A burst opens connections for all slots concurrently, so some handshakes time out if the receiver is short of CPU.
 _BURST = ("jobs_overdue search", "jobs_failing search", "destination_failing search")
 
-# The rollout comes early, so that the replicas whose growth is judged have lived through the rest of the day.
+# The rollout comes early, so that the replicas checked for resource growth run through all the remaining phases.
 PHASES = (
     Phase("night", 30, 360, "a transaction a second", load=1),
     Phase(
@@ -89,13 +89,13 @@ PHASES = (
 
 
 def plan_phases(length: Length) -> list[Phase]:
-    """Returns the phases with their `seconds`."""
+    """Returns the phases with `seconds` set for the short or the long test."""
     return [replace(each, seconds=length(each.short_s, each.long_s)) for each in PHASES]
 
 
 @dataclass(frozen=True)
 class PhaseRun:
-    """When a phase took place, in seconds since 1970."""
+    """The start and end of a phase, as Unix timestamps."""
 
     phase: Phase
     began_s: float

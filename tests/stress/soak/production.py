@@ -1,4 +1,4 @@
-"""Sets up the programs of the day, and connects them."""
+"""Starts and connects the servers, receivers, replicas and application of the soak test."""
 
 import asyncio
 import contextlib
@@ -29,25 +29,25 @@ _STANDBY_MS = 3
 
 
 class Pooler:
-    """The application's PgBouncer, which keeps its port."""
+    """The application's PgBouncer, which keeps the same port across restarts."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         self._sandbox, self._port, self._running = sandbox, free_port(), contextlib.ExitStack()
 
     def lead_to(self, servers: ReplicationPair) -> str:
-        """Starts it anew, for the present primary. Returns the application's connection string."""
+        """Restarts PgBouncer so that it points to the current primary. Returns the application's connection string."""
         self.stop()
         started = pgbouncer(self._sandbox, servers.primary.dsn(_DATABASE), ["shop"], port=self._port)
         return make_conninfo(self._running.enter_context(started), user="shop")
 
     def stop(self) -> None:
-        """Stops it, if it runs."""
+        """Stops PgBouncer if it is running."""
         self._running.close()
 
 
 @dataclass
 class Production:
-    """All programs of the day. `dsn` leads the superuser to whichever server is the primary."""
+    """All components of the soak test. `dsn` connects as the superuser to whichever server is the primary."""
 
     dsn: str
     servers: ReplicationPair
@@ -60,14 +60,14 @@ class Production:
     next_version: Path
 
     async def announce_replicas(self) -> None:
-        """Returns when Prometheus scrapes the replicas that serve."""
+        """Points Prometheus at the serving replicas, and waits until it scrapes all of them."""
         if self.prometheus:
             await self.prometheus.scrape([self.replicas.ports[each.name] for each in self.replicas.serving])
 
 
 @contextlib.asynccontextmanager
 async def start_production(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Production]:
-    """Yields them with the replicas ready. All logs are in the folder `logs` afterwards."""
+    """Starts all components and yields them once the replicas are ready. On exit, all logs are in the folder `logs`."""
     async with contextlib.AsyncExitStack() as stack:
         servers = stack.enter_context(replication_pair(synchronous=True, round_trip_ms=_STANDBY_MS))
         collector = await stack.enter_async_context(Collector())
@@ -79,7 +79,7 @@ async def start_production(logs: Path, seed: int, *, alerts: bool) -> AsyncItera
         await stack.enter_async_context(receivers.running())
         servers.primary.create_database(_DATABASE)
         dsn = servers.dsn(_DATABASE)
-        # A folder of its own, since `_copy_logs` must not meet the replicas' named pipes.
+        # The replicas get their own folder, because `_copy_logs` cannot copy their logs, which are named pipes.
         (folder := sandbox.path / "relay").mkdir()
         installation = Installation(sandbox, folder, make_conninfo(dsn, user="relay"), fresh=True)
         stack.callback(_write_logs, installation, logs)

@@ -1,4 +1,4 @@
-"""A real Prometheus (Debian: apt-get install prometheus) with the chart's rules and its interval between scrapes."""
+"""Runs a real Prometheus (Debian: apt-get install prometheus) with the Helm chart's alert rules and scrape interval."""
 
 import json
 from collections.abc import Collection
@@ -21,7 +21,7 @@ _PATIENCE_S = 120
 
 
 class Prometheus:
-    """Runs until the sandbox ends."""
+    """A Prometheus server that runs until the sandbox is closed."""
 
     def __init__(self, sandbox: Sandbox, logs: Path, http: aiohttp.ClientSession) -> None:
         self._http, self._port, self._log = http, free_port(), logs / "prometheus.log"
@@ -41,7 +41,7 @@ class Prometheus:
         self._process = sandbox.start([program, f"--config.file={settings}", *options], log=self._log)
 
     async def scrape(self, ports: Collection[int]) -> None:
-        """Makes these the targets, as Kubernetes does for pods, and returns when all are up."""
+        """Replaces the scrape targets with these ports, as Kubernetes discovery would, and waits until all are up."""
         self._targets = {f"127.0.0.1:{each}" for each in ports}
         unfinished = self._targets_file.with_suffix(".new")
         unfinished.write_text(json.dumps([{"targets": sorted(self._targets), "labels": {"namespace": "shop"}}]))
@@ -56,11 +56,11 @@ class Prometheus:
             return False
 
     async def rules(self) -> list[dict[str, Any]]:
-        """Returns the rules that it has loaded, with their state."""
+        """Returns the loaded rules and their state."""
         return [each for group in (await self._get("rules"))["groups"] for each in group["rules"]]
 
     async def signs(self) -> dict[str, str]:
-        """Returns the firing alerts, and whatever keeps alerts from firing, each with a sentence."""
+        """Returns the firing alerts, failing rules and unreachable targets, each with a description."""
         found = {TARGET_DOWN: ", ".join(down)} if (down := await self._down()) else {}
         for rule in await self.rules():
             if rule["health"] == "err":

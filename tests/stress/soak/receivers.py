@@ -1,4 +1,4 @@
-"""The receivers: billing, search and the tenants have a gunicorn each, behind an nginx of its own with TLS."""
+"""The soak test's receivers. Billing, search and the tenant endpoints each have a gunicorn behind an nginx with TLS."""
 
 import base64
 import contextlib
@@ -25,7 +25,7 @@ SECRETS = {
 
 
 class Receivers:
-    """They work in `folder`."""
+    """Starts and controls the receivers, which keep their files in `folder`."""
 
     def __init__(self, folder: Path) -> None:
         self.ca_file = folder / "ca.pem"
@@ -35,12 +35,12 @@ class Receivers:
         self._billing_port = free_port()
 
     def url(self, receiver: str) -> str:
-        """Where a destination or a tenant gets its jobs."""
+        """Returns the URL at which a destination or tenant receives its jobs."""
         return f"{self._origins[_CUSTOMERS if receiver in TENANTS else receiver]}/relay/{receiver}"
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Serves while the context is open."""
+        """Runs all receivers while the context is open."""
         folder, authority = self._folder, trustme.CA()
         folder.mkdir()
         shutil.copy(Path(__file__).with_name("webhook.py"), folder)
@@ -61,18 +61,18 @@ class Receivers:
             yield
 
     async def start_billing(self) -> None:
-        """Starts its gunicorn."""
+        """Starts the billing receiver's gunicorn."""
         await self._billing.enter_async_context(run_gunicorn(self._folder, "webhook", self._billing_port))
 
     async def stop_billing(self) -> None:
-        """Stops its gunicorn."""
+        """Stops the billing receiver's gunicorn, so that its nginx returns 502."""
         await self._billing.aclose()
 
     def fail_topic(self, topic: str) -> None:
-        """Billing answers 500 to this topic from now on, and to none if it is empty."""
+        """Makes billing return 500 for this topic from now on. An empty topic ends the failures."""
         (self._folder / "bad-topic").write_text(topic)
 
     def requests(self) -> list[Request]:
-        """Returns all that were answered."""
+        """Returns all requests that the receivers responded to."""
         with (self._folder / "requests.jsonl").open() as lines:
             return [Request(**json.loads(each)) for each in lines]

@@ -1,4 +1,4 @@
-"""The day's settings and commands, and its replicas as a load balancer sees them."""
+"""Configures and manages the soak test's replicas, and runs its CLI commands."""
 
 import asyncio
 from collections import Counter
@@ -16,16 +16,16 @@ from tests.support.telemetry.collector import Collector
 from tests.support.waiting import eventually
 
 REPLICAS = 3
-#: The only settings that differ from their defaults without being an address, a name or a secret.
+#: The only non-default settings, apart from addresses, names and secrets.
 RETENTION = {"done_s": 60, "attempt_s": 120}
 _TOKEN = "the-token-of-a-viewer-of-the-day"
 _START_S, _GRACE_S, _COMMAND_S = 120, 40, 600
-# A command skips a job that a replica claims at that moment, and its operator then runs it again.
+# A command exits with `_SKIPPED` if it skipped a job that a replica was claiming. The operator then runs it again.
 _SKIPPED, _TRIES = 5, 5
 
 
 class Replicas:
-    """`serving` are those that a load balancer would use. `ports` has the port of each by its name."""
+    """The replicas. `serving` lists those that a load balancer would use, and `ports` maps their names to ports."""
 
     def __init__(self, installation: Installation, http: aiohttp.ClientSession) -> None:
         self.serving: list[Replica] = []
@@ -34,7 +34,7 @@ class Replicas:
         self._installation, self._http = installation, http
 
     def configure(self, receivers: Receivers, collector: Collector) -> None:
-        """Writes the configuration, and sets the variables that go with it."""
+        """Writes the configuration and sets the environment variables that it refers to."""
         tls = {"ca_file": str(receivers.ca_file)}
         topics = {BILLING: ["order.*", "cart.*", BAD_TOPIC], SEARCH: ["order.*", "product.*"]}
         self._installation.base_settings = {}
@@ -60,7 +60,7 @@ class Replicas:
         )
 
     def use_version(self, folder: Path) -> None:
-        """Commands and new replicas have the code in this folder from now on, and not that of the current one."""
+        """Makes subsequent commands and new replicas run the relay code in `folder`."""
         self._installation.environment |= {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1"}
 
     async def migrate(self, owner_dsn: str) -> str:
@@ -77,7 +77,7 @@ class Replicas:
         return done.output + done.error
 
     async def start(self) -> None:
-        """Starts one more replica, and returns when it is ready."""
+        """Starts another replica and waits until it is ready."""
         name = f"replica-{len(self.ports) + 1}"
         port = self.ports[name] = free_port()
         with patch.dict(self._installation.environment, RELAY_WEB_PORT=str(port)):
@@ -97,7 +97,7 @@ class Replicas:
         return f"http://127.0.0.1:{self.ports[replica.name]}{path}"
 
     async def stop_oldest(self) -> None:
-        """Stops a replica as Kubernetes does. It must end within its grace period, and with 0."""
+        """Stops the oldest replica as Kubernetes does. It must exit with code 0 within its grace period."""
         replica = self.serving.pop(0)
         code = await asyncio.wait_for(replica.stop(), _GRACE_S)
         assert code == 0, f"{replica.name} was stopped and ended with {code}"
@@ -110,7 +110,10 @@ class Replicas:
             return {f"{each['code']} {each['subject']}": each["cause"] for each in (await response.json())["findings"]}
 
     def complaints(self) -> tuple[Counter[str], Counter[str]]:
-        """Counts the warnings in all logs; and what no log may have: errors, lapsed leases, secrets and other lines."""
+        """Returns counts of the warnings and of the forbidden entries in all replica logs.
+
+        Errors, expired leases, secrets and lines that are not log events are forbidden.
+        """
         warnings, faults = Counter[str](), Counter[str]()
         secrets = [_TOKEN, KEY, *(each.removeprefix("whsec_") for each in SECRETS.values())]
         for replica in self._installation.replicas:

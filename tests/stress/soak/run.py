@@ -1,4 +1,4 @@
-"""One day from its first phase to its verdict."""
+"""Runs all phases of the soak test and checks the results."""
 
 import asyncio
 import statistics
@@ -16,16 +16,16 @@ from tests.stress.soak.timeline import Timeline
 from tests.support.databases import run
 from tests.support.percentile import p99
 
-# An act may take so much longer than its phase before it counts as hanging.
+# A phase's action counts as hung if it runs this much longer than the phase.
 _OVERTIME_S = 600
-# The first third of the evening shows no trend: retention and vacuum still remove what the day has left.
+# Trends ignore the first third of the evening phase, while retention and vacuum are still cleaning up earlier phases.
 _WARM_UP = 1 / 3
-# In a shorter evening, a vacuum more or less would look like a trend.
+# Minimum length of the evening phase for checking trends. In a shorter phase, a single vacuum would look like a trend.
 _TRENDS_FROM_S = 600
 
 
 class Run:
-    """`faults` has a sentence for all that did not hold. `report` gets what was counted."""
+    """One soak run. `faults` collects a message per failed check, and `report` receives the statistics."""
 
     def __init__(self, production: Production, timeline: Timeline, report: Callable[[object], None]) -> None:
         self.faults: list[str] = []
@@ -34,7 +34,7 @@ class Run:
         self._periods: list[PhaseRun] = []
 
     async def live(self, phases: Sequence[Phase]) -> None:
-        """Goes through the phases, and then stops the application and the replicas."""
+        """Runs the phases, and then stops the application and the replicas."""
         production = self._production
         if production.prometheus:
             rules = len(await production.prometheus.rules())
@@ -66,12 +66,12 @@ class Run:
     async def _attempt(self, name: str, act: Awaitable[None], within_s: float) -> None:
         try:
             await asyncio.wait_for(act, within_s)
-        except Exception as error:  # noqa: BLE001 - the rest of a long day can still show something
+        except Exception as error:  # noqa: BLE001 - the remaining phases of a long run are still useful
             self._timeline.say(traceback.format_exc(), "!")
             self.faults.append(f"{name}: {error!r}")
 
     async def judge(self) -> None:
-        """Judges the day that `live` has gone through."""
+        """Checks the symptoms, guarantees, gauges and logs after `live` has finished."""
         self._judge_signs()
         await self._judge_promises()
         self._judge_gauges()

@@ -1,4 +1,4 @@
-"""Judges whether each finding and alert came when it should, and at no other time. No I/O."""
+"""Checks that each finding and alert appeared when it was expected, and at no other time. Performs no I/O."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -6,28 +6,29 @@ from dataclasses import dataclass
 
 from tests.stress.soak.phases import PhaseRun
 
-# For how long a sign may outlast the phase that allows it: a look, or the way of a gauge to an alert, or its range.
+# How long a symptom may outlast the phase that allows it. A finding gets one poll. An alert gets the time for a metric
+# to reach it, plus the range of its query in `_RANGES_S`.
 _OUTLASTS_S, _ALERT_OUTLASTS_S = 10.0, 60.0
 _RANGES_S = {"RelayDeadLettersGrowing": 900.0}
-# A sign is demanded only if the phase leaves the time for a look.
+# A symptom is only required if the phase leaves at least this much time to observe it.
 _LOOK_S = 10.0
 
 
 @dataclass(frozen=True)
 class Observation:
-    """The signs that showed at one time."""
+    """The symptoms that were present at one time."""
 
     at_s: float
     signs: frozenset[str]
 
 
 def is_alert(sign: str) -> bool:
-    """Whether the sign comes from Prometheus."""
+    """Whether the symptom is a Prometheus alert."""
     return sign.startswith("Relay")
 
 
 def required_symptoms(period: PhaseRun, *, alerts: bool) -> dict[str, float]:
-    """Returns the signs for which the phase was long enough, each with the time from which it has to show."""
+    """Maps each required symptom to the time from which it must be present, if the phase lasted that long."""
     from_s = {sign: period.began_s + after_s for sign, after_s in period.phase.must.items()}
     return {
         sign: at_s
@@ -37,7 +38,7 @@ def required_symptoms(period: PhaseRun, *, alerts: bool) -> dict[str, float]:
 
 
 def check(periods: Sequence[PhaseRun], looks: Sequence[Observation], *, alerts: bool) -> list[str]:
-    """Returns a sentence for each sign that was missing in a phase, or had no place there."""
+    """Returns a message for each symptom that was missing or unexpected in a phase."""
     return [
         sentence
         for period in periods

@@ -1,7 +1,7 @@
-"""The receivers' WSGI application. Debian's Python runs it, so it imports only the public library for signatures.
+"""The receivers' WSGI application. It runs on Debian's Python, so its only dependency is `standardwebhooks`.
 
-It works in a folder with `receivers.json`, and appends each request to `requests.jsonl`. While `bad-topic` exists
-there, billing fails the topic in that file.
+Its working directory must contain `receivers.json`, and it appends each request to `requests.jsonl` there. If the file
+`bad-topic` exists, billing returns 500 for the topic in that file.
 """
 
 import hashlib
@@ -17,12 +17,13 @@ from standardwebhooks import Webhook, WebhookVerificationError
 _SECRETS = json.loads(Path("receivers.json").read_text())
 _RECORD = os.open("requests.jsonl", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 _WORK_S = 0.02
-# Shares of the first attempts. The slow answer comes after the relay's deadline, and before its retry.
+# The fractions of first attempts that fail or hang. A hung request ends after the relay's deadline but before its
+# retry.
 _FAILING, _HANGING, _HANG_S = 0.005, 0.0005, 17.0
 
 
 def application(environment: dict[str, Any], start_response: Callable[..., object]) -> list[bytes]:
-    """Verifies, works and answers."""
+    """Verifies the signature, simulates work, logs the request and responds."""
     began_s, body = time.time(), environment["wsgi.input"].read()
     receiver = environment["PATH_INFO"].rpartition("/")[2]
     headers = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if name[:5] == "HTTP_"}
@@ -49,7 +50,7 @@ def _answer(receiver: str, headers: dict[str, str], body: bytes) -> int:
         return 401
     if receiver == "billing" and headers["relay-topic"] == _bad_topic():
         return 500
-    # The application's seed decides, so that the same jobs fail whatever the timing.
+    # The payload contains a seeded random number, so that the same jobs fail regardless of timing.
     dice = payload.get("dice", 1.0) if headers["relay-attempt"] == "1" else 1.0
     time.sleep(_HANG_S if dice < _HANGING else _WORK_S)
     return 500 if _HANGING <= dice < _FAILING else 204
