@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the README's commands in a Debian 12 that has only python3-venv and make. It needs root and debootstrap,
-# and tests the last commit. Only the set-up has a network, and no test may be skipped.
-# Each argument is a case, WHO-FROM: `user` or `root`, from a `clone` or from an `archive` without .git.
+# Runs the README's commands on the last commit, in a minimal Debian 12 with only python3-venv and make. Requires root
+# and debootstrap. The tests run without network access, and none of them may be skipped.
+# Each argument is a case of the form WHO-FROM. WHO is `user` or `root`. FROM is `clone`, or `archive` (without .git).
 #
 # The environment imitates a laptop: 256 open files, a long TMPDIR, no SSL_CERT_* variable, and a clone that was made
 # with core.autocrlf=true.
@@ -15,17 +15,17 @@ done
 
 cd "$(dirname "$0")/.."
 root=$(mktemp -d)
-# Every mount is made in a namespace that has ended by then.
+# Removal is safe, because all mounts are made in namespaces that are gone by the time the trap runs.
 trap 'rm -rf --one-file-system "$root"' EXIT
 authorities=/etc/ssl/certs/ca-certificates.crt
-# The path of a Unix socket does not fit below this folder.
+# This path is deliberately too long to contain a Unix socket.
 temporary=/var/tmp/$(printf 'long-%.0s' {1..20})
 
 create_root() {
     chmod 755 "$root"
     echo "installing Debian 12"
     unshare --mount debootstrap --variant=minbase --include=python3-venv,make bookworm "$root" | tail -n 3
-    # An installer would write these. They let pip reach its index as it does on this machine.
+    # A real installer would create these files. They let pip reach the same package index as on the host.
     cp /etc/hosts "$root/etc"
     cp "$authorities" "$root$authorities"
     [[ ! -e /etc/pip.conf ]] || cp /etc/pip.conf "$root/etc"
@@ -33,7 +33,7 @@ create_root() {
     mkdir --mode=1777 "$root$temporary"
 }
 
-inside() { # COMMAND...; runs it as $who in the checkout. With offline=1, it has only the loopback device.
+inside() { # COMMAND...: runs COMMAND as $who in the checkout. With offline=1, only the loopback device exists.
     local enter='mount -t proc proc "$0/proc" && mount -t tmpfs tmpfs "$0/dev/shm" &&
         mount -t devpts -o ptmxmode=666 devpts "$0/dev/pts" && ulimit -S -n 256 && exec chroot "$@"'
     unshare --mount --pid --fork --kill-child ${offline:+--net} sh -c "${offline:+ip link set lo up && }$enter" \

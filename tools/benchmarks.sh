@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs every benchmark with its published method, and continues past a failure. `bench` runs those after it in the list.
+# Runs every benchmark with its published method, and continues after a failure. The loop stops at `bench`, which
+# itself runs the benchmarks listed after it.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 

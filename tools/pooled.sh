@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests of replicas and of their statements through a pooler in transaction mode.
+# Runs the replica tests and the SQL statement tests through a connection pooler in transaction mode.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,6 +10,6 @@ through() { # POOLER ARGUMENT...
 # PgBouncer, with a LISTEN that bypasses it.
 through listen tests/guarantees tests/system/runtime \
     tests/integration/{database,engine,discards,replay,databases,maintenance} --ignore tests/integration/engine/loops
-# PgBouncer alone. The tests of statements hear no NOTIFY anyway, so they are not repeated.
+# PgBouncer without LISTEN. The SQL statement tests do not use NOTIFY, so they are not repeated.
 through poll tests/guarantees tests/system/runtime
 through pgpool tests/guarantees/test_5_byte_for_byte.py tests/system/runtime/test_delivery.py tests/integration/engine/test_settle.py

@@ -1,5 +1,5 @@
-// graphile-worker: a pool that fetches and completes jobs in batches, as its page on performance recommends.
-// In the environment, BENCH_WORKER has options that replace those below, as JSON.
+// Benchmark adapter for graphile-worker. It fetches and completes jobs in batches, as its performance guide recommends.
+// The environment variable BENCH_WORKER can contain JSON that overrides the worker options below.
 import { load, obey, post } from "./verbs.mjs";
 
 const { Logger, makeWorkerUtils, run } = load("graphile-worker");
@@ -16,7 +16,7 @@ await obey({
     const utils = await makeWorkerUtils({ connectionString: dsn, logger });
     const spec = ([payload, key]) => ({ identifier: "deliver", payload: { payload }, queueName: key ?? undefined });
     const addOne = ({ identifier, payload, queueName }) => utils.addJob(identifier, payload, { queueName });
-    // It orders a named queue by this time, which would be the same for all jobs of a transaction.
+    // graphile-worker orders a named queue by `runAt`, which would otherwise be equal for all jobs in a transaction.
     let past = Date.now() - 3_600_000;
     const inOrder = (job) => (job.queueName ? { ...job, runAt: new Date(past++) } : job);
     const put = (jobs) => (jobs.length === 1 ? addOne(spec(jobs[0])) : utils.addJobs(jobs.map(spec).map(inOrder)));
@@ -28,7 +28,7 @@ await obey({
       connectionString: dsn,
       concurrentJobs: slots,
       maxPoolSize: 10,
-      // It would wait for the next poll after each job of a named queue.
+      // With a local queue, the worker would wait for the next poll after each job in a named queue.
       localQueue: { size: process.env.BENCH_LANES ? -1 : slots + 1 },
       completeJobBatchDelay: 0,
       failJobBatchDelay: 0,

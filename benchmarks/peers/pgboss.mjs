@@ -1,4 +1,5 @@
-// pg-boss: one queue with LISTEN and NOTIFY, fetched in batches; in order for each key where the jobs have one.
+// Benchmark adapter for pg-boss: one queue with LISTEN/NOTIFY and batched fetches.
+// BENCH_LANES enables per-key ordering.
 import { load, obey, post } from "./verbs.mjs";
 
 const { PgBoss } = load("pg-boss");
@@ -30,7 +31,7 @@ await obey({
   async run(dsn, url, slots) {
     const boss = await started({ connectionString: dsn, useListenNotify: true });
     const deliver = (jobs) => Promise.all(jobs.map((job) => post(url, `pgboss-${job.id}`, job.data.payload)));
-    // Nothing notifies of the next job of a key: only polling finds it.
+    // pg-boss sends no notification when a key's next job becomes available, so only polling finds that job.
     const polling = ORDERED ? { pollingIntervalSeconds: 0.5, notifyPollingIntervalSeconds: 0.5 } : {};
     await boss.work(QUEUE, { localConcurrency: 4, batchSize: slots / 4, burstWhenBatchFull: true, ...polling }, deliver);
     return () => boss.stop();

@@ -1,4 +1,5 @@
-// A bare loop with undici, without a database. It speaks as benchmarks/bare.py does: URL JOBS SLOTS BYTES.
+// Baseline HTTP loop with undici and no database. It has the same interface as benchmarks/bare.py.
+// Arguments: URL JOBS SLOTS BYTES
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 
@@ -15,7 +16,7 @@ async function postAll(left) {
   await Promise.all(Array.from({ length: slots }, work));
 }
 
-// Node.js compiles what it runs often, so it gets a whole run to warm up.
+// One full run warms up the JIT compiler before the measurement.
 await postAll(jobs);
 console.log("ready");
 for await (const _ of createInterface({ input: process.stdin })) {

@@ -1,12 +1,12 @@
-// The commands of verbs.py for peers in JavaScript: prepare DSN | put DSN | run DSN URL SLOTS | retain DSN.
+// The commands of verbs.py for JavaScript job queues: prepare DSN | put DSN | run DSN URL SLOTS | retain DSN.
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
-/** Loads one of the packages that are installed beside this Node.js. */
+/** Loads a package that is installed next to the Node.js executable. */
 export const load = createRequire(process.execPath);
 const { request } = load("undici");
 
-/** One delivery; anything but 2xx throws. */
+/** Delivers one job. Throws unless the response status is 2xx. */
 export async function post(url, key, body) {
   const headers = { "Content-Type": "application/json", "Idempotency-Key": key };
   const answer = await request(url, { method: "POST", headers, body, headersTimeout: 15_000, bodyTimeout: 15_000 });
@@ -15,9 +15,9 @@ export async function post(url, key, body) {
 }
 
 /**
- * Runs the command line's command. `prepare(dsn)` creates the schema, `producer(dsn)` returns `[put, close]`, and
- * `run(dsn, url, slots)` starts to deliver and returns what stops it, which SIGTERM does. `retain(dsn)` deletes
- * what deliveries left behind.
+ * Runs the command given on the command line. `prepare(dsn)` creates the schema. `producer(dsn)` returns
+ * `[put, close]`. `run(dsn, url, slots)` starts delivering and returns a stop function, which is called on SIGTERM.
+ * `retain(dsn)` deletes the finished jobs.
  */
 export async function obey({ prepare, producer, run, retain }) {
   const [verb, dsn, url, slots] = process.argv.slice(2);

@@ -11,7 +11,7 @@ DECLARE
     );
     used text;
 BEGIN
-    -- A session that an earlier test left open fails this one with a sentence instead of a hang.
+    -- If an earlier test left a transaction open, fail with an error instead of hanging.
     SET LOCAL lock_timeout = '60s';
     EXECUTE 'LOCK TABLE ' || array_to_string(tables::regclass[], ', ');
     SELECT string_agg(oid::regclass::text, ', ') INTO used
@@ -24,6 +24,6 @@ BEGIN
        FROM pg_sequence JOIN pg_class ON oid = seqrelid
       WHERE relnamespace = 'outbox'::regnamespace;
     PERFORM setval('outbox.idle', 0);
-    -- A test may have built these.
+    -- A test may have created these optional indexes.
     DROP INDEX IF EXISTS outbox.job_tenant, outbox.job_endpoint_due, outbox.job_entity, outbox.job_dead_entity;
 END $$;

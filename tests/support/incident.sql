@@ -1,4 +1,4 @@
--- A year of use, and then a day in which the receiver of `billing` was down. The parameters are the fields of `Size`.
+-- An outbox with old jobs and a one-day outage of the `billing` receiver. The parameters are the fields of `Size`.
 WITH name AS (
     SELECT ARRAY['billing', 'archive'] || array_agg('partner-' || to_char(n, 'FM00')) AS of FROM generate_series(1, 18) n
 ),
@@ -7,7 +7,7 @@ job (part, n, destination, topic, entity_key, status, holds_lane, attempts, crea
       FROM name, generate_series(1, %(done)s) n,
            LATERAL (SELECT now() - interval '1 d' - interval '5 d' * (1 - n::float8 / %(done)s) AS at) t
      UNION ALL
-    -- The first 20 block their entities, and are older than all that waits. The newest has the lowest id but those.
+    -- Dead letters. The first 20 block their entities and are older than all waiting jobs. The 21st died most recently.
     SELECT 2, n, 'archive', CASE WHEN n %% 3 = 0 THEN 'order.shipped' ELSE 'order.paid' END, 'lost-' || n, 'dead',
            n <= 20, 1, now() - interval '6 d', now() - interval '6 d',
            now() - CASE WHEN n = 21 THEN interval '30 min' ELSE interval '6 d' END

@@ -1,4 +1,4 @@
--- The application of the mirror. `orders` and `lines` are captured, and their owner is no superuser.
+-- Application schema for the mirror test. `orders` and `lines` are captured, and their owner is not a superuser.
 
 CREATE TABLE accounts (id integer PRIMARY KEY);
 
@@ -30,13 +30,14 @@ CREATE TABLE lines (
 CREATE TABLE lines_0 PARTITION OF lines FOR VALUES IN (0);
 CREATE TABLE lines_1 PARTITION OF lines FOR VALUES IN (1);
 
--- With such a reference, PostgreSQL 15 and later evaluate an UPDATE trigger for a row that changes its partition.
+-- With this foreign key, PostgreSQL 15 and later evaluate UPDATE triggers for a row that moves to another partition.
 CREATE TABLE labels (order_id bigint, shelf integer, FOREIGN KEY (order_id, shelf) REFERENCES lines ON UPDATE CASCADE);
 
 GRANT SELECT, INSERT, UPDATE, DELETE ON accounts, orders, lines, lines_0 TO clerk;
 GRANT USAGE ON SEQUENCE orders_id_seq TO clerk;
 
--- An odd state is transient: the row is written again, and so is a neighbour, which may be of the same statement.
+-- An odd state is transient: the trigger updates the row again. It also updates a neighboring row, which the
+-- original statement may have changed too.
 CREATE FUNCTION advance() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     UPDATE orders SET state = state + 1 WHERE id IN (NEW.id, NEW.id + 2) AND (id = NEW.id OR pg_trigger_depth() < 3);

@@ -1,4 +1,4 @@
--- Every change that an event of the relay has to report, with its transaction.
+-- Records every state change that the relay must report with an event, together with its transaction id.
 CREATE TABLE chaos.change (
     xid         xid8    NOT NULL DEFAULT pg_current_xact_id(),
     topic       text    NOT NULL,

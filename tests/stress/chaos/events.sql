@@ -1,5 +1,5 @@
--- Changes without an event of the same transaction, and events without such a change. No event is about the destination
--- that gets the events, or about an event. An endpoint has only events of its own.
+-- Finds state changes that have no event in the same transaction, and events that have no matching change. Changes to
+-- the destination `events` or to event jobs produce no events. Endpoints only produce `relay.endpoint.*` events.
 WITH expected AS (
     SELECT c.xid, c.topic, coalesce(c.destination, '') AS destination,
            array_remove(array_agg(c.job_id ORDER BY c.job_id), NULL) AS job_ids

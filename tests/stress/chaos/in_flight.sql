@@ -1,4 +1,5 @@
--- For each blow, the jobs that ran on its replicas at some moment of it. A replica's name is the start of `locked_by`.
+-- For each fault window, finds the jobs that were running on the affected replicas at any time during the window.
+-- `locked_by` starts with the replica's name.
 WITH span AS (
     SELECT h.job_id, h.status, h.locked_by, h.at,
            lead(h.at, 1, 'infinity') OVER (PARTITION BY h.job_id ORDER BY h.at) AS until

@@ -1,9 +1,9 @@
--- The oracle's own record of tenants. Each row commits with what it records, so a crash keeps both or neither.
+-- Tables for the tenant oracle. Each row commits with the change that it records, so a crash keeps both or neither.
 
 -- `path` is the endpoint's idempotency key, and the first part of its URL's path.
 CREATE TABLE chaos.endpoint (name text PRIMARY KEY, path text NOT NULL, tenant text NOT NULL);
 
--- `endpoints` has the tenant's endpoints as the snapshot of the event's INSERT saw them.
+-- `endpoints` contains the tenant's endpoints as seen by the snapshot of the event's INSERT.
 CREATE TABLE chaos.event (key text PRIMARY KEY, tenant text NOT NULL, topic text NOT NULL, endpoints json NOT NULL);
 
 CREATE TABLE chaos.endpoint_change (kind text NOT NULL);
@@ -11,8 +11,8 @@ CREATE TABLE chaos.endpoint_change (kind text NOT NULL);
 -- An endpoint's description begins with the revision of its URL.
 CREATE FUNCTION chaos.revision(description text) RETURNS integer RETURN split_part(description, ' ', 1)::integer;
 
--- Names of endpoints are random, and would be equal only in a database that began as a copy. Here the path decides the
--- name, so that a replica that takes one database's endpoint for another's is found out.
+-- Endpoint names are normally random, and only collide if one database was copied from another. Here the name is
+-- derived from the path, so that the test detects a replica that confuses endpoints of different databases.
 DO $$
 DECLARE
     definition text := pg_get_functiondef('outbox.add_endpoint'::regproc);

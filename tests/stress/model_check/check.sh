@@ -1,17 +1,17 @@
 #!/bin/sh
-# Checks every state of the lane protocol's model, and that each broken variant is rejected.
-# With --quick, it leaves out the long searches that add a fault or an operator to the correct protocol.
+# Checks the lane protocol model exhaustively with Spin, and verifies that each deliberately broken variant fails.
+# --quick skips the long searches that add a fault or an operator to the correct protocol.
 set -eu
 folder=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 
-check() { # name, expected fault (`nothing`, or the start of pan's message), options
+check() { # name, expected error (`nothing`, or the start of pan's message), spin options
     name=$1 expected=$2
     shift 2
     spin -a "$@" "$folder/lane.pml" >/dev/null
-    # A broken variant is rejected in less time than the optimiser takes.
+    # Broken variants are compiled without optimization, which would take longer than finding their error.
     [ "$expected" = nothing ] && level=2 || level=0
     cc -O$level -w -DCOLLAPSE -DSAFETY -o pan pan.c
     ./pan -m200000 -w24 >result 2>&1 || true

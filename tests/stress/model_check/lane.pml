@@ -1,41 +1,41 @@
 /*
- * One lane with three jobs, two relays, and a producer that commits in any order. Depending on the options there are
- * also a failed attempt, a killed relay, an expired lease, crashes of the database, and an operator who cancels the
- * second job or discards it when it is dead.
+ * A model of one lane with three jobs, two relays, and a producer that commits the jobs in any order. Options add a
+ * failed attempt, a killed relay, an expired lease, database crashes, and an operator who cancels the second job or
+ * discards it when it is dead.
  *
- * PostgreSQL is modelled as it behaves. A statement sees the snapshot of its start. A row lock is taken, skipped or
- * waited for, and a locked row is read again in its newest committed version. A unique index makes the second of two
- * starts wait for the first, or fail. A crash ends every open transaction and loses the commits that did not wait for
- * the disk.
+ * The model follows PostgreSQL's behavior. A statement sees the snapshot taken at its start. A row lock is taken,
+ * skipped or waited for, and a locked row is read again in its newest committed version. If two transactions start
+ * jobs, a unique index makes the second wait for the first, or fail. A crash aborts every open transaction and loses
+ * asynchronous commits that have not been flushed.
  *
  * Spin checks every interleaving for these properties:
  *   - At most one job runs.
- *   - No job starts while the statement that starts it can see a lower unfinished one.
+ *   - No job starts while the statement that starts it can see an unfinished job with a lower id.
  *   - A result is only written for the newest claim of its job.
  *   - No job is stranded, which would be an invalid end state.
- *   - Unless a lease expires, no job starts while a relay has an open request for another one.
+ *   - Unless a lease expires, no job starts while a relay has an open request for another job.
  *
- * Each of these options breaks the protocol, and the check must find the fault:
+ * Each of these options breaks the protocol, and the check must find the error:
  *   -DONE_SNAPSHOT    Both statements of a settle use the first one's snapshot. A job is stranded.
  *   -DNO_HOLDER_LOCK  A claim blocks jobs without locking the holder. A job is stranded.
- *   -DSTALE_HOLDER    A claim starts a job that was running in its snapshot but has stopped since. It overtakes a lower
- *                     one.
+ *   -DSTALE_HOLDER    A claim starts a job that was running in its snapshot but has stopped since. That job
+ *                     overtakes a job with a lower id.
  *   -DNO_FENCE        A settle matches by id alone. A late result ends the claim of another relay.
- *   -DSOLE_ABOVE      A claim takes its due job for the lane's only one if it sees no higher id. It overtakes a lower
- *                     one.
- *   -DFROM_ENDED      A settle looks for the next job only behind the one that it has ended, which would skip the
- *                     lane's dead index entries. A lower job that was committed late is stranded.
- *   -DONCE            An operator advances the lane only in the transaction of the change. A job is stranded, since a
- *                     lower one that is committed late can run and end without seeing the change.
- *   -DLOCKED_AGAIN    An operator does the same, but locks the lane again after the change and unblocks the job that it
- *                     has locked. A job that is inserted when there was none to lock is stranded.
- *   -DASYNCHRONOUS    Claims do not wait for the disk. A job starts while the request for another one is open.
+ *   -DSOLE_ABOVE      A claim assumes that its due job is alone in the lane if it sees no higher id. That job
+ *                     overtakes a job with a lower id.
+ *   -DFROM_ENDED      A settle looks for the next job only among higher ids than the settled job, in order to skip the
+ *                     lane's dead index entries. A job with a lower id that committed late is stranded.
+ *   -DONCE            An operator advances the lane only in the transaction of the change. A job is stranded, because
+ *                     a job with a lower id that commits late can run and finish without seeing the change.
+ *   -DLOCKED_AGAIN    Like -DONCE, but the operator locks the lane again after the change and unblocks the locked job.
+ *                     If there was no job to lock, a job that is inserted at that moment is stranded.
+ *   -DASYNCHRONOUS    Claims commit asynchronously. A job starts while another job's request is still open.
  *   -DREUSED_TOKEN    The fencing token is the row's counter of claims, which a crash resets. The result of a lost
  *                     claim ends a newer one.
  */
 #define JOBS 3
 
-/* How often each of these may happen. */
+/* The maximum number of times that each fault may occur. */
 #ifndef FAILS
 #define FAILS 0
 #endif
@@ -70,7 +70,7 @@ byte fails = FAILS, kills = KILLS, expiries = EXPIRIES, crashes = CRASHES;
 /* Whether the unique index on running rows allows a start by `me`, in a transaction that ends job `ended`. */
 #define INDEX_FREE (starting == 0 && (state[1] != running || ended == 1) && (state[2] != running || ended == 2) \
                     && (state[3] != running || ended == 3))
-/* A job that was the holder because it ran is the holder only while it runs: a lower one may have been committed. */
+/* A running job stays the holder only while it runs, because a job with a lower id may have committed meanwhile. */
 #ifdef STALE_HOLDER
 #define STILL_HOLDER true
 #else
@@ -79,7 +79,7 @@ byte fails = FAILS, kills = KILLS, expiries = EXPIRIES, crashes = CRASHES;
 #define EXPIRED(j) (expired[j] && state[j] == running)
 
 #if CRASHES
-/* The state on disk, which survives a crash: everything up to the last commit that waited for the disk. */
+/* The state on disk, which survives a crash: everything up to the last synchronous commit. */
 mtype disk_state[JOBS + 1] = absent;
 byte disk_owner[JOBS + 1], disk_token[JOBS + 1];
 byte busy[4];      /* who is in a transaction, which a crash would undo */
@@ -121,7 +121,7 @@ inline take_snapshot() {
     d_step { seen[1] = state[1]; seen[2] = state[2]; seen[3] = state[3] }
 }
 
-/* The running job in the snapshot, otherwise the lowest that holds the lane; 0 for none. */
+/* Sets `holder` to the snapshot's running job, or else to the lowest job that holds the lane, or else to 0. */
 inline find_holder() {
     d_step {
         holder = 0;
@@ -140,7 +140,7 @@ inline find_holder() {
     }
 }
 
-/* The lowest job in the snapshot that holds the lane, whether another one runs or not; 0 for none. */
+/* Finds the lowest job in the snapshot that holds the lane, even if another job is running. 0 means none. */
 #ifdef FROM_ENDED
 #define FOUND(j) (HOLDS(seen[j]) && j > ended)
 #else
@@ -150,7 +150,7 @@ inline find_lowest() {
     holder = (FOUND(1) -> 1 : (FOUND(2) -> 2 : (FOUND(3) -> 3 : 0)))
 }
 
-/* A claim needs no other look-up if it has locked one due job, and the snapshot has no other job in the lane. */
+/* A claim skips the holder lookup if it has locked one due job and its snapshot shows no other job in the lane. */
 #ifdef SOLE_ABOVE
 #define OTHER(k, j) (k > j && HOLDS(seen[k]))
 #else
@@ -187,7 +187,7 @@ inline reset() {
     END
 }
 
-/* Enters the unique index. Fails by a violation, or by a lock timeout while another start is not committed. */
+/* Inserts into the unique index. Fails with a unique violation, or a lock timeout if another start is uncommitted. */
 inline enter_index(j) {
     do
     :: atomic { INDEX_FREE -> starting = me; started = j; break }
@@ -216,7 +216,7 @@ inline commit_start() {
 
 inline claim() {
     d_step { BEGIN; take_snapshot() }
-    /* SKIP LOCKED does not wait, so the three are one step. */
+    /* SKIP LOCKED does not wait, so locking all three rows is one atomic step. */
     d_step { lock_due(1); lock_due(2); lock_due(3) }
     find_holder_to_claim();
     ended = 0; started = 0; failed = false;
@@ -319,7 +319,7 @@ inline settle() {
         :: else -> /* fenced out */
             d_step { release_locks(); ended = 0; outcome = absent };
 #ifndef UNORDERED
-            /* The second statement runs all the same, and another relay may be running a job of the lane. */
+            /* The second statement still runs, and another relay may be running a job of the lane. */
             advance(chain, true);
 #endif
             if
@@ -360,11 +360,12 @@ proctype Relay(byte me) {
     :: request == 0 && ANY_PENDING -> claim()
     :: request == 0 && (EXPIRED(1) || EXPIRED(2) || EXPIRED(3)) -> reclaim()
     :: request != 0 -> settle()
-    /* Killed while sending: nobody settles the job, and its lease expires. The next process has another name. */
+    /* The relay is killed while sending, so the job is never settled and its lease expires. The restarted process
+       has a different name. */
     :: atomic { request != 0 && kills > 0 ->
                 kills--; expired[request] = (owner[request] == me && state[request] == running);
                 request = 0; my_token = 0 }
-    /* Frozen or disconnected: the lease expires, and the result comes late. */
+    /* The relay is frozen or disconnected, so the lease expires and the result is written late. */
     :: atomic { request != 0 && expiries > 0 && owner[request] == me && state[request] == running ->
                 expiries--; expired[request] = true }
 #if CRASHES && defined(UNORDERED)
@@ -381,7 +382,7 @@ proctype Relay(byte me) {
 }
 
 #if defined(CANCEL) || defined(DISCARD)
-/* Locks the lane: waits for the holder's lock until the holder found is the one that is locked. */
+/* Locks the lane by locking its holder, and repeats until a new snapshot shows the same holder. */
 inline lock_lane() {
     last = 0;
     do
@@ -402,7 +403,7 @@ inline lock_lane() {
     last = 0
 }
 
-/* Ends the second job, unless it runs or has finished. */
+/* Cancels or discards the second job, unless that job is running or done. */
 proctype Operator(byte me) {
     mtype seen[JOBS + 1] = absent, outcome;
     bool is_due[JOBS + 1];
@@ -422,8 +423,8 @@ proctype Operator(byte me) {
         advance(false, false);
         commit_settle();
 #ifndef ONCE
-        /* By the time this has locked the lane, everything that began before that commit has ended. What begins later
-           sees the change. */
+        /* Once the lane is locked again, every transaction that began before the commit above has ended. Later
+           transactions see the change. */
         lock_lane();
         advance(false, false);
         commit_settle()
@@ -444,7 +445,7 @@ proctype Producer() {
 }
 
 #if CRASHES
-/* PostgreSQL crashes as a whole. An open transaction is repeated, which is as if it had not begun yet. */
+/* Crashes PostgreSQL, but only between transactions: retrying an aborted transaction equals starting later. */
 active proctype Database() {
     end: do
     :: d_step { crashes > 0 && busy[1] + busy[2] == 0 ->

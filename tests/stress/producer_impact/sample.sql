@@ -1,7 +1,7 @@
--- One look at the relay's sessions, and at the application's sessions that wait for somebody else.
+-- Takes one sample of the relay's sessions, and of the application's sessions that are blocked by other roles.
 --
--- pg_locks is read once, so that a waiter and its holder are of the same moment. pg_blocking_pids alone would also name
--- those who only wait further ahead.
+-- pg_locks is read only once, so that waiters and holders are consistent. pg_blocking_pids alone would also return
+-- sessions that are merely ahead in the lock queue.
 WITH locks AS MATERIALIZED (
     SELECT l.*, (l.locktype, l.database, l.relation, l.page, l.tuple, l.virtualxid, l.transactionid, l.classid, l.objid,
                  l.objsubid)::text AS tag,
@@ -14,7 +14,7 @@ sessions AS MATERIALIZED (
       FROM pg_stat_activity a
      WHERE a.datname = current_database()
 ),
--- An idle session reads a NOTIFY in a transaction that seems to have begun with its last statement.
+-- Idle sessions are excluded: they read a NOTIFY in a transaction that appears to date from their last statement.
 oldest AS (
     SELECT extract(epoch FROM clock_timestamp() - s.xact_start)::float8 AS age_s,
            concat_ws(', ', s.name, s.wait_event, left(split_part(s.query, E'\n', 1), 60)) AS doing

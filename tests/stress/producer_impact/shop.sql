@@ -1,4 +1,4 @@
--- The application's tables, and the endpoints of ten tenants. The session has set `shop.url` and `shop.products`.
+-- The application's tables, and the endpoints of ten tenants. The caller must set `shop.url` and `shop.products`.
 CREATE TABLE orders (id integer PRIMARY KEY, version integer NOT NULL DEFAULT 0);
 CREATE TABLE product (id integer PRIMARY KEY, stock integer NOT NULL DEFAULT 0, note text);
 CREATE TABLE enqueued_event (key text PRIMARY KEY);

@@ -1,5 +1,5 @@
--- The application's tables. The ledger has what was committed: the inserting transaction writes it, and retention does
--- not touch it.
+-- The application's tables. The ledger lists every committed job: a trigger writes it in the job's own transaction,
+-- and retention never deletes from it.
 CREATE SCHEMA shop;
 
 CREATE TABLE shop.entity (key text PRIMARY KEY, version integer NOT NULL DEFAULT 1);

@@ -1,5 +1,5 @@
--- The oracle's own record inside the database: every change of a job's status, or of whether it holds its lane, with the
--- snapshot of the statement that made it and the transaction it belongs to. So it can be asked exactly what that statement could see.
+-- A history table for the oracles. It records every change to a job's `status` or `holds_lane`, with the transaction id
+-- and the snapshot of the statement that made the change. An oracle can then tell exactly what that statement saw.
 CREATE SCHEMA chaos;
 
 CREATE TABLE chaos.entity (key text PRIMARY KEY);
@@ -30,7 +30,7 @@ CREATE INDEX ON chaos.history (job_id);
 
 ALTER TABLE outbox.job ADD COLUMN seen pg_snapshot;
 
--- STABLE, so that it runs with the snapshot of the statement that fired it, not with one of its own.
+-- The function is STABLE so that it uses the snapshot of the triggering statement instead of taking a new one.
 CREATE FUNCTION chaos.see() RETURNS trigger LANGUAGE plpgsql STABLE AS $$
 BEGIN
     NEW.seen := pg_current_snapshot();

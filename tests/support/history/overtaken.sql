@@ -1,6 +1,7 @@
--- Claims that should not have been: while the statement could see a lower job of the lane that was inserted and not
--- finished. A chained start sees its own transaction's settle, so what ended in the same transaction is finished.
--- A job let go by a dead head's destination (skip), or redriven out of order, is finished too.
+-- Finds claims that violated lane order: the claiming statement could see an unfinished job with a lower id in the same
+-- lane. A job counts as finished once it stops holding its lane, which includes a dead letter with `on_dead: skip`.
+-- A job settled in the claim's own transaction, as in a chained start, is also finished. Claims of jobs that were
+-- redriven out of order are exempt.
 WITH begun AS (
     SELECT h.job_id, h.destination, h.entity_key, h.xid, h.seen, h.at
       FROM chaos.history h

@@ -1,5 +1,5 @@
--- Jobs that a rule discarded although it did not apply, judged from the history alone. The destinations `ruled` have
--- the settings of rules.py.
+-- Uses the history table to find jobs that were discarded by a rule that did not apply to them. The destinations in the
+-- parameter `ruled` have the discard rules defined in rules.py.
 WITH job AS NOT MATERIALIZED (
     SELECT h.job_id, h.destination, h.entity_key, h.topic, h.xid, h.seen, h.since, h.wanted IS NOT FALSE AS passes,
            h.destination = ANY (%(ruled)s) AS ruled,
@@ -12,7 +12,7 @@ SELECT j.job_id, j.destination, d.discard_reason
   FROM chaos.history d
   JOIN job j ON j.job_id = d.job_id
  WHERE d.discard_reason NOT IN ('endpoint deleted', 'no subscriber')
-   AND (-- A person had revived it.
+   AND (-- An operator had replayed or redriven the job, which exempts it from discard rules.
         EXISTS (SELECT FROM chaos.history r
                  WHERE r.job_id = d.job_id AND r.was IN ('dead', 'done', 'discarded') AND r.at < d.at)
         OR CASE d.discard_reason
@@ -24,13 +24,13 @@ SELECT j.job_id, j.destination, d.discard_reason
                     WHERE n.job_id = d.superseded_by AND n.job_id > j.job_id
                       AND (n.destination, n.entity_key, n.topic) = (j.destination, j.entity_key, j.topic)
                       AND n.passes AND n.since <= d.at AND n.ends_at >= j.ends_at
-                      -- The successor was still to be sent.
+                      -- The superseding job was still waiting or running.
                       AND (SELECT s.holds_lane AND s.status <> 'dead'
                              FROM chaos.history s
                             WHERE s.job_id = n.job_id AND (s.xid = d.xid OR pg_visible_in_snapshot(s.xid, d.seen))
                             ORDER BY s.at DESC
                             LIMIT 1)
-                      -- No job of another topic stood between them, that was committed in order and still to be sent.
+                      -- No unsent job with another topic was committed in order between the two jobs.
                       AND NOT EXISTS (
                           SELECT
                             FROM job m

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # cgroups.sh NAME COMMAND...
-# Runs COMMAND as a child of process 1 of new namespaces, in new cgroups NAME below those of the caller. When COMMAND
-# ends or SIGTERM arrives, every process in them is killed and the cgroups are removed.
+# Runs COMMAND in new namespaces, as a child of their process 1, and in new cgroups called NAME below the caller's.
+# When COMMAND exits or SIGTERM arrives, all processes in those cgroups are killed and the cgroups are removed.
 set -euo pipefail
 name=$1
 shift
@@ -10,7 +10,7 @@ cgroups=()
 remove() {
     trap '' TERM INT HUP
     set +e
-    # The kernel kills the whole process namespace with its process 1, which --kill-child ties to unshare.
+    # Killing unshare kills process 1 (--kill-child), which makes the kernel kill the whole PID namespace.
     for child in $(jobs -p); do kill -KILL "$child"; done 2>/dev/null
     for cgroup in "${cgroups[@]}"; do
         for _ in {1..600}; do
@@ -23,7 +23,7 @@ remove() {
 trap remove EXIT
 trap 'exit 143' TERM INT HUP
 
-# Not memory: the cluster stays under the caller's limit, and nothing is created in that hierarchy.
+# The memory controller is omitted, so the cluster stays under the caller's memory limit.
 for controller in cpu cpuacct cpuset devices freezer pids; do
     own=$(sed -nE "s/^[0-9]+:([a-z_]+,)*$controller(,[a-z_]+)*://p" /proc/self/cgroup)
     parent=/sys/fs/cgroup/$controller$own
@@ -31,7 +31,7 @@ for controller in cpu cpuacct cpuset devices freezer pids; do
     cgroups+=("$parent/$name")
     mkdir -p "$parent/$name" # cpu and cpuacct may be one hierarchy
     case $controller in
-    cpu) echo 4096 >"$parent/$name/cpu.shares" ;; # by default the whole cluster would weigh as one process
+    cpu) echo 4096 >"$parent/$name/cpu.shares" ;; # by default, the cluster gets the CPU share of one process
     cpuset) for file in cpuset.cpus cpuset.mems; do cat "$parent/$file" >"$parent/$name/$file"; done ;;
     esac
 done

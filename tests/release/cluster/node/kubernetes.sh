@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs one node with its control plane in the current folder, until one of its programs ends. The folder gets
-# admin.conf, containerd.sock and a log for each program.
+# Runs a single-node Kubernetes cluster until one of its components exits. Writes admin.conf, containerd.sock and one
+# log per component to the current folder.
 set -euo pipefail
 here=$(dirname "$0")
 address=10.244.0.1 # also in bridge.conflist and kubelet.yaml
@@ -13,7 +13,7 @@ start() { # NAME COMMAND...
 # There is no default route, so no packet leaves the cluster.
 hostname node
 ip link set lo up
-# A bridge without an address of its own takes that of a port, and changes it when that pod ends.
+# Without a fixed MAC address, a bridge uses the address of a pod's port, and changes it when that pod exits.
 ip link add cni0 address 02:00:00:00:00:01 type bridge
 ip address add "$address/24" dev cni0
 ip link set cni0 up
@@ -39,14 +39,14 @@ until kubectl get --raw /readyz >/dev/null 2>&1; do sleep 0.5; done
 kubectl create clusterrolebinding admins --clusterrole cluster-admin --group kubeadm:cluster-admins
 kubectl create clusterrolebinding logs --clusterrole system:kubelet-api-admin --user kube-apiserver-kubelet-client
 
-# Without an election, a busy machine cannot cost them their lease.
+# Leader election is disabled, because these components could lose their lease on a busy machine.
 start kube-controller-manager kube-controller-manager --kubeconfig controller-manager.conf --leader-elect=false \
     --secure-port 0 --use-service-account-credentials --service-account-private-key-file pki/sa.key \
     --root-ca-file pki/ca.crt --flex-volume-plugin-dir /var/lib/volume-plugins --node-monitor-grace-period 10m
 start kube-scheduler kube-scheduler --kubeconfig scheduler.conf --leader-elect=false --secure-port 0
 
-# The kubelet must see a memory hierarchy. It gets a read-only one in a mount namespace of its own, where runc does not
-# find it; the volumes that it mounts still reach containerd. Limits on resources are therefore not enforced.
+# The kubelet requires a memory cgroup hierarchy. It gets a read-only one in its own mount namespace, hidden from runc.
+# Its volume mounts still propagate to containerd. As a result, resource limits are not enforced.
 start kubelet unshare --mount --propagation unchanged sh -ec '
     mount --make-rprivate /sys/fs/cgroup
     mount -t cgroup -o memory cgroup /sys/fs/cgroup/memory

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # mounts.sh FOLDER COMMAND...
-# Runs COMMAND where it can change nothing of the machine but FOLDER. A kubelet takes its machine for its own.
+# Runs COMMAND with no write access to the host except for FOLDER, because a kubelet reconfigures its machine.
 set -euo pipefail
 folder=$1
 shift
@@ -18,11 +18,11 @@ replace() { # FILE CONTENT
 replace /etc/hosts "127.0.0.1 localhost node"
 replace /etc/resolv.conf ""
 
-# Only the settings below net belong to a namespace.
+# Only the settings under /proc/sys/net are specific to the namespace, so the others are made read-only.
 mount --bind /proc/sys /proc/sys
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,ro /proc/sys
-# The kubelet writes these unless it reads these values.
+# The kubelet tries to write these settings unless they already have these values.
 replace /proc/sys/vm/overcommit_memory 1
 replace /proc/sys/vm/panic_on_oom 0
 replace /proc/sys/kernel/panic 10

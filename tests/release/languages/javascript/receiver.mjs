@@ -1,5 +1,5 @@
-// A receiver made of the services' own middleware, which prints its port. Its handlers name the event that they got
-// in the response header X-Handled.
+// A receiver built on GitHub's and Shopify's official webhook libraries. It prints its port at startup. Each handler
+// reports the event that it received in the response header X-Handled.
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { createNodeMiddleware, Webhooks } from "@octokit/webhooks";
@@ -25,7 +25,7 @@ async function shopify(request, response) {
   });
   const callback = async (topic, _shop, _body, id) => response.setHeader("X-Handled", `${topic} ${id}`);
   webhooks.addHandlers({ ORDERS_PAID: { deliveryMethod: DeliveryMethod.Http, callbackUrl: "/shopify", callback } });
-  // It throws after it has refused a request.
+  // `process` throws after it has sent the response that rejects a request.
   await webhooks.process({ rawBody: await text(request), rawRequest: request, rawResponse: response }).catch(() => {});
 }
 

@@ -1,4 +1,5 @@
-// Runs the scenario with page.mjs: `node main.mjs pg`, or `knex`, `drizzle` or `sequelize`.
+// Runs the producer scenario with the documentation examples in page.mjs.
+// Usage: node main.mjs pg|knex|drizzle|sequelize
 import { AsyncLocalStorage } from "node:async_hooks";
 import { context, propagation, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
@@ -47,7 +48,7 @@ if (process.argv[2] === "pg") {
 } else if (process.argv[2] === "sequelize") {
   const { PGDATABASE, PGUSER, PGHOST: host, PGPORT: port } = process.env;
   const sequelize = new Sequelize(PGDATABASE, PGUSER, "", { dialect: "postgres", host, port, logging: false });
-  console.warn = () => {}; // Sequelize warns of the COMMIT that the scenario makes fail.
+  console.warn = () => {}; // Sequelize warns about the COMMIT that this scenario deliberately fails.
   page.defineModels(sequelize);
   console.log(await inSpan(() => page.payWithSequelize(sequelize, 42, "19.99", page.currentTraceparent())));
   await refused(() => page.payWithSequelize(sequelize, 13, "19.99"));

@@ -1,4 +1,4 @@
-// Checks that page.mjs handles copies that arrive at the same time.
+// Checks that the documented receiver in page.mjs handles concurrent duplicate requests.
 import assert from "node:assert";
 import pg from "pg";
 import { receive } from "./page.mjs";
@@ -9,7 +9,7 @@ const credit = (client, body) => client.query("UPDATE account SET balance = bala
 const copies = Array.from({ length: 8 }, (_, n) => receive(pool, `key-${n % 2}`, "10", credit));
 assert.deepStrictEqual(await Promise.all(copies), Array(8).fill(200));
 
-// The first copy fails after its effect, while the second one waits for it.
+// The first request fails after applying its update, while the duplicate request is waiting for it.
 let fail;
 const failed = new Promise((_, reject) => (fail = reject));
 let inside;
@@ -28,7 +28,7 @@ assert.strictEqual(await second, 200);
 const slow = receive(pool, "key-4", "10", async (client, body) => {
   await credit(client, body);
   const impatient = new pg.Pool({ max: 1 });
-  // The page with its lock timeout reduced to 0.1 s.
+  // The same example with its lock timeout reduced to 0.1 s.
   const { receive: receiveImpatiently } = await import("./short_timeout.mjs");
   assert.strictEqual(await receiveImpatiently(impatient, "key-4", "10", credit), 409);
   await impatient.end();

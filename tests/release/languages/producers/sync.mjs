@@ -1,4 +1,4 @@
-// Makes the database match the Sequelize models of page.mjs: `node sync.mjs alter`, or `force`.
+// Syncs the database schema with the Sequelize models in page.mjs. Usage: node sync.mjs alter|force
 import { Sequelize } from "sequelize";
 import { defineModels } from "./page.mjs";
 
