@@ -112,7 +112,7 @@ async def test_parent_based_samplers_follow_the_producers_sampling_decision(
     lab = sampling(sampler, argument)
     await lab.deliver(SAMPLED, UNSAMPLED, None)
     assert [sampled_flag(headers) for headers in lab.sent] == [True, False, alone]
-    assert ids(await lab.spans()) == ["0", "2"] if alone else ["0"]
+    assert ids(await lab.spans()) == (["0", "2"] if alone else ["0"])
 
 
 @pytest.mark.parametrize("sampler", ["always_on", "always_off", "traceidratio"])
