@@ -1,6 +1,6 @@
-"""Writes the generated files (`make generate`). With --check, it names those that are out of date (`make lint`).
+"""Writes the generated files (`make generate`). With --check, lists outdated files instead (`make lint`).
 
-With names, it runs only those of the generators that run on request.
+The slow generators run only if they are named as arguments.
 """
 
 import argparse
@@ -12,26 +12,31 @@ from pathlib import Path
 from relay.cli import completion_stubs
 from tests.support.chart import helm
 from tests.support.repository import ROOT
-from tools.generators import catalog as snapshot
-from tools.generators import changes_table, cli_reference, nightly_results, reference
-from tools.generators import chart_golden as golden
-from tools.generators import chart_readme as table
-from tools.generators import chart_schema as settings
-from tools.generators.completion import render_stubs as outlined
+from tools.generators import (
+    catalog,
+    changes_table,
+    chart_golden,
+    chart_readme,
+    chart_schema,
+    cli_reference,
+    completion,
+    nightly_results,
+    reference,
+)
 
 # The chart is rendered last, because Helm checks the values against the chart's schema.
 GENERATORS: dict[Path, Callable[[], str]] = {
-    snapshot.OBJECTS: snapshot.render_objects,
-    snapshot.HISTORY: snapshot.render_history,
-    snapshot.CATALOG: snapshot.render_catalog,
+    catalog.OBJECTS: catalog.render_objects,
+    catalog.HISTORY: catalog.render_history,
+    catalog.CATALOG: catalog.render_catalog,
     reference.PAGE: reference.reference,
-    completion_stubs.FILE: outlined,
+    completion_stubs.FILE: completion.render_stubs,
     cli_reference.PAGE: cli_reference.render_cli_reference,
     changes_table.PAGE: changes_table.render_page,
     nightly_results.PAGE: nightly_results.render_page,
-    settings.SCHEMA: settings.schema,
-    helm.CHART / "README.md": table.readme,
-    golden.FILE: golden.render,
+    chart_schema.SCHEMA: chart_schema.schema,
+    helm.CHART / "README.md": chart_readme.readme,
+    chart_golden.FILE: chart_golden.render,
 }
 #: Modules in tools/generators that run only when requested by name, because they are slow or produce images that differ
 #: from run to run. Each has a `main` function.

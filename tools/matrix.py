@@ -1,6 +1,6 @@
-"""Runs the database tests once on each PostgreSQL from 14 to 18 and with each Python of this machine.
+"""Runs the database tests on PostgreSQL 14 to 18, and with each installed Python version.
 
-Each Python gets an environment of its own below .cache/matrix, kept for the next run.
+Each Python version gets its own environment in .cache/matrix, which later runs reuse.
 """
 
 import argparse

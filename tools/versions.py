@@ -1,6 +1,6 @@
-"""Runs tests with the lowest and with the newest versions of the dependencies that are allowed.
+"""Runs tests with the oldest and the newest allowed versions of the dependencies.
 
-The gate only tries those in requirements*.txt. Each run resolves the versions again, into .cache/versions.
+CI tests only the versions in requirements*.txt. Each run resolves the versions again, into .cache/versions.
 """
 
 import argparse

@@ -21,7 +21,7 @@ from relay.local.sandbox import Sandbox
 # A file belongs to the first component that has a substring matching the file's path.
 PARTS = {
     "psycopg, and its pool": ("psycopg",),
-    "the HTTP client": ("relay/http/", "httptools", "relay/http/senders/sender"),
+    "the HTTP client": ("relay/http/", "httptools"),
     "asyncio": ("asyncio/", "selectors.py"),
     "claim": ("relay/engine/claim", "relay/engine/lease_owner", "relay/engine/leases"),
     "settle": ("relay/engine/settle", "relay/engine/lanes"),
