@@ -135,7 +135,8 @@ class RecordingChecker:
         fired = alerts.fired_alerts(self._recording, self._end_s)
         for each in fired:
             cause = causes.find_cause(each, self._causes)
-            text = f"{format_time(each.from_s)} to {format_time(each.until_s)} {each.severity} {each.name} {each.destination}"
+            period = f"{format_time(each.from_s)} to {format_time(each.until_s)}"
+            text = f"{period} {each.severity} {each.name} {each.destination}"
             if cause:
                 self._report(f"{text}: {cause.text}")
             else:

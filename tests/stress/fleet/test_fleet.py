@@ -45,7 +45,7 @@ RETURNING id
 
 @dataclass(frozen=True)
 class Phases:
-    """Monotonic times of the run: when the limits were lifted, the stable phases, and when the frozen replica resumed."""
+    """Monotonic times: when the limits were lifted, the stable phases, and when the frozen replica resumed."""
 
     ended_s: float
     stable_s: Sequence[tuple[float, float]]
