@@ -38,7 +38,7 @@ async def resolve_and_print_range(
 ) -> tuple[Selection, TimeRange | None]:
     """Converts relative --since and --until values to timestamps, and prints the range on standard error.
 
-    `event`, such as "died", names the filtered timestamp in that message.
+    `event` is a verb, such as "died", that tells the user which of a job's timestamps the range applies to.
     """
     selection, time_range = await resolve_range(database, selection)
     if time_range is not None:
@@ -47,7 +47,7 @@ async def resolve_and_print_range(
 
 
 async def check_destination(database: Database, jobs: BulkOperation, selection: Selection, settings: Settings) -> None:
-    """Raises RelayError if --destination is neither configured nor registered, unless `jobs` finds jobs for it."""
+    """Raises RelayError if --destination is not configured, is not registered, and has no jobs for this operation."""
     if (name := selection.destination) is not None and name != ALL_ENDPOINTS and not await jobs.has_jobs(name):
         await Destinations(database).reject_unknown_filter(name, settings.destinations)
 
@@ -110,8 +110,8 @@ async def change_jobs(
         if operation_class is DeadLetters:
             warn_endpoints_excluded(selection, settings)
         pinned = await jobs.pin(selection)
-        # Restrict the operation to the jobs that the user confirms. An erasure is exempt: it must be complete, so it
-        # also covers jobs that appear while the prompt is open.
+        # Change only the jobs that are counted for the confirmation prompt. An erasure must be complete, so it also
+        # covers jobs that appear while the prompt is open.
         if not (yes or dry_run or operation_class is Erasure):
             jobs.restrict_to_next_count()
 

@@ -129,7 +129,7 @@ def _scoped_message(result: CheckResult, names: Sequence[str]) -> str:
 
 
 def _suggests_resume(result: CheckResult) -> bool:
-    """Whether a remedy suggests `relay resume`, which needs --database so that it does not affect every database."""
+    """Whether a suggested fix includes `relay resume`, which would affect every database unless given --database."""
     return any(suggests_command(finding.remedy, "resume") for finding in result.findings)
 
 

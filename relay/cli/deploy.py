@@ -127,7 +127,8 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
         async with open_database(db_settings, wake=True) as database:
             registry, to_retire = Destinations(database, actor=current_actor()), retire
             if is_multidb and retire:
-                # Retire only the names that this database has: a database added later may never have had them.
+                # Retire only the destinations that this database knows. A newer database may never have had some of
+                # them.
                 existing = {*db_settings.destinations, *(entry.name for entry in await registry.registered())}
                 to_retire = tuple(name for name in retire if name in existing)
                 found_names.update(to_retire)

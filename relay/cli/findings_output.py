@@ -42,7 +42,7 @@ def _group_lines(first: Finding, group: Mapping[str, Finding]) -> list[str]:
     if any(finding.cause != first.cause for finding in group.values()):
         first = replace(first, cause=f"in {names[0]}, {first.cause}")
     if names[1:]:
-        first = replace(first, headline=f"in {names[0]}, {first.headline}")  # its counts cover only that database
+        first = replace(first, headline=f"in {names[0]}, {first.headline}")  # counts are for that database only
     # Always add --database to the suggested command. Without it, `relay resume` would affect every database.
     return _finding_lines(first.in_database("NAME" if names[1:] else names[0]), subject)
 

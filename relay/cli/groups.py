@@ -6,7 +6,8 @@ _RETRY_SYNONYMS, _REMOVE_SYNONYMS = (
     ("retry", "redrive", "replay", "resend", "requeue"),
     ("cancel", "discard", "delete", "remove"),
 )
-# For each group, maps subcommand names that users may try, from other tools or groups, to the commands to suggest.
+# For each command group, maps an unknown subcommand name to the commands to suggest instead. Users may know these names
+# from other tools or other groups.
 _SUGGESTIONS: dict[str, dict[str, tuple[str, ...]]] = {
     "dead": {**dict.fromkeys(_RETRY_SYNONYMS, ("dead redrive",)), **dict.fromkeys(_REMOVE_SYNONYMS, ("dead discard",))},
     "job": {

@@ -27,7 +27,7 @@ from relay.text.times import format_time
 
 # Endpoint descriptions are truncated to this length in tables, because tenants can write very long descriptions.
 _MAX_DESCRIPTION_LENGTH = 40
-# The reasons for a delay that a job's history table already shows, so they need no separate breakdown.
+# If a job waited only for these reasons, the table of waits is omitted, because the history table already shows them.
 _REASONS_IN_HISTORY = frozenset({"failures", "dead", "redrive", "replay"})
 
 
@@ -215,7 +215,7 @@ def _endpoint_text(destination: str | None, endpoint: EndpointLabel | None) -> s
 
 
 def dead_letters_text(jobs: Sequence[JobSummary], *, reached_limit: int | None) -> str:
-    """Formats the table of `relay dead list`. `reached_limit` is the --limit value if a database reached it."""
+    """Formats the table of `relay dead list`. `reached_limit` is --limit if any database returned that many rows."""
     header = ("ID", "DESTINATION", "TOPIC", "ENTITY", "DEAD SINCE", "ATTEMPTS", "BEHIND", "ERROR")
     lines = _jobs_table(header, [_dead_letter_row(job) for job in jobs], jobs) if jobs else []
     more = f"; there may be more: try --limit {10 * reached_limit}" if reached_limit else ""

@@ -100,7 +100,7 @@ def invoke() -> NoReturn:
     """Runs the command given in `sys.argv` and exits the process with the command's exit code."""
     try:
         sys.exit(main(prog_name="relay", standalone_mode=False))
-    except RelayError as error:  # a failed write of click's own output, such as --help
+    except RelayError as error:  # raised if click cannot write its own output, such as --help
         _fail(error)
     except click.ClickException as error:
         _drop_unlikely_suggestions(error)

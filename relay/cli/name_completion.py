@@ -16,7 +16,7 @@ from click.shell_completion import CompletionItem
 
 from relay.errors import ConfigError
 
-# The form of a valid name. The configuration is not validated here, so other keys must not be passed to the shell.
+# Completion does not validate the configuration, so only names that match this pattern are passed to the shell.
 _NAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 
 

@@ -132,8 +132,8 @@ async def _read_status(database: Database, settings: Settings, destination: str 
     if destination is None:
         return snapshot
     known = {entry.name: entry for entry in snapshot.destinations}
-    # When the command runs on all databases, a database that raises this error is omitted from the output. Do not raise
-    # it for a configured destination, because that would hide that the destination is not registered there.
+    # When the command runs on all databases, UnknownDestinationError drops this database from the output. Do not raise
+    # it for a configured destination: the output must show that the destination is not registered in this database.
     if destination not in known and not (OUTPUT_CONTEXT.get().all_databases and destination in settings.destinations):
         raise UnknownDestinationError(unknown_destination_error(destination, known))
     lanes = [lane for lane in snapshot.lanes if lane.destination == destination]

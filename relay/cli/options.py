@@ -115,7 +115,7 @@ def discard_reason_option(reasons: tuple[DiscardReason, ...], help_text: str) ->
 
 
 def since_option(event: str) -> Option:
-    """Returns the --since option. `event`, such as "inserted", names the filtered timestamp in the help text."""
+    """Returns the --since option. `event` is the verb in its help text, as in "Select jobs inserted at or after"."""
     return click.option(
         "--since",
         metavar="TIME",

@@ -34,7 +34,7 @@ OUTPUT_CONTEXT = contextvars.ContextVar("subject", default=_DEFAULT_CONTEXT)
 
 @contextlib.contextmanager
 def database_context(database: str) -> Iterator[None]:
-    """Attributes output within the block to `database`, the value of --database. New tasks inherit the setting."""
+    """Marks output within the block, including that of new tasks, as being about `database` (from --database)."""
     token = OUTPUT_CONTEXT.set(OutputContext(database))
     try:
         yield

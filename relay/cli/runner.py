@@ -149,7 +149,8 @@ def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
-    # Do not split a `Message` into lines: plain strings would lose the record of which parts are inline code.
+    # Print a `Message` whole. Splitting it would produce plain strings, which do not record which parts are inline
+    # code.
     for line in [str(error)] if isinstance(str(error), Message) else str(error).splitlines():
         print_notice(line)
     match error:

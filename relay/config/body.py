@@ -17,9 +17,9 @@ _STRING_BODY_ERROR = (
 
 @dataclass(frozen=True, slots=True)
 class ConfiguredBody:
-    """A parsed body template and its secrets, each with its key path within the body.
+    """A parsed request body template, and the key path of each secret in the template.
 
-    An unreadable secret is an empty string in `parsed`.
+    In `parsed`, an unreadable secret is replaced by an empty string.
     """
 
     parsed: BodyTemplate

@@ -79,8 +79,8 @@ def merge_reloadable(wanted: Settings, running: Settings) -> Settings:
         raise wanted.origin.error([KeyProblem((), text)])
     kept = {section: getattr(running, section) for section in RESTART_SECTIONS}
     if wanted.endpoints.is_present and running.endpoints.is_present:
-        # If `relay sync` missed a database, the replica syncs that database under the reloaded `registry.generation`.
-        # The endpoint settings that it writes must belong to the same generation.
+        # A replica registers the configuration itself in any database that `relay sync` missed, using the reloaded
+        # `registry.generation` (rollout number). The endpoint settings that it writes must be the reloaded ones too.
         synced = {key: getattr(wanted.endpoints, key) for key in SYNCED_KEYS}
         kept["endpoints"] = running.endpoints.model_copy(update=synced)
     settings = wanted.model_copy(update=kept)
@@ -88,7 +88,7 @@ def merge_reloadable(wanted: Settings, running: Settings) -> Settings:
 
 
 def _is_reread_on_connect(path: str, running: Settings, wanted: Settings) -> bool:
-    """Whether the key is a database secret that keeps its file name. Such files are reread for each new connection."""
+    """Whether `path` is a database secret whose file name is unchanged. Each new connection rereads such a file."""
     section, _, key = path.partition(".")
     before, after = (getattr(settings.database, key, None) for settings in (running, wanted))
     files = [value.file for value in (before, after) if section == "database" and isinstance(value, Secret)]
@@ -102,8 +102,8 @@ def _defining_path(path: KeyPath, *settings: Settings) -> KeyPath:
 
 def _comparable_values(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
     yield from _flatten(configuration.settings.model_dump(exclude={"destinations"}), ())
-    # Overrides the value from `model_dump`. Explicitly setting the default budget counts as a change, because only an
-    # unset budget is lowered to fit the memory limit.
+    # Compare the budget as written, instead of the value from `model_dump`. Only an unset budget is lowered to fit the
+    # memory limit, so setting the budget counts as a change even if the value equals the default.
     yield ("replica", "payload_budget_bytes"), configuration.settings.replica.explicit_payload_budget
     for destination in configuration.destinations:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
@@ -111,7 +111,8 @@ def _comparable_values(configuration: Configuration) -> Iterator[tuple[KeyPath, 
         # These fields are derived from other settings, so they are not compared.
         del keys["redactions"], keys["auth"], keys["endpoint_context"], keys["early_off_by"]
         keys |= {f"{kind}_statuses": statuses for kind, statuses in keys.pop("statuses").items()}
-        # Setting a retry delay, even to its default value, changes the default of `early`, so it counts as a change.
+        # Setting a retry delay turns `retry.early` off by default, so it is a change even if it equals the default
+        # delay.
         retry = configuration.settings.destinations[destination.name].retry
         keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.explicit_delay_keys}
         if destination.auth is not None and keys["headers"].get("Authorization") == "":

@@ -162,7 +162,7 @@ def validation_problems(error: ValidationError, tree: type[BaseModel]) -> Iterat
     errors = error.errors(include_url=False)
     unknown = {details["loc"] for details in errors if details["type"] == "extra_forbidden"}
     for details in errors:
-        # Every destination inherits an unknown key from `defaults`, but only the hint for `defaults` applies.
+        # An unknown key in `defaults` is inherited by every destination. Report it only once, under `defaults`.
         location = details["loc"]
         if location in unknown and location[0] == "destinations" and ("defaults", *location[2:]) in unknown:
             continue

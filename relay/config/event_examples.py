@@ -52,7 +52,7 @@ _EXAMPLES: Mapping[str, list[tuple[str | None, Mapping[str, object]]]] = {
 
 
 class ExampleEvent(NamedTuple):
-    """The job fields that a request template can read. Relay events never have a tenant, even endpoint events."""
+    """The job fields that a request template can read. The relay's own events never have a tenant."""
 
     payload: Mapping[str, Any]
     entity_key: str | None = None

@@ -51,8 +51,8 @@ class _RequiredField(NamedTuple):
     def is_missing_from(self, event: ExampleEvent) -> bool:
         if self.path is not None:
             return matches_predicate(Exists(self.path, wanted=False), event.payload)
-        # {database} is validated elsewhere, so it gets a dummy value. Fields that `path_values` does not return exist
-        # on every job.
+        # "any" is a dummy database name, because the {database} field is validated elsewhere. A field that
+        # `path_values` does not return is never missing, because every job has it.
         return path_values(event, "any").get(self.name.removesuffix("_sha256"), "") is None
 
     @property
@@ -99,7 +99,7 @@ def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
 def _missing_fields(
     entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> dict[_RequiredField, bool]:
-    """Map each required field that a topic's events can lack to True if all lack it, or False if only some do."""
+    """Return the required fields that events can lack. The value is True if all events lack the field, else False."""
     missing = {}
     for field, condition in _fields_with_conditions(entry, examples, conditions):
         lacking = [example for example in examples if field.is_missing_from(example)]
@@ -135,7 +135,7 @@ def _required_fields(key: str, template: RequestTemplate) -> Iterator[_RequiredF
 
 
 def _can_match(predicate: Predicate, event: ExampleEvent) -> bool:
-    """Whether the predicate could be true for some event with the same fields as the example, but any values."""
+    """Whether the predicate could match an event that has the example's fields, whatever their values are."""
 
     def results_of(test: Condition) -> set[bool]:
         return {True, False} if _depends_on_values(test, event) else {matches_predicate(test, event.payload)}

@@ -1,12 +1,11 @@
-"""The settings that existed in old releases.
+"""The settings that existed in old releases, which `shared_variables` needs for backward compatibility.
 
-In these releases, one variable could both override a setting and serve an `{env: NAME}` reference. `shared_variables`
-uses these lists for backward compatibility. Do not add to them: a variable that is used in a reference never overrides
-a newer setting.
+In those releases, one environment variable could both override a setting and supply the value of an `{env: NAME}`
+reference. Do not add newer settings here: a variable that is used in a reference must never override them.
 """
 
 _ADDED = (
-    # schema 9
+    # Keys in the release with schema version 9
     """
     database database.connect_timeout_s database.dsn database.listen_dsn database.pool_size database.prepared_statements
     database.statement_timeout_s defaults defaults.connect_timeout_s defaults.deadline_s defaults.egress
@@ -21,7 +20,7 @@ _ADDED = (
     retention.attempt_s retention.batch retention.dead_s retention.done_s retention.sweep_s web web.admin_token web.host
     web.port web.viewer_token
     """,
-    # schema 32
+    # Keys added by the release with schema version 32
     """
     database.connection_max_age_s database.password defaults.blocked_after_s defaults.connection_max_age_s
     defaults.failing_after_s defaults.max_in_flight_total defaults.pause_after_s defaults.rate_per_s_total
@@ -30,12 +29,12 @@ _ADDED = (
     destinations.rate_per_s_total destinations.retention destinations.signatures replica.idle_poll_s tracing
     tracing.attempts web.metrics_destinations web.trusted_proxies web.trusted_user_header web.viewer_payloads
     """,
-    # schema 42
+    # Keys added by the release with schema version 42
     """
     defaults.max_age_s destinations.filter destinations.latest_only destinations.max_age_s replica.connection_budget
     web.admin_path
     """,
-    # schema 44
+    # Keys added by the release with schema version 44
     """
     endpoints endpoints.connect_timeout_s endpoints.deadline_s endpoints.disable_after_s endpoints.discard_after_s
     endpoints.egress endpoints.enabled endpoints.failing_after_s endpoints.insecure_http endpoints.keys

@@ -30,8 +30,8 @@ _CREDENTIAL_FIELDS = {"url", "headers", "auth", "httpx", "insecure_http", "secre
 _CONVERTED_FIELDS = {"proxy", "retry", "success_statuses", "rate_limit_statuses", "retention", "tls", "requests"}
 #: The `endpoints` settings that `relay sync` writes to the database.
 SYNCED_KEYS = ("topics", "enabled", "max_per_tenant", "insecure_http", "collect_disabled_s")
-# The `endpoints` settings that go to the destination template or need conversion. All others are copied to the
-# `EndpointPolicy` field of the same name.
+# The `endpoints` settings that go into the `Destination` used as a template for all endpoints, or that need conversion.
+# All other settings are copied to the `EndpointPolicy` field of the same name.
 _ENDPOINT_TEMPLATE_FIELDS = {"deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s"}
 _CONVERTED_ENDPOINT_FIELDS = {
     "keys",

@@ -29,8 +29,8 @@ from relay.errors import ConfigError
 from relay.model.database_identity import DatabaseIdentity, IdentityDsn, Provider
 from relay.rules.payload_budget import DEFAULT_BYTES
 
-#: Limits per replica and database server on concurrent visits (brief connections that check a database for work).
-#: Retries of failed visits have their own, additional limit.
+#: A replica briefly connects to each sleeping database to check for work (a "visit"). These limit its concurrent visits
+#: to one database server. Retries of failed visits are limited separately.
 MAX_CONCURRENT_VISITS, MAX_CONCURRENT_RETRIES = 4, 2
 
 

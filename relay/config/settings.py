@@ -41,7 +41,7 @@ _ASSUMED_LISTED_DATABASES = 256
 
 
 class Settings(BaseSettings):
-    """The whole tree. It reads no file and no environment variable; `relay.config.load` does."""
+    """The root of the settings tree. It reads no files or environment variables; `relay.config.load` does that."""
 
     model_config = SettingsConfigDict(
         env_prefix="RELAY_",
@@ -171,7 +171,7 @@ class Settings(BaseSettings):
         return max_attempts | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
 
     def destinations_without_secrets(self) -> dict[str, model.Destination]:
-        """Return destinations with only their request templates and key suffix, which requires no secrets."""
+        """Return partial destinations with only the request templates and key suffix, so that no secret is needed."""
         return {
             name: model.Destination(name, "", requests=resolve_requests(section), key_suffix=section.key_suffix)
             for name, section in self.destinations.items()

@@ -1,8 +1,8 @@
-"""Handles a variable that is named after a setting, like RELAY_WEB_PORT, and is also used in `{env: NAME}`.
+"""Handles an environment variable that both names a setting (RELAY_WEB_PORT) and is used in `{env: NAME}`.
 
-Normally such a variable serves only the reference, and does not override the setting. The old releases in
-`released_keys` used it for both purposes. For backward compatibility, a configuration that is valid in one of those
-releases keeps the behavior of the earliest release that accepts it.
+Normally such a variable only supplies the value of the reference, and does not override the setting. In the old
+releases listed in `released_keys`, it did both. For backward compatibility, a configuration that is valid in one of
+those releases keeps the behavior of the earliest release that accepts it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,7 +17,7 @@ from relay.text.escaping import printable
 def reference_only_variables(
     content: Mapping[str, Any], overrides: Mapping[KeyPath, str], values: Mapping[str, Any]
 ) -> set[str]:
-    """Return the variables that serve only references, and must not override the settings that they are named after.
+    """Return the RELAY_* variables that only supply `{env: NAME}` references, and must not override a setting.
 
     `content` is the parsed file. `overrides` maps key paths to the names of the RELAY_* variables that are set.
     `values` contains the values of those variables by section and key, and may also contain references.
@@ -29,7 +29,7 @@ def reference_only_variables(
     reference_only = set()
     for path, name in overrides.items():
         reference_paths = [reference_path for reference_path, variable in references if variable == name]
-        # A key that references its own variable gets the same value from the override, so there is no conflict.
+        # There is no conflict if a setting references its own variable, as in `web.port: {env: RELAY_WEB_PORT}`.
         if not reference_paths or path in reference_paths:
             continue
         release = _first_release_with(format_key_path(path))

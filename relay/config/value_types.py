@@ -170,7 +170,10 @@ def _number(value: object) -> object:
 
 
 def _port(value: object) -> object:
-    """Accept a port number, or a reference to one. An unset variable means 0, because most commands need no port."""
+    """Accept a port number, or an `{env: NAME}` or `{file: PATH}` reference to one.
+
+    A reference to an unset variable gives port 0 instead of an error, because most commands need no port.
+    """
     if not isinstance(value, Secret):
         return _number(value)
     if value.file is None and value.error:

@@ -245,7 +245,8 @@ class _Subscriptions:
         self._parents: dict[str, str] = {}
         # Maps each topic or pattern to one destination that subscribes to it.
         self._by_topic: dict[str, str] = {}
-        # Maps each prefix to destinations (at least one per set) with a topic or pattern that begins with the prefix.
+        # Maps each topic prefix to destinations that subscribe to a topic or pattern with that prefix. One destination
+        # may stand in for all the destinations already merged with it.
         self._by_prefix: dict[str, list[str]] = {}
 
     def add(self, name: str, topics: tuple[str, ...]) -> None:
@@ -282,8 +283,8 @@ class _Subscriptions:
 def _prefixes(topic: str) -> list[str]:
     """Return the topic's prefixes that end in a dot, plus the empty prefix if the pattern `*` matches the topic."""
     prefixes = [topic[: index + 1] for index, character in enumerate(topic) if character == "."]
-    # `*` does not match the relay's own events. `relay.*` is treated like an event topic, because applications rarely
-    # have topics of their own under it.
+    # The pattern `*` does not match the relay's own events. Assume that it does not overlap `relay.*` either, because
+    # applications rarely have topics of their own with that prefix.
     return prefixes if is_event_topic(topic) or topic == "relay.*" else ["", *prefixes]
 
 

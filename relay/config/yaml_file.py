@@ -141,8 +141,8 @@ class _Reader:
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
-        # A number that lost digits is an error in a filter, which would discard the wrong jobs, and in a body, which
-        # would send the wrong number. Other settings get at most a warning, so that existing files still load.
+        # If parsing dropped digits from a number, a filter would discard the wrong jobs and a body would send the wrong
+        # number, so both report an error. Other settings get at most a warning, so that existing files still load.
         if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (
             problem := lost_digits_message(node, value)
         ):
@@ -152,7 +152,10 @@ class _Reader:
         return value
 
     def _warn_if_ambiguous(self, node: ScalarNode, value: ScalarValue, path: KeyPath) -> None:
-        """Warn at most once per scalar. An alias can reuse a scalar with another `ValueKind`, so check each kind."""
+        """Warn if YAML probably misparsed the scalar, at most once per scalar.
+
+        A YAML alias can reuse the scalar in settings that accept different kinds of value, so each kind is checked.
+        """
         kind = ValueKind.JSON if self._is_filter else value_kind(path)
         if (id(node), kind) in self._checked or len(self.ambiguities) >= _MAX_AMBIGUITIES:
             return
@@ -185,7 +188,7 @@ class _Reader:
     def _require_colon(self, key: Node, value: Node, path: KeyPath) -> None:
         """Reject a key without a colon, such as `c` in `{a: b, c}`.
 
-        The key is not quoted in the error, because it may be the rest of a password that contains a comma.
+        The error omits the key, because the key may be the rest of a password that contains a comma.
         """
         is_empty = value.start_mark.index == value.end_mark.index
         is_known = isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)

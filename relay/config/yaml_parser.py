@@ -151,7 +151,7 @@ def _convert_error(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
     mark = error.problem_mark or error.context_mark
     message = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
     if mark and "cannot start any token" in message:
-        # The character is a tab, @, % or `.
+        # PyYAML reports this error for a tab, "@", "%" or "`".
         character = text[mark.index]
         message += (
             "; indent with spaces, not tabs"

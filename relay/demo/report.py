@@ -129,7 +129,10 @@ class Summary:
 
 @dataclass(slots=True)
 class _LastRequest:
-    """The last request in a lane. `free_s` maps each sequence number to the time when the preceding request ended."""
+    """The last request for one destination and entity.
+
+    `free_s` maps each job's sequence number to the time when the request before that job's first request ended.
+    """
 
     sequence: int = 0
     ended_s: float = 0.0
@@ -176,10 +179,11 @@ class Counters:
             self.delivered.add(delivery)
 
     def _out_of_order(self, request: ReceivedRequest) -> bool:
-        """Whether the request repeats an older job, precedes the previous job's acceptance, or overlaps a request.
+        """Whether the request violates the ordering of its destination and entity.
 
-        The receiver can log an abandoned request arbitrarily late. If the lane has already reached that job, the
-        request is out of order only if it started before the lane was free.
+        It does if it is for an older job than the last request, overlaps that request, or is for a new job although the
+        previous job was not accepted. The receiver can log an abandoned request arbitrarily late. If its job or a later
+        job was already seen, such a request only has to start after the requests for earlier jobs ended.
         """
         last = self._lanes[request.destination, request.entity]
         free_s = last.free_s.setdefault(request.sequence, last.ended_s)

@@ -74,7 +74,8 @@ def libpq_dsn(dsn: str) -> str:
 @contextlib.contextmanager
 def database_lock(dsn: str) -> Iterator[None]:
     """Holds the advisory lock that serializes test processes on this database. May raise RelayError."""
-    # The lock is reentrant: a test that requests the fixture dynamically starts the relay while it holds the lock.
+    # Allow reentry: if a test requests the `outbox` fixture dynamically, the relay starts while the lock is already
+    # held.
     if dsn in _LOCKED_DSNS:
         yield
         return
@@ -167,7 +168,8 @@ class JobStore:
         """
         rows = self._run("unfinished", from_id=from_id, tenant=tenant)
         if not rows and from_id:
-            # A lower id may have been committed or redriven meanwhile.
+            # Search again from the start: a job with a lower id may have been committed or redriven since the last
+            # call.
             rows = self._run("unfinished", from_id=0, tenant=tenant)
         return next((job_id for (job_id,) in rows), None)
 

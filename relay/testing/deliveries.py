@@ -11,7 +11,8 @@ class Deliveries:
     """Received requests, indexed by topic and by tenant to avoid scanning all of them. Not thread-safe."""
 
     def __init__(self) -> None:
-        # Requests to destinations that `take` has not returned yet, keyed by arrival number.
+        # The requests that `take` has not returned yet, keyed by arrival number. Excludes requests to tenants'
+        # endpoints.
         self._remaining: dict[int, Received] = {}
         self._count = 0
         self._positions_by_topic: defaultdict[str | None, deque[int]] = defaultdict(deque)
@@ -30,7 +31,7 @@ class Deliveries:
             self._positions_by_topic[received.topic].append(self._count)
 
     def take(self, topic: str) -> Received | None:
-        """Removes and returns the oldest request to a destination that has this topic and got a 2xx response."""
+        """Removes and returns the oldest request with this topic that got a 2xx. Ignores tenants' endpoints."""
         positions = self._positions_by_topic[topic]
         return self._remaining.pop(positions.popleft()) if positions else None
 
@@ -44,17 +45,17 @@ class Deliveries:
         return self._remaining.pop(position)
 
     def add_retry(self, received: Received) -> None:
-        """Records a retry in place of the same job's earlier request, whose 2xx response failed `success_when`."""
+        """Replaces a job's recorded request with its retry. The relay retries after a 2xx that fails `success_when`."""
         for position in self._positions_by_topic[received.topic]:
             if self._remaining[position].sequence == received.sequence:
                 self._remaining[position] = received
 
     def remaining_topics(self) -> list[str]:
-        """Returns the topic of each request to a destination that `take` has not returned yet."""
+        """Returns the topics of the requests that `take` has not returned yet. Ignores tenants' endpoints."""
         return [str(received.topic) for received in self._remaining.values()]
 
     def for_tenant(self, tenant: str) -> list[Received]:
-        """Returns the requests to the tenant's endpoints that got a 2xx response."""
+        """Returns the requests that the tenant's endpoints accepted with a 2xx response."""
         return list(self._by_tenant[_tenant_from_path(tenant_path(tenant))])
 
 

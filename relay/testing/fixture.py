@@ -110,9 +110,9 @@ class Outbox:
         threading.Thread(target=self._listener.run, daemon=True).start()
 
     def delivered(self, topic: str) -> Received:
-        """Waits for the next request to a destination that has this topic and got a 2xx response, and returns it.
+        """Waits until a destination accepts a request with this topic (a 2xx response), and returns the request.
 
-        With `success_when`, the response body must pass that check too.
+        If the destination sets `success_when`, the response body must pass that check too.
         """
 
         def take_done() -> Received | None:
@@ -287,8 +287,8 @@ class Outbox:
         polling interval.
         """
         deadline_s = time.monotonic() + self.timeout_s
-        # Without `polled`, a poll only restores deleted destinations and fires timers. Keep the existing schedule in
-        # that case, because a test may call `delivered` many times in a row.
+        # Poll immediately only if there is a `polled` callback. Other polls just restore deleted destinations and fire
+        # timers, so they keep the previous call's schedule: a test may call `delivered` many times in a row.
         poll_s = self._next_poll_s if polled is None else 0.0
         while not (found := arrived()):
             began_s = time.monotonic()

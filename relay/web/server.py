@@ -59,7 +59,7 @@ async def _serve(application: ASGIApp, listener: socket.socket, protocol: type[H
         ws="none",
         log_config=None,
         access_log=False,
-        http=protocol,  # httptools, the default if installed, does not limit the size of headers
+        http=protocol,  # uvicorn prefers httptools if installed, which does not limit the size of headers
         server_header=False,
         # Clients can forge X-Forwarded-For, so the limit on failed logins needs the real peer address.
         proxy_headers=False,
@@ -82,7 +82,7 @@ def _listen(host: str, port: int, section: str) -> socket.socket:
         dual_stack = family == socket.AF_INET6 and address[0] == "::" and socket.has_dualstack_ipv6()
         return socket.create_server(address[:2], family=family, dualstack_ipv6=dual_stack)
     except OSError as error:
-        # create_server would repeat the address in the error text.
+        # Use only the OS error text: create_server's message includes the address, which ours already shows.
         reason = error.strerror if isinstance(error, socket.gaierror) else os.strerror(error.errno or 0)
         raise ConfigError(
             f"{section}.host, {section}.port: cannot listen on {host}:{port}: {reason}; "

@@ -27,7 +27,8 @@ from relay.text.times import format_duration
 
 #: The maximum number of databases in the overview table, which keeps the output short.
 MAX_ROWS = 20
-# The short text for a finding in a table row. A finding that is not listed here is shown by its code.
+# The short label that the overview table shows for each kind of problem. A problem without a label is shown by its
+# code.
 _PROBLEM_LABELS: Mapping[FindingCode, str] = {
     "no_replica": "no replica serves it",
     "answers_are_web_pages": "answers are web pages",
@@ -64,7 +65,10 @@ class DatabaseOverview:
 
 
 def build_overviews(outcomes: Mapping[str, Outcome[Status]], copies: Mapping[str, Finding]) -> list[DatabaseOverview]:
-    """Returns an overview per database, worst first. `copies` has a finding for each suspected copy of a database."""
+    """Returns an overview per database, worst first.
+
+    `copies` maps the name of each database that seems to be a copy of another to the finding that reports this.
+    """
     return sorted(
         (_build_overview(name, overview, copies.get(name)) for name, overview in outcomes.items()),
         key=lambda outcome: outcome.sort_key,

@@ -50,7 +50,7 @@ class FanOutResult(Generic[T]):
 
     outcomes: Mapping[str, Outcome[T]]
     list_errors: Sequence[str] = ()
-    #: Findings about the database list: one per list error, or one that reports an empty list.
+    #: The problems with the list of databases: one for each of `list_errors`, or one that says the list is empty.
     findings: Sequence[Finding] = ()
 
     @property
@@ -186,8 +186,8 @@ async def run_per_database(
     Failures are printed on standard error unless `quiet` is true. If only one database is selected, its error is raised
     instead. If `streaming` is true, `work` runs until it is stopped, so it starts on all databases concurrently.
 
-    If `reject_empty_list` is true, an empty database list is an error. Replicas ignore an empty list, so they may still
-    serve databases that this command would miss.
+    If `reject_empty_list` is true, an empty database list is an error. When the list becomes empty, replicas may still
+    serve the databases that it contained before, and this command would miss those databases.
     """
     if not targets_all(context, settings):
         db_settings = await select_database(context, settings)

@@ -25,8 +25,8 @@ def _candidates(key: str, section: SettingPath, settings: Collection[SettingPath
     # The key has a different naming style or unit, or is a flattened path: `maxInFlight`, `deadline_ms`,
     # `retry_max_attempts`.
     yield [path for path in below if _stem("_".join(path[len(section) :])) == _stem(key)]
-    # The key is in the wrong section. Single words such as `enabled` are too ambiguous to match. Delivery settings are
-    # excluded, because moving such a setting changes which jobs it affects.
+    # The key is in the wrong section. Single words such as `enabled` are too ambiguous to match. Never suggest a move
+    # into or out of a section with delivery settings, because that would change which jobs the setting affects.
     elsewhere = [path for path in settings if path[1:] == (key,)]
     if "_" in key and _DELIVERY_SECTIONS.isdisjoint(path[0] for path in (section, *elsewhere) if path):
         yield elsewhere

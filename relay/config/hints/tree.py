@@ -61,7 +61,7 @@ def _docstrings(module: str) -> dict[tuple[str, str], str]:
     """Return field docstrings, by (class, field). pydantic could collect them, but would slow every startup."""
     try:
         source = ast.parse(inspect.getsource(sys.modules[module]))
-    except OSError:  # installed without source files
+    except OSError:  # the package was installed without its source files
         return {}
     docstrings = {}
     for section in (node for node in source.body if isinstance(node, ast.ClassDef)):

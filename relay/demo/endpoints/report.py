@@ -10,7 +10,7 @@ CUSTOMERS = ("acme", "globex", "initech", "umbrella")
 #: The customer whose receiver has an outage.
 OUTAGE_CUSTOMER = "initech"
 CATALOG = ("order.created", "order.paid", "order.shipped")
-#: The shop inserts jobs with this topic for tenants too. It is not in the catalog, so no customer may receive them.
+#: The topic of internal jobs. They have a tenant, but no customer may receive them: the topic is not in the catalog.
 INTERNAL_TOPIC = "order.scored"
 #: Headers that must never be sent to a customer, because they expose the shop's internal data.
 PRIVATE_HEADERS = frozenset({"relay-sequence", "relay-tenant", "traceparent"})

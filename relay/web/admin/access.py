@@ -18,7 +18,8 @@ from relay.model.destination import Role
 from relay.rules.access.egress import in_networks
 
 SESSION_TTL_S = 8 * 3600
-# A client address is locked out for the rest of the window after sending this many invalid tokens.
+# A client address that sends this many invalid tokens within AUTH_FAILURE_WINDOW_S is locked out until that window
+# ends.
 MAX_AUTH_FAILURES = 10
 AUTH_FAILURE_WINDOW_S = 60.0
 _MAX_TRACKED_ADDRESSES = 1_000
@@ -115,8 +116,8 @@ class Authenticator:
         if not self._session_tokens or not hmac.compare_digest(self._sign(b"cookie", content), signature):
             return None
         session = Session(*json.loads(content))
-        # Anyone who holds every configured token can derive the key and forge a cookie, so reject roles that have no
-        # token.
+        # Reject a role that has no configured token. The signing key is derived from the tokens, so if only the viewer
+        # token is configured, a viewer could sign a cookie that claims the admin role.
         is_valid_role = session.role is None or session.role in self._session_tokens
         return session if is_valid_role and session.expires_s > self._now_s() else None
 

@@ -1,7 +1,7 @@
 """Builds the links and commands that lead from a filtered list to a bulk action.
 
-A filter that is dropped on the way makes the action select more jobs than the list showed. Each function therefore
-names the filters that it can carry, and returns None for any other filter, including filters that are added later.
+If a link or command omitted one of the list's filters, the action would select more jobs than the list showed. Each
+function therefore lists the filters that it supports, and returns None if any other filter is set.
 """
 
 from collections.abc import Mapping
@@ -59,7 +59,7 @@ def group_filters(filters: Filters, group: DeadGroup) -> dict[str, str] | None:
 
 
 def bulk_command(command: str, list_filters: Filters) -> str | None:
-    """Returns a CLI command, such as `relay job retry`, with the filters as options. None if an option is missing."""
+    """Returns a CLI command such as `relay job retry` with the filters as options, or None if it cannot take them."""
     filters, flags = _required_filters(list_filters, _COMMAND_STATUSES.get(command, set())), []
     if command == "job cancel" and filters.get("status") == "unrouted" and "destination" not in filters:
         del filters["status"]

@@ -100,7 +100,8 @@ def backlog_series(history: TrafficHistory) -> list[Series]:
 def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:
     """Returns a chart of the backlog and dead-letter counts over time, with `parts` drawn as stacked bars.
 
-    Capped counts are only lower bounds. They are drawn as separate lines, so that they do not look like a real drop.
+    A count that stopped at its limit is only a lower bound. Such counts get separate lines, so that they do not look
+    like a real drop.
     """
     top = _round_up(max((max(step.backlog, step.dead) for step in steps), default=0))
     numbers: dict[str, Callable[[Step], float | None]] = {

@@ -87,8 +87,8 @@ async def job(service: AdminService, view: JobView) -> dict[str, Any]:
 async def jobs(service: AdminService, page: JobPage) -> dict[str, Any]:
     """Returns the result of a search by idempotency key, adding `holds_lane`, `redrive` and `behind` to each job.
 
-    Other job lists omit these keys: they are longer, and counting the jobs blocked behind each job would double their
-    cost.
+    Other job lists omit these keys. Those lists contain more jobs, and computing `behind` (the number of jobs that each
+    job blocks) would double their cost.
     """
     summaries = {summary.id: asdict(summary) for summary in await service.summaries([job.id for job in page.jobs])}
     # Retention may have deleted a job since the search.

@@ -39,7 +39,7 @@ class _SearchState:
     #: The pagination cursor of the job search, or None if that search is complete.
     cursor: str | None
     timers: TimerSearch
-    #: The ids of unfinished and dead jobs that are older than the job search has reached.
+    #: The ids of old unfinished and dead jobs that the job search, which goes from newest to oldest, has not reached.
     open_ids: Annotated[list[_Id], Field(max_length=MAX_OPEN_JOBS)]
 
 
@@ -52,7 +52,7 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class EntityPage(Pages):
-    """The entity page. The query parameter `job` adds that job and its neighbors, even if they are very old."""
+    """The entity page. With `?job=ID`, it also shows that job and the jobs around it, even if they are very old."""
 
     async def show(self, request: Request, session: Session) -> Response:
         """Shows the entity's timeline, both as a chart and as a table."""

@@ -10,7 +10,8 @@ from relay.model.finding import Finding, FindingCode
 from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.links import ENDPOINT_COUNT_PATHS, dead_path, jobs_path
 
-# These findings may be collapsed: they clear when the receiver recovers, and the destination table shows them too.
+# Problems that the dashboard may hide in a collapsed list. They end when the receiver recovers, and the destination
+# table shows them too.
 _RECEIVER_CODES: frozenset[FindingCode] = frozenset({"destination_failing", "jobs_failing"})
 _ALWAYS_SHOWN = 3
 # Keeps the list short when one mistake causes the same finding for a thousand destinations.
@@ -21,7 +22,7 @@ _NAMED_JOB = re.compile(r"(?:^|; see |\()job ([0-9]+)")
 
 
 def split_collapsed(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
-    """Splits findings into shown and collapsed. The first few, and findings that need operator action, are shown."""
+    """Returns (shown, collapsed) findings. The first few are shown, as are those that need operator action."""
     shown, collapsed, seen = list[Finding](), list[Finding](), Counter[FindingCode]()
     for index, finding in enumerate(findings):
         seen[finding.code] += 1

@@ -26,7 +26,7 @@ def capitalize_first(text: str) -> str:
 
 
 def label(name: str) -> str:
-    """Returns `Discard reason` for `discard_reason`."""
+    """Turns a snake_case name into a label: `discard_reason` becomes `Discard reason`."""
     return name.replace("_", " ").capitalize()
 
 
@@ -58,7 +58,7 @@ def timestamp(at: datetime | None, same_day_as: datetime | None = None) -> str:
 
 
 def message_html(text: str) -> Markup:
-    """Converts a terminal message to escaped HTML, with code spans as <code> and timestamps as <time> elements."""
+    """Converts a message written for the CLI to escaped HTML, with code in <code> and timestamps in <time> elements."""
     if isinstance(text, Markup):
         return text
     if isinstance(text, Message):

@@ -61,7 +61,8 @@ class Input(pydantic.BaseModel):
             error = invalid.errors()[0]
         field, *nested_location = error["loc"]
         message = _ERROR_MESSAGES.get(error["type"], "is not valid").format_map(error.get("ctx", {}))
-        # For an `int | float` field, the rest of the location is the name of a union member, not a nested item.
+        # For an `int | float` field, pydantic puts a type name in `nested_location`, which then does not mean a nested
+        # item.
         if nested_location and error["type"] != "int_type":
             message += " in each item" if isinstance(nested_location[0], int) else " in each value"
         raise InvalidFieldError(str(field), message)

@@ -25,7 +25,7 @@ def _path(page: str, filters: dict[str, str | None]) -> str:
     return f"{page}?{query}" if query else page
 
 
-#: The link target for each count in the dashboard's summary line for all endpoints.
+#: The dashboard shows a line of counts across all endpoints. This maps each count to the page that it links to.
 ENDPOINT_COUNT_PATHS = {
     "total": "/endpoints",
     **{state: _path("/endpoints", {"state": state}) for state in ("failing", "paused", "disabled")},

@@ -20,8 +20,8 @@ from relay.web.admin.inputs import Input
 from relay.web.admin.params import JOB_FILTERS
 
 Handler = Callable[..., Awaitable[object]]
-# Job fields and filters from other routes, which clients might try as filters on any job list. A list that does not
-# support such a filter rejects it instead of ignoring it.
+# Names that clients might try as filters on any job list, because they are job fields or are filters on other routes. A
+# list that does not support such a filter rejects it instead of ignoring it.
 _JOB_FILTER_NAMES = ("id", "job_id", "state", "idempotency_key", *(name for name in JOB_FILTERS if name != "sort"))
 
 
@@ -73,7 +73,7 @@ class ApiOperation:
 
     @cached_property
     def item_fields(self) -> list[str]:
-        """The field names of the listed items, for a GET route whose response starts with a list. Otherwise empty."""
+        """The field names of the listed items, if this is a GET route whose first response field is a list, else []."""
         if self.method != "GET" or not is_dataclass(self.returns):
             return []
         first_type = get_type_hints(self.returns)[fields(self.returns)[0].name]

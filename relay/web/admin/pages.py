@@ -79,7 +79,10 @@ def _period(request: Request) -> str:
 
 
 def _dead_filters(request: Request) -> dict[str, str]:
-    """Returns the dead-letter filters. Rejects job-list-only filters: ignoring them would widen the bulk actions."""
+    """Returns the filters of the dead-letter list.
+
+    Rejects filters that only the job list supports. If they were ignored, a bulk action would change too many jobs.
+    """
     job_filters = [name for name in JOB_FILTERS if name != "sort"]
     reject_unsupported_filters(request.query_params, (*DEAD_FILTERS, "after"), job_filters, {"status": "dead"})
     return get_filters(request.query_params)

@@ -20,7 +20,7 @@ _BULK_BUTTONS = {
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """A button that links to a page of the current database. Pages with `is_write` are admin-only previews."""
+    """A button that links to a dashboard page. If `is_write` is true, the page previews a change and is admin-only."""
 
     label: str
     path: str
@@ -40,7 +40,7 @@ def remedy_actions(remedy: str, *, may_change: bool) -> list[Action]:
 
 
 def advice_parts(finding: Finding, buttons: Sequence[Action]) -> Sequence[str | InlineCode]:
-    """Returns the finding's prose advice if a write button is shown, otherwise the full remedy with its commands."""
+    """Returns a problem's suggested fix: without CLI commands if a button can make the change, otherwise with them."""
     has_buttons = any(button.is_write for button in buttons)
     return format_message(finding.advice if finding.advice and has_buttons else finding.remedy).parts
 

@@ -162,7 +162,8 @@ class ReplayPages(Pages):
         query, replays = request.query_params, self._service.replays()
         reject_unknown(query, (*_PARAMETERS, "after"))
         (selection, rate), previous = _parse_form(query), _parse_partial_count(query)
-        # Pin the time range, so that the remaining count requests and the form all exclude later deliveries.
+        # Fix the time range now, so that neither the rest of the count nor the replay includes jobs delivered from now
+        # on.
         pinned = await pin_range(self._service.database, selection)
         part, is_complete = await replays.count_partial(pinned, previous)
         if is_complete and previous is None:
@@ -184,8 +185,8 @@ class ReplayPages(Pages):
     async def start(self, request: Request, session: Session) -> Response:
         """Starts a previewed replay.
 
-        A preview that was counted over several requests does not list the entities that the replay rejects. If there
-        are any, this shows the full plan for confirmation instead.
+        If counting the jobs took several requests, the preview did not list the entities that cannot be replayed. If
+        there are such entities, this shows the full plan and asks for confirmation again.
         """
         form = await self._guard.read_form(request, session)
         selection, rate = _parse_form(form)

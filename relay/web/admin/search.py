@@ -18,9 +18,9 @@ class SearchMatch(NamedTuple):
 
 
 async def find_matches(service: AdminService, text: str) -> list[SearchMatch]:
-    """Returns every interpretation of `text` that a bounded search confirms.
+    """Returns a match for each kind of identifier under which a quick, limited search finds `text`.
 
-    There can be several: a number is often both a job id and a tenant.
+    There can be several matches: a number is often both a job id and a tenant.
     """
     paths = {
         "job id": await _by_id(service, text),
@@ -78,6 +78,7 @@ async def _by_filter(service: AdminService, **filters: str) -> str | None:
         return jobs_path(**filters)
     if page.complete:
         return None
-    # A stuck job may be too old for the first page of history. The per-status counts use other indexes, and find it.
+    # The search above covered only recent jobs. The per-status counts use other indexes, so they find old stuck jobs
+    # too.
     counts = await service.job_counts(filters)
     return next((jobs_path(status=status, **filters) for status, count in counts.items() if count.jobs), None)

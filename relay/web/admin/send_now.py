@@ -26,7 +26,7 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 class SendNowPages(Pages):
-    """Ends retry backoff, circuit breaker and Retry-After waits together, so operators need not tell them apart."""
+    """Retries a destination's jobs now, whether they wait for retry backoff, a circuit breaker or Retry-After."""
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows the jobs that would be retried, with a confirmation form."""
@@ -40,7 +40,10 @@ class SendNowPages(Pages):
         )
 
     async def send(self, request: Request, session: Session) -> Response:
-        """Makes the previewed jobs due, and ends circuit breaker and Retry-After waits. Fails if paused."""
+        """Makes the previewed jobs due, and ends the destination's circuit breaker and Retry-After delays.
+
+        Raises HTTPException 409 if the destination is paused.
+        """
         form = await self._guard.read_form(request, session)
         name, topic, why = request.path_params["name"], get_text(form, "topic"), form.get("why") or None
         status = await self._status(name)

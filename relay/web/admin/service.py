@@ -315,7 +315,8 @@ class AdminService:
         """Returns the ids of up to MAX_BULK_JOBS jobs that wait for a retry, and whether there may be more."""
         selection = parse_selection({"destination": destination, **({"topic": topic} if topic else {})})
         ids, more = list[int](), False
-        # Each search has its own batch limit, so a large backlog of one kind of retry cannot hide the other kind.
+        # Search separately for retries that are not due yet and for extra retries that are due ahead of the backoff
+        # schedule ("early"). Each search has its own limit, so a large backlog of one kind cannot hide the other.
         for due in ("retrying", "early"):
             query = JobQuery(selection, "pending", due)
             page = await list_jobs(self._database, query, limit=MAX_BULK_JOBS, max_batches=MAX_BATCHES)

@@ -110,7 +110,7 @@ class Templating:
         return HTMLResponse(self._templates.get_template(template).render(**context, **values), status)
 
     def asleep_notice(self, request: Request, session: Session) -> Response | None:
-        """Returns a short notice for an automatic refresh while the database is asleep. Otherwise returns None."""
+        """Returns a short "asleep" page if this is an automatic refresh and the database is asleep, else None."""
         if REFRESH_HEADER in request.headers and visit_times(self._sleep_view, current.database_name()):
             return self.page(session, "asleep.html")
         return None

@@ -71,7 +71,10 @@ class Bar(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A marker for a request or other event. `label` is the response status, or empty if repeated or out of space."""
+    """A timeline marker for a request or other event.
+
+    `label` is the response status. It is empty if it would repeat another label, or if there is no room for it.
+    """
 
     x: float
     kind: str

@@ -20,7 +20,7 @@ _MIN_SIMILARITY = 0.8
 _MAX_PARAMETERS = 100
 # Matches each word in a snake_case, camelCase or filter[brackets] name.
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
-# These words keep a filter's meaning: `tenant_id` means `tenant`, but `topic_not` does not mean `topic`.
+# Adding these words to a filter's name does not change its meaning: `tenant_id` means `tenant`, unlike `tenant_not`.
 _NEUTRAL_WORDS = {"filter", "id", "idempotency", "key", "name"}
 
 
@@ -56,7 +56,8 @@ def reject_unsupported_filters(
 ) -> None:
     """Rejects an unknown parameter that looks like a filter on one of `fields`.
 
-    The parameter is allowed if it is empty, or if its value is the one in `implied`, which every listed item has.
+    The parameter is allowed if it is empty, or if `implied` says that every listed item has that value anyway, as with
+    `status=dead` on the dead-letter list.
     """
     normalized = {"".join(_words(name)) + plural for name in fields for plural in ("", "s")}
     for parameter in _unknown_names(query, known):

@@ -1,4 +1,4 @@
-"""Builds per-database URL paths: `/databases/NAME` follows `/v1` in API paths, and starts dashboard page paths."""
+"""Builds per-database URL paths: `/v1/databases/NAME/...` for the API, and `/databases/NAME/...` for the dashboard."""
 
 import re
 from collections.abc import Iterable

@@ -31,7 +31,7 @@ class PortalMiddleware:
             "X-Content-Type-Options": "nosniff",
             "X-Robots-Tag": "noindex",
             "Cross-Origin-Resource-Policy": "same-origin",
-            # With `no-referrer` a browser sends forms with `Origin: null`.
+            # Not `no-referrer`: browsers would then submit forms with `Origin: null`, and `read_form` checks Origin.
             "Referrer-Policy": "same-origin",
             "Cache-Control": "no-store",
         }

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from starlette.exceptions import HTTPException
 
-# A database's limit shrinks with the number of free connections. A fixed limit per database would not be enough,
-# because all databases on a server can hang at the same time.
+# A database's requests may use about one connection for every this many free connections. A fixed limit per database
+# would not be enough, because all databases on a server can hang at the same time.
 _FREE_TO_HELD_RATIO = 4
 
 

@@ -57,7 +57,8 @@ class EndpointForm:
     def to_update(self, endpoint: Endpoint) -> EndpointFields:
         """Like `to_fields`, but omits the filter if it is valid and unchanged.
 
-        The form shows a reformatted copy of the stored filter, which the database might not be able to store.
+        The form shows a reformatted copy of the stored filter. Saving that copy could fail, although the original was
+        accepted.
         """
         if self.filter != endpoint.filter_text:
             return self.to_fields()

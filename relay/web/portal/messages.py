@@ -34,7 +34,7 @@ STATUSES = {
     "held back": "blocked",
     "not sent": "discarded",
 }
-# "Dead" is the operator's term. Customers see the same label as operators for every other state.
+# Customers see a dead job as "Failed". All other states have the same label for customers as for operators.
 _FAILED = Label("Failed", "bad")
 _ERROR_MESSAGES: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
     FailureCode.STATUS: "{detail}",
@@ -160,7 +160,7 @@ def failure_message(error: str) -> str:
 
 
 def last_failure_message(endpoint: Endpoint) -> str:
-    """Returns the message for an endpoint's last failure. `failing_why` contains the detail, but no error class."""
+    """Returns the message for an endpoint's last failure, which is stored without a prefix such as `status:`."""
     return error_message(*parse_detail(endpoint.failing_why or ""))
 
 

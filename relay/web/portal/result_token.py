@@ -16,7 +16,10 @@ _MAX_COMPRESSED_BYTES = 1_450
 
 
 def encode(keys: PortalKeys, request: PortalRequest, result: Trial) -> str:
-    """Returns the result as an encrypted URL-safe token. To fit, it truncates the response, then drops headers."""
+    """Returns the result as an encrypted URL-safe token.
+
+    If the token would be too long, truncates the response body and then drops request headers.
+    """
     while (
         len(data := zlib.compress(json.dumps(dataclasses.asdict(result), ensure_ascii=False).encode()))
         > _MAX_COMPRESSED_BYTES

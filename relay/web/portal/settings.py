@@ -76,7 +76,8 @@ class SettingsPages(Pages):
     ) -> Response:
         """Renders the form. `earlier` is the endpoint that a previous submission of the same form added, if any."""
         topics = {topic.name: topic.description for topic in await catalog.list_topics(request.pool)}
-        # The application may have subscribed the endpoint to wildcard patterns. List them so that saving keeps them.
+        # Show any wildcard patterns that the application subscribed the endpoint to, or saving the form would remove
+        # them.
         patterns = {pattern: "All topics with this prefix." for pattern in form.topics if pattern.endswith(".*")}
         return self.templating.page(
             request,

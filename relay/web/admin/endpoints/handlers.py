@@ -179,7 +179,8 @@ class TenantApi(DatabaseHandlers):
         Continue until `cursor` is null. With `entity`, the first page has older unfinished and dead jobs in
         `open_jobs`.
         """
-        check_text(entity=parameters.entity, key=parameters.key)  # `JobFilter` would report errors under other names
+        # Validate here, so that an error names the API's parameter instead of the `JobFilter` field.
+        check_text(entity=parameters.entity, key=parameters.key)
         since = inputs.parse_time_field("since", parameters.since) if parameters.since else None
         until = inputs.parse_time_field("until", parameters.until) if parameters.until else None
         job_filter = history.JobFilter(

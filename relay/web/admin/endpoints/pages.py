@@ -98,7 +98,10 @@ class EndpointPages(Pages):
         return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=None)
 
     async def open_portal(self, request: Request, session: Session) -> Response:
-        """Shows a read-only link to the tenant's portal. The CSP's `form-action` forbids a cross-origin redirect."""
+        """Shows a link that opens the tenant's portal in read-only mode.
+
+        A redirect would not work: the Content Security Policy (`form-action`) stops forms from leaving this origin.
+        """
         name, form = request.path_params["name"], await self._guard.read_form(request, session)
         tenants = self._service.tenants
         tenant = await administration.find_tenant(tenants.database, name)

@@ -132,8 +132,8 @@ class DatabaseServices:
             if times := visit_times(self.sleep_view, name):
                 summaries[name] = summarize_sleeping(name, times, self.sleep_view, overdue_s=2 * section.visit_s + 30)
             elif duplicate_of := self.sleep_view.cached_findings(name).duplicate_of:
-                # The summary cache cannot detect this duplicate itself, because it does not query the original database
-                # while the original sleeps.
+                # This entry is the same database as `duplicate_of`. The summary cache cannot detect that, because it
+                # does not query `duplicate_of` while that database sleeps.
                 summaries[name] = summarize_outcome(name, Duplicate(duplicate_of))
         return summaries
 
@@ -151,7 +151,10 @@ class DatabaseServices:
 
     @contextlib.asynccontextmanager
     async def _temporary_service(self, section: DatabaseSection) -> AsyncIterator[AdminService]:
-        """Yields a service with a timeout and a temporary pool. Hundreds of lasting pools would exhaust a server."""
+        """Yields a service that has a timeout and uses a temporary connection pool.
+
+        Keeping a pool open for each of hundreds of databases would exhaust the server's connections.
+        """
         timeout_s = 2 * section.connect_timeout_s
         try:
             async with self._create_pool(section) as pool, asyncio.timeout(timeout_s):

@@ -162,7 +162,7 @@ def _summarize_gauges(name: str, values: Counter[str], cap: int) -> DestinationS
 
 
 def _add_findings(database: DatabaseSummary, new_findings: Iterable[Finding]) -> DatabaseSummary:
-    """Returns the summary with findings added. Findings about replicas are global, and do not affect its state."""
+    """Returns the summary with findings added. A problem with the replicas does not change the database's `state`."""
     findings = sort_by_severity([*database.findings, *new_findings])
     remarks = [
         Remark(finding.destination, finding.message, finding_path(finding))
@@ -197,7 +197,10 @@ def _unavailable_summary(finding: Finding) -> DatabaseSummary:
 def build_database_list(
     replica_name: str, directory: Directory, databases: Iterable[DatabaseSummary], copies: Mapping[str, Finding]
 ) -> DatabaseList:
-    """Builds the database list, adding findings that span databases. `copies` reports databases that are clones."""
+    """Builds the database list, and adds the problems (findings) that concern more than one database.
+
+    `copies` maps the name of each database that seems to be a copy of another to the finding that reports this.
+    """
     databases = [
         _add_findings(database, [copies[database.name]]) if database.name in copies else database
         for database in databases
@@ -209,8 +212,8 @@ def build_database_list(
         for finding in database.findings
         if finding.code in REPLICA_CODES
     }
-    # Prefer this replica's own findings about the database list: they are more detailed than the versions reported
-    # through the databases.
+    # A problem with the list of databases can be both found by this replica and read from a database's status. Keep
+    # this replica's version, which is more detailed.
     findings = sort_by_severity(
         [
             *local_findings,

@@ -38,9 +38,10 @@ class SummaryCache:
         self._round_began_s = self._last_result_s = -math.inf
 
     async def summaries(self, known: Mapping[str, DatabaseSummary] | None = None) -> list[DatabaseSummary]:
-        """Returns all summaries, unhealthy ones first. Waits at most `wait_s`; later results are cached for next time.
+        """Returns every database's summary, unhealthy ones first.
 
-        The summaries in `known` are returned as they are, and their databases are not read.
+        Waits at most `wait_s`, and caches results that arrive after that for the next call. The summaries in `known`
+        are returned as they are, and their databases are not read.
         """
         known, now_s = known or {}, time.monotonic()
         members = {name: section for name, section in self._directory.members.items() if name not in known}
@@ -57,7 +58,8 @@ class SummaryCache:
             self._round = asyncio.create_task(
                 FanOut(members, self._read_catching_bugs, on_outcome=self._store).run(), name="survey"
             )
-        # If every database has a cached summary, wait only until `wait_s` after the start of the round.
+        # If every database has a cached summary to fall back on, count `wait_s` from the start of the refresh, not from
+        # now.
         await asyncio.wait([self._round], timeout=self._wait_s - (now_s - self._round_began_s if has_all else 0))
         return sort_by_state([*known.values(), *(self._cached_summary(name, overdue_s) for name in members)])
 
