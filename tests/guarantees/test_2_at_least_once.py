@@ -68,7 +68,7 @@ async def test_retries_have_the_same_idempotency_key_and_body(mode: Mode, receiv
 # The test's job looks like a retry scheduled by an earlier release. Such a job gets an early try only when a replica
 # starts, and only for a configured destination, so some modes are excluded.
 @modes("single", without=["endpoint", "sleeping", "run"])
-async def test_early_try_interrupted_by_a_crash_is_repeated_with_the_same_idempotency_key(
+async def test_early_retry_interrupted_by_a_crash_is_repeated_with_the_same_idempotency_key(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

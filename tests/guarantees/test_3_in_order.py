@@ -92,7 +92,7 @@ async def test_enqueue_ordered_assigns_ids_and_delivers_in_commit_order(
 
 
 @modes("single", "endpoint")
-async def test_early_try_does_not_overtake_an_earlier_job_of_the_same_entity(
+async def test_early_retry_does_not_overtake_an_earlier_job_of_the_same_entity(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

@@ -70,7 +70,7 @@ async def test_hanging_destinations_cannot_use_up_the_connection_budget_and_are_
 
 # In the `run` mode (--until-idle), the relay would exit between the two rounds of jobs.
 @modes("single", "endpoint", without=["run"])
-async def test_slow_receivers_get_at_most_three_quarters_of_the_slots(
+async def test_slow_receivers_get_at_most_three_quarters_of_the_connection_slots(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     slots, slow = 16, [f"slow-{number}" for number in range(14)]

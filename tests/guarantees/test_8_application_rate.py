@@ -126,7 +126,7 @@ async def test_notify_is_turned_off_under_heavy_inserts_and_back_on_afterward(in
     assert [each.payload async for each in north.notifies(timeout=30, stop_after=1)] == ["shop"]
 
 
-async def test_notify_is_turned_off_even_if_the_inserts_are_for_an_unserved_destination(installation, north):
+async def test_heavy_inserts_turn_notify_off_even_if_no_replica_serves_their_destination(installation, north):
     installation.configure({"mail": {"url": f"http://127.0.0.1:{free_port()}/"}})
     await installation.start()
     await until(north, IDLE_FLAG_SET)

@@ -37,7 +37,7 @@ async def test_jobs_left_in_a_one_hour_backoff_by_an_earlier_release_are_deliver
 
 
 @modes("single", "endpoint")
-async def test_one_successful_retry_expedites_the_other_retries_despite_poison_jobs(
+async def test_one_successful_retry_makes_other_retries_due_although_some_jobs_always_fail(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     async def refuse_bad(arrival: Arrival) -> web.StreamResponse:
@@ -78,7 +78,7 @@ async def test_jobs_of_every_database_are_delivered_after_an_outage_opens_the_ci
 
 # The `run` mode (--until-idle) leaves the early try to the next run; see tests/system/runtime/test_retries.py.
 @modes("single", "endpoint", "sleeping", without=["run"])
-async def test_single_failed_job_is_delivered_by_an_early_try_before_its_planned_attempt(
+async def test_single_failed_job_is_retried_and_delivered_before_its_backoff_ends(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
@@ -94,7 +94,7 @@ async def test_single_failed_job_is_delivered_by_an_early_try_before_its_planned
 
 
 @modes("endpoint", "sleeping", "run", without=["single", "several"])
-async def test_successful_new_job_expedites_the_retries_left_from_an_outage(
+async def test_delivering_a_new_job_brings_forward_the_retries_left_from_an_outage(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")

@@ -98,7 +98,7 @@ async def test_backfill_sizes_its_id_reservation_by_the_number_of_jobs(connectio
     assert 10_000 <= reserved - 10_000_000 < 20_000
 
 
-async def test_reserving_ids_right_after_advance_ids_fails_with_the_time_to_wait(connection: Connection):
+async def test_reserving_ids_right_after_advance_ids_fails_and_says_how_long_to_wait(connection: Connection):
     # Send both statements in one round trip, because the reservation is only rejected for 11 s.
     with pytest.raises(psycopg.DataError, match=r"advanced a moment ago.* begin the backfill in \d+ s"):
         await connection.execute("SELECT outbox.advance_ids(NULL); SELECT outbox.reserve_ids()")
@@ -181,7 +181,7 @@ async def test_advance_ids_also_advances_the_operation_and_replay_sequences(rela
     assert (newest["verb"], newest["detail"]["why"]) == ("advance-ids", "restored")
 
 
-async def test_jobs_inserted_before_advance_ids_are_reported_until_they_are_canceled(
+async def test_jobs_inserted_before_advance_ids_are_reported_as_out_of_order_until_canceled(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await set_sequence(connection, 100)

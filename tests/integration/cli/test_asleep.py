@@ -18,7 +18,7 @@ WAITS = "waits for the next visit or wake request"
 STOPPED_S = 631
 
 
-async def test_status_shows_that_the_database_is_asleep_and_when_it_was_last_visited(
+async def test_status_shows_that_the_database_is_asleep_and_when_a_replica_last_checked_it(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await relay("sync")
@@ -35,7 +35,7 @@ async def test_status_shows_that_the_database_is_asleep_and_when_it_was_last_vis
     assert [each["condition"]["asleep"] for each in status["destinations"]] == [True, True]
 
 
-async def test_sleeping_database_is_reported_as_unserved_after_visits_stop(
+async def test_sleeping_database_is_reported_as_unserved_once_replicas_stop_checking_it(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await relay("sync")
@@ -51,14 +51,16 @@ async def test_sleeping_database_is_reported_as_unserved_after_visits_stop(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_database_with_a_connected_replica_is_awake_despite_a_recent_visit(relay: Relay, connection: Connection):
+async def test_database_with_a_connected_replica_is_awake_even_if_it_recently_slept(
+    relay: Relay, connection: Connection
+):
     await connection.execute(VISIT, [0])
     await relay("sync")
     status = (await relay("status", "--json")).json
     assert (status["asleep"], [each["condition"]["asleep"] for each in status["destinations"]]) == (None, [False] * 2)
 
 
-async def test_destination_not_configured_on_the_visiting_replica_is_reported_as_unserved(
+async def test_destination_is_unserved_if_the_replica_checking_the_sleeping_database_lacks_it(
     relay: Relay, connection: Connection, configured: Path, insert: Insert
 ):
     configure(configured, more=AUDIT)
@@ -71,7 +73,7 @@ async def test_destination_not_configured_on_the_visiting_replica_is_reported_as
     assert "no connected replica has this destination configured" in shown.out
 
 
-async def test_resume_dry_run_reports_that_jobs_could_start_at_the_next_visit(
+async def test_resume_dry_run_reports_that_jobs_could_start_at_the_next_periodic_check(
     relay: Relay, connection: Connection, insert: Insert
 ):
     await relay("sync")
@@ -81,7 +83,7 @@ async def test_resume_dry_run_reports_that_jobs_could_start_at_the_next_visit(
     assert "1 due job could start at the next visit" in (await relay("resume", "billing", "--dry-run")).out
 
 
-async def test_resume_now_on_a_sleeping_database_reports_that_it_waits_for_the_next_visit(
+async def test_resume_with_now_option_reports_that_it_waits_for_the_next_periodic_check(
     relay: Relay, connection: Connection
 ):
     await connection.execute(VISIT, [0])
@@ -125,7 +127,9 @@ async def test_check_warns_if_sleep_is_enabled_without_wake_token_or_wake_url(re
     assert (result.code, level, "without web.wake_url" in sentence) == (0, "warning", True)
 
 
-async def test_check_counts_the_connections_of_awake_databases_and_visits(shards: Shards, dsns: dict[str, str]):
+async def test_check_command_counts_connections_for_both_awake_and_sleeping_databases(
+    shards: Shards, dsns: dict[str, str]
+):
     shards.configure(dsns, sleep_after_s=60, max_awake=1)
     [(level, sentence)] = check_results(await shards("check", "--json"), "server")
     assert level == "ok"

@@ -9,7 +9,9 @@ from tests.support.schema.captured import Shop, shop, shop_dsn
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 
 
-async def test_column_name_with_a_colon_appears_intact_in_the_cause_of_a_finding(relay: Relay, shop: Shop) -> None:
+async def test_column_name_with_a_colon_appears_intact_in_a_problem_reported_by_status(
+    relay: Relay, shop: Shop
+) -> None:
     shop.admin.execute("""
         ALTER TABLE orders ADD "Total: net" integer;
         SELECT outbox.capture('orders', columns => ARRAY['id', 'Total: net']);

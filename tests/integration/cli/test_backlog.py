@@ -64,7 +64,7 @@ async def gauges(pool: Database) -> dict[tuple[str, str], float]:
     return {(each.name, each.reason): each.value for each in sampler.gauges}
 
 
-async def test_status_marks_the_due_count_as_capped_until_a_full_count_exists(
+async def test_status_marks_the_due_count_as_capped_until_the_whole_backlog_is_counted(
     pool: Database, connection: Connection
 ) -> None:
     await add(connection, 2_500)
@@ -75,7 +75,9 @@ async def test_status_marks_the_due_count_as_capped_until_a_full_count_exists(
 
 
 @pytest.mark.parametrize(("counted", "age"), [(5, "1 s"), (2_500, "1 h")], ids=["before the backlog", "long ago"])
-async def test_outdated_full_count_is_not_used(pool: Database, connection: Connection, counted: int, age: str) -> None:
+async def test_outdated_backlog_count_is_not_used(
+    pool: Database, connection: Connection, counted: int, age: str
+) -> None:
     await add(connection, counted)
     await current_count(pool, every_s=0.0)
     await connection.execute("UPDATE outbox.backlog SET counted_at = now() - %s::interval", (age,))
@@ -83,7 +85,9 @@ async def test_outdated_full_count_is_not_used(pool: Database, connection: Conne
     assert (await on_a_page(pool)).capped == ["due"]
 
 
-async def test_full_count_is_not_used_after_the_large_backlog_has_drained(pool, connection, monkeypatch) -> None:
+async def test_stored_backlog_count_is_not_used_after_the_large_backlog_has_drained(
+    pool, connection, monkeypatch
+) -> None:
     """The scheduled jobs still exceed the status query's cap, which would normally make it use the full count."""
     monkeypatch.setattr("relay.operator.status.snapshot._LARGE_BACKLOG", 2_500)
     await add(connection, 5_000)
@@ -93,7 +97,9 @@ async def test_full_count_is_not_used_after_the_large_backlog_has_drained(pool, 
     assert (await on_a_page(pool)).due == 0
 
 
-async def test_status_shows_the_age_of_an_old_full_count(relay: Relay, pool: Database, connection: Connection) -> None:
+async def test_status_shows_the_age_of_an_old_backlog_count(
+    relay: Relay, pool: Database, connection: Connection
+) -> None:
     await add(connection, 2_500)
     for took_s, ago_s in ((100, 10_000), (100, 600)):
         await current_count(pool, every_s=0.0)
@@ -159,12 +165,14 @@ async def test_job_inserted_just_before_a_count_is_counted_as_due_not_scheduled(
     assert (billing.due, billing.scheduled) == (1, 0)
 
 
-async def test_concurrently_starting_replicas_write_only_one_full_count(pool: Database, connection: Connection) -> None:
+async def test_concurrently_starting_replicas_write_only_one_backlog_count(
+    pool: Database, connection: Connection
+) -> None:
     await asyncio.gather(*(current_count(pool, every_s=3_600.0) for _ in range(4)))
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]
 
 
-async def test_full_count_is_recent_for_a_transaction_that_started_before_the_count(pool: Database) -> None:
+async def test_backlog_count_looks_recent_to_a_transaction_that_started_before_the_count(pool: Database) -> None:
     async with pool.transaction() as earlier:
         await current_count(pool, every_s=0.0)
         assert backlog.deserialize(await earlier.fetch("backlog", {})).is_recent
@@ -182,7 +190,7 @@ async def test_two_timed_out_counts_postpone_the_next_count(pool: Database, monk
     assert (failed.complete, failed.period_s >= 50 * 0.5) == (False, True)
 
 
-async def test_capped_full_count_is_marked_in_status_gauges_and_charts(
+async def test_capped_backlog_count_is_marked_as_capped_in_status_gauges_and_charts(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backlog, "MAX_COUNTED_JOBS", 5_500)
@@ -219,7 +227,7 @@ async def test_job_blocked_behind_a_running_job_is_late_even_though_no_job_is_du
     [(DEAD, 86_400), ({"run_at": "now() + interval '1 d'", "scheduled_at": "now() + interval '1 d'"}, None)],
     ids=["dead", "scheduled"],
 )
-async def test_unsendable_jobs_set_no_lateness_gauge_and_are_late_only_behind_a_dead_letter(
+async def test_jobs_that_cannot_be_sent_yet_count_as_late_only_behind_a_dead_letter(
     pool: Database, insert: Insert, holder: dict[str, str], late_s: int | None
 ) -> None:
     await insert(entity_key="held", **holder)
@@ -264,7 +272,7 @@ URGENT = {"created_at": YESTERDAY, "run_at": YESTERDAY}
         pytest.param([URGENT, DELIVERED], 9, None, id="it has the usual priority"),
     ],
 )
-async def test_urgent_age_excludes_low_priority_jobs_only_while_their_backlog_drains(
+async def test_urgent_age_gauge_excludes_low_priority_jobs_only_while_their_backlog_drains(
     pool: Database, connection: Connection, insert: Insert, jobs: list[dict[str, str]], before: int, age_s: int | None
 ) -> None:
     for job in jobs:
@@ -274,7 +282,7 @@ async def test_urgent_age_excludes_low_priority_jobs_only_while_their_backlog_dr
 
 
 @pytest.mark.parametrize(("attempts", "excused", "age_s"), [("3", True, 0), ("3", False, None), ("0", True, None)])
-async def test_urgent_age_excludes_retries_if_only_poison_jobs_opened_the_breaker(
+async def test_urgent_age_gauge_excludes_retries_if_only_poison_jobs_opened_the_breaker(
     pool, connection, insert, attempts, excused, age_s
 ):
     await insert(**URGENT, attempts=attempts, claims=attempts)
@@ -288,7 +296,9 @@ async def test_urgent_age_excludes_retries_if_only_poison_jobs_opened_the_breake
 
 
 @pytest.mark.parametrize(("planned_in", "age_s"), [("1 hour", 0), ("0 s", None)])
-async def test_urgent_age_excludes_due_early_tries(pool, connection, insert, planned_in, age_s):
+async def test_urgent_age_gauge_excludes_retries_that_are_due_before_their_backoff_ends(
+    pool, connection, insert, planned_in, age_s
+):
     await insert(**URGENT, attempts="3", claims="3")
     await connection.execute("UPDATE outbox.job SET planned_at = now() + %s::interval", (planned_in,))
     assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == age_s
@@ -301,7 +311,7 @@ async def test_postponed_job_does_not_count_as_a_shrinking_backlog(pool: Databas
     assert (await on_a_page(pool)).outlook.change_per_s == 0
 
 
-async def test_lane_waiting_time_restarts_when_its_first_job_is_redriven(
+async def test_waiting_time_of_an_entity_restarts_when_its_first_job_is_redriven(
     pool: Database, insert: Insert, relay: Relay
 ) -> None:
     job_id = await insert(entity_key="order", created_at=YESTERDAY, **DEAD)
@@ -339,7 +349,7 @@ async def test_dead_letters_and_other_entities_do_not_hide_a_late_entity(
 
 
 @pytest.mark.usefixtures("replica")
-async def test_diagnosis_considers_deliveries_made_after_the_last_full_count(
+async def test_diagnosis_considers_deliveries_made_after_the_backlog_was_last_counted(
     relay: Relay, pool: Database, insert: Insert, connection: Connection
 ) -> None:
     await relay("sync")
@@ -352,7 +362,7 @@ async def test_diagnosis_considers_deliveries_made_after_the_last_full_count(
     assert "raise `max_in_flight`" in finding.remedy
 
 
-async def test_status_lists_a_blocked_lane_despite_older_dead_letters_that_block_nothing(
+async def test_status_lists_a_blocked_entity_despite_older_dead_letters_that_block_nothing(
     relay: Relay, insert: Insert
 ) -> None:
     for number in range(12):

@@ -148,7 +148,7 @@ async def test_dead_letter_groups_are_summed_across_batches(pool: Database, conn
     assert (groups, found.total, rest, progress.done) == (expected, 6, None, 56)
 
 
-async def test_idempotency_key_lookup_finds_every_job_with_the_newest_in_the_first_batch(
+async def test_idempotency_key_lookup_finds_every_job_and_returns_the_newest_in_its_first_batch(
     pool: Database, connection: Connection
 ) -> None:
     found = [ids async for ids in find_ids_by_key(pool, "k0", LastProgress()) if ids]
@@ -157,7 +157,7 @@ async def test_idempotency_key_lookup_finds_every_job_with_the_newest_in_the_fir
     assert len(found) > 1
 
 
-async def test_idempotency_key_lookup_with_to_end_finds_all_undelivered_jobs(
+async def test_idempotency_key_lookup_with_the_to_end_flag_finds_all_undelivered_jobs(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = await ids_where(connection, "idempotency_key = 'k1' AND status <> 'done'")

@@ -44,7 +44,7 @@ def configured(tmp_path):
     return tmp_path / "relay.yaml"
 
 
-async def test_try_request_shows_requests_for_the_newest_jobs_without_needing_secrets(relay, insert):
+async def test_try_request_command_shows_requests_for_the_newest_jobs_without_needing_secrets(relay, insert):
     await insert("chat")
     good, bad = await insert("chat", key="k", payload=PAYLOAD), await insert("chat")
     gone, plain = await insert("chat", topic="order.deleted"), await insert("chat", topic="other")
@@ -67,7 +67,7 @@ async def test_try_request_shows_requests_for_the_newest_jobs_without_needing_se
     assert shown[-4] == f"job {good}, order.paid: POST as a/b"
 
 
-async def test_try_request_skips_an_erased_job(relay, insert):
+async def test_try_request_command_skips_an_erased_job(relay, insert):
     good, erased = await insert("chat", key="k", payload=PAYLOAD), str(await insert("chat", payload=PAYLOAD))
     assert (await relay("job", "erase", erased, "--discard", "--why", "asked", "--yes")).code == 0
     shown = (await relay("try-request", "chat")).out.splitlines()
@@ -78,7 +78,7 @@ async def test_try_request_skips_an_erased_job(relay, insert):
     assert "dead letter" not in (await relay("job", "show", erased, "--payload")).out
 
 
-async def test_try_request_reports_the_line_number_of_an_invalid_body_template(relay, configured):
+async def test_try_request_command_reports_the_line_number_of_an_invalid_body_template(relay, configured):
     configured.write_text(
         "replica: {skip_broken_destinations: true}\ndestinations:\n  good: {url: 'https://a.example/', signed: false}\n"
         "  chat: {url: 'https://b.example/', signed: false, requests: {a: {body: '{nothing}'}}}\n"
@@ -87,7 +87,7 @@ async def test_try_request_reports_the_line_number_of_an_invalid_body_template(r
     assert "there is no destination goood; did you mean good?" in (await relay("try-request", "goood")).err
 
 
-async def test_try_request_covers_every_configured_database(run_relay, configured, several):
+async def test_try_request_command_covers_every_configured_database(run_relay, configured, several):
     dsns = several("north", "south")
     named = {name: {"dsn": {"env": name.upper()}} for name in dsns}
     configure(configured, requests={"*": {"body": "{database}"}}, databases={"named": named})
@@ -100,7 +100,7 @@ async def test_try_request_covers_every_configured_database(run_relay, configure
     }
 
 
-async def test_job_show_includes_the_request_body_only_when_it_includes_the_payload(relay, insert):
+async def test_job_show_command_includes_the_request_body_only_when_it_includes_the_payload(relay, insert):
     job = str(await insert("chat", "a", key="k", payload=PAYLOAD, **DEAD))
     assert (await relay("job", "show", job, "--json")).json["request"]["body"] is None
     assert (await relay("dead", "show", job, "--json")).json["request"]["body"] == SENT
@@ -140,7 +140,7 @@ async def test_sync_rejects_body_settings_while_a_replica_of_an_earlier_release_
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_visiting_replica_of_an_earlier_release_is_detected_despite_a_connected_replica(relay, connection):
+async def test_replica_of_an_earlier_release_is_detected_even_if_it_only_connects_periodically(relay, connection):
     await connection.execute(REPLICA, ["new", "1.5.0"])
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
@@ -151,7 +151,9 @@ async def test_visiting_replica_of_an_earlier_release_is_detected_despite_a_conn
 
 
 @pytest.mark.parametrize(("ago", "code"), [("1 min", 5), ("1 h", 0)])
-async def test_recent_visit_by_an_earlier_release_blocks_sync_despite_later_visits(relay, connection, ago, code):
+async def test_recent_periodic_check_by_an_earlier_release_blocks_sync_despite_newer_checks(
+    relay, connection, ago, code
+):
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
         " VALUES (now() - %s::interval, 'visitor', '1.4.0', 600, '{}', false)",
@@ -171,7 +173,7 @@ async def test_recent_visit_by_an_earlier_release_blocks_sync_despite_later_visi
     assert (await relay("status", "--json")).code == 0
 
 
-async def test_try_request_memory_does_not_grow_with_the_number_of_jobs(database, configured, connection):
+async def test_try_request_command_memory_does_not_grow_with_the_number_of_jobs(database, configured, connection):
     configure(configured, requests={"*": {"body": ["{$.text}", "{$.text}"]}})
     destination = load(configured, {"RELAY_DATABASE_DSN": database}).destinations_without_secrets()["chat"]
     await connection.execute(
@@ -189,7 +191,7 @@ async def test_try_request_memory_does_not_grow_with_the_number_of_jobs(database
     assert peaks[100] < 2 * peaks[10]
 
 
-async def test_try_request_shows_the_request_selected_by_the_when_condition(relay, configured, insert):
+async def test_try_request_command_shows_the_request_selected_by_the_when_condition(relay, configured, insert):
     configure(configured, requests={"*": CONDITIONAL})
     for payload in ("{}", '{"public": false}', '{"public": true}'):
         await insert("chat", "page:7", payload=payload)
@@ -202,7 +204,7 @@ async def test_try_request_shows_the_request_selected_by_the_when_condition(rela
     assert [each["otherwise"] for each in requests] == [None, None, "DELETE /7"]
 
 
-async def test_job_show_without_the_payload_lists_both_possible_requests(relay, configured, insert):
+async def test_job_show_command_without_the_payload_lists_both_possible_requests(relay, configured, insert):
     configure(configured, requests={"*": CONDITIONAL})
     job = str(await insert("chat", "page:7", payload='{"public": false}'))
     assert "POST ?key=id or DELETE /7, depending on the payload" in (await relay("job", "show", job)).out
@@ -217,7 +219,9 @@ async def test_destination_status_shows_the_when_and_otherwise_settings(relay, c
 
 @pytest.mark.parametrize("entry", [{"query": {"a": "b"}}, CONDITIONAL | {"query": {}}])
 @pytest.mark.usefixtures("_beats")
-async def test_sync_rejects_when_and_query_while_an_earlier_release_runs(relay, configured, connection, entry):
+async def test_sync_rejects_the_when_and_query_settings_while_an_earlier_release_runs(
+    relay, configured, connection, entry
+):
     configure(configured, requests={"*": entry})
     await connection.cursor().executemany(REPLICA, [("earlier", "1.13.9"), ("first", "1.14.0")])
     refused = await relay("sync")

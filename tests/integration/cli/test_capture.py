@@ -143,7 +143,7 @@ async def test_advice_for_a_renamed_column_ends_with_the_snapshot_command(run: R
     assert sentence.endswith("then run `relay capture snapshot app.orders`")
 
 
-async def test_swapped_table_is_reported_by_check_and_status_and_cannot_be_snapshotted(run: Relay, shop: Shop):
+async def test_swapped_table_is_reported_by_check_and_status_commands_and_rejects_snapshots(run: Relay, shop: Shop):
     shop.owner.execute(f"SELECT outbox.capture('orders'); {SWAP}")
     [(level, sentence)] = await findings(run)
     assert (level, "has replaced app.retired" in sentence) == ("fault", True)
@@ -187,7 +187,7 @@ async def test_repeating_capture_add_reenables_the_triggers_of_a_partition(run: 
     assert (await run("capture", "add", "sales", "--json", *OWNER)).json["problems"] == []
 
 
-async def test_status_and_job_show_explain_a_capture_fault_job(run: Relay, shop: Shop):
+async def test_status_and_job_show_commands_explain_a_job_routed_to_capture_fault(run: Relay, shop: Shop):
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
     shop.writer.execute("INSERT INTO orders (account) VALUES ('')")
     for command in (("status",), ("job", "show", str(fetch_value(shop.admin, "SELECT id FROM outbox.job")))):

@@ -185,7 +185,7 @@ async def test_printed_sql_quotes_unusual_table_names(run: Relay, shop: Shop) ->
 
 
 @pytest.mark.long
-async def test_one_warning_covers_hundreds_of_tables(shop: Shop) -> None:
+async def test_one_warning_covers_the_leftover_triggers_of_hundreds_of_tables(shop: Shop) -> None:
     numbers = range(200, 400)
     shop.owner.execute(f"{PARTITIONED} ALTER TABLE orders DROP status, DROP account")
     shop.owner.execute(

@@ -48,13 +48,17 @@ async def findings(run: Relay) -> list[dict]:
         ({"topics": ["users.*"], "requests": {"*": DELETE}}, False),
     ],
 )
-async def test_truncate_causes_a_finding_only_if_a_subscriber_sends_delete_requests(with_search, settings, is_mirror):
+async def test_truncate_is_reported_as_a_problem_only_if_a_subscriber_sends_delete_requests(
+    with_search, settings, is_mirror
+):
     found = [(each["code"], each["level"], each["subject"]) for each in await findings(with_search(settings))]
     assert found == [("capture_truncated", "warning", "app.orders")] * is_mirror
 
 
 @pytest.mark.parametrize(("settings", "level"), [(MIRROR, "warning"), ({}, "ok")])
-async def test_check_passes_after_a_truncate_and_warns_only_if_the_table_is_mirrored(with_search, settings, level):
+async def test_check_command_warns_about_a_truncate_only_if_a_destination_mirrors_the_table(
+    with_search, settings, level
+):
     checked = await with_search(settings)("check", "--json")
     assert (checked.code, [each["level"] for each in checked.lines if each["subject"] == "captures"]) == (0, [level])
 
@@ -82,7 +86,7 @@ async def test_dismiss_warns_if_the_table_was_truncated_again_after_the_snapshot
     assert "no complete snapshot" in (await run("capture", "dismiss", "orders", *OWNER)).err
 
 
-async def test_truncate_remedy_sends_every_row_despite_an_unfinished_snapshot(with_search, shop: Shop):
+async def test_suggested_fix_for_a_truncate_sends_every_row_despite_an_unfinished_snapshot(with_search, shop: Shop):
     run = with_search(MIRROR)
     shop.owner.execute("""
         INSERT INTO orders VALUES (1), (2);
@@ -96,6 +100,6 @@ async def test_truncate_remedy_sends_every_row_despite_an_unfinished_snapshot(wi
     assert (result.err, await findings(run)) == ("", [])
 
 
-async def test_truncate_remedy_omits_the_snapshot_if_the_destination_only_receives_deletes(with_search):
+async def test_suggested_fix_for_a_truncate_omits_the_snapshot_if_only_deletes_are_sent(with_search):
     [finding] = await findings(with_search({"topics": ["orders.deleted"], "requests": {"*": DELETE}}))
     assert re.findall(r"`relay ([^`]+)`", finding["remedy"]) == ["capture dismiss app.orders"]

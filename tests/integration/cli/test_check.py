@@ -68,7 +68,9 @@ async def test_check_fails_if_the_lease_is_too_short_for_the_delivery_deadline(r
     assert "destinations.search.deadline_s: 56 s + 5 s must be less than replica.lease_s, 60 s" in finding["sentence"]
 
 
-async def test_check_notes_a_fleet_wide_limit_below_the_per_replica_limit(relay: Relay, configured: Path) -> None:
+async def test_check_reports_that_max_in_flight_has_no_effect_above_max_in_flight_total(
+    relay: Relay, configured: Path
+) -> None:
     configure(configured, more="defaults: {max_in_flight_total: 10, rate_per_s: 5, rate_per_s_total: 5}\n")
     found = [each for each in (await relay("check", "--json")).lines if each["subject"] == "limits"]
     lower = "max_in_flight (64) has no effect, because max_in_flight_total (10) is lower"

@@ -43,7 +43,7 @@ async def complete(run_relay: Relay, configured: Path, *typed: str, **variables:
     return [line.removeprefix("plain,") for line in result.out.splitlines() if line]
 
 
-async def test_destinations_are_completed_from_the_configuration(run_relay: Relay, configured: Path) -> None:
+async def test_shell_completion_offers_the_configured_destinations(run_relay: Relay, configured: Path) -> None:
     assert await complete(run_relay, configured, "ping", "") == ["billing", "search"]
     assert await complete(run_relay, configured, "pause", "se") == ["search"]
 
@@ -57,7 +57,7 @@ async def test_destinations_are_completed_from_the_configuration(run_relay: Rela
     ],
     ids=["JSON with tabs", "an IPv6 address", "a merge key"],
 )
-async def test_destinations_are_completed_from_any_supported_configuration_syntax(
+async def test_shell_completion_finds_destinations_in_any_supported_configuration_syntax(
     run_relay: Relay, tmp_path: Path, text: str
 ) -> None:
     (tmp_path / "other.yaml").write_text(text)
@@ -83,7 +83,7 @@ async def test_config_option_is_accepted_after_the_subcommand(run_relay: Relay, 
     [('{"north": {}, "south": {}, "$(id)": {}}', ["north", "south"]), ("", ["east"]), ("{", []), ("[" * 9_999, [])],
     ids=["set", "empty", "not JSON", "deep"],
 )
-async def test_relay_databases_named_variable_overrides_the_file_for_name_completion(
+async def test_shell_completion_prefers_database_names_from_the_environment_to_the_config_file(
     run_relay: Relay, tmp_path: Path, variable: str, names: list[str]
 ) -> None:
     file = tmp_path / "other.yaml"
@@ -91,7 +91,7 @@ async def test_relay_databases_named_variable_overrides_the_file_for_name_comple
     assert await complete(run_relay, file, "status", "--database", "", RELAY_DATABASES_NAMED=variable) == names
 
 
-async def test_commands_are_completed(run_relay: Relay, configured: Path) -> None:
+async def test_shell_completion_offers_subcommands(run_relay: Relay, configured: Path) -> None:
     assert await complete(run_relay, configured, "job", "") == ["cancel", "erase", "list", "retry", "show"]
 
 

@@ -37,7 +37,7 @@ async def test_check_warns_about_a_filter_that_discards_every_relay_event(relay,
 
 
 @pytest.mark.parametrize(("entry", "warns"), [("pages.delete", True), ("pages.deleted", False)])
-async def test_check_warns_if_requests_has_no_entry_for_the_delete_topic_of_a_capture(
+async def test_check_warns_if_the_requests_setting_has_no_entry_for_a_captures_delete_topic(
     relay, configured, several, entry, warns
 ):
     dsn = several("shop")["shop"]

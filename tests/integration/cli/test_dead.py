@@ -131,7 +131,7 @@ async def test_invalid_since_value_is_a_usage_error(relay: Relay) -> None:
     assert "'2w' is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d" in result.err
 
 
-async def test_dead_show_prints_the_dead_letter_and_the_number_of_blocked_jobs(
+async def test_dead_show_command_prints_the_dead_letter_and_the_number_of_blocked_jobs(
     relay: Relay, dead_letters: dict[str, int], insert: Insert
 ) -> None:
     await insert(entity_key="order-1", status="'blocked'")
@@ -144,7 +144,7 @@ async def test_dead_show_prints_the_dead_letter_and_the_number_of_blocked_jobs(
     assert (shown["behind"], shown["content"]["text"], len(shown["job"]["failures"])) == (1, "{}", 1)
 
 
-async def test_dead_show_rejects_a_job_that_is_not_dead(relay: Relay, insert: Insert) -> None:
+async def test_dead_show_command_rejects_a_job_that_is_not_dead(relay: Relay, insert: Insert) -> None:
     job = await insert()
     result = await relay("dead", "show", str(job))
     assert (result.code, result.out) == (5, "")

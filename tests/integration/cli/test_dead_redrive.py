@@ -47,7 +47,7 @@ async def test_redriven_job_keeps_its_idempotency_key_and_its_attempts_are_reset
     assert await rows(connection, OPERATIONS) == [("ada", "redrive", job, "billing", detail)]
 
 
-async def test_redriven_lane_holder_stays_ahead_of_the_jobs_blocked_behind_it(
+async def test_redriven_job_stays_ahead_of_the_jobs_that_it_was_blocking(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", **BLOCKING)
@@ -114,7 +114,7 @@ async def test_redrive_and_discard_reject_an_ineligible_job_and_report_its_statu
     assert (result.code, result.err) == (5, f"relay: job {done} is done, not dead\n")
 
 
-async def test_discard_advances_the_lane_in_the_same_transaction(
+async def test_discard_unblocks_the_entitys_next_job_in_the_same_transaction(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     heads = [await insert(entity_key=f"order-{n}", **BLOCKING) for n in range(3)]
@@ -204,7 +204,9 @@ async def test_redrive_shows_the_counts_before_asking_for_confirmation(
     assert await job_statuses(connection, job) == [status]
 
 
-async def test_redrive_rate_limits_the_jobs_per_second(insert: Insert, connection: Connection, database: str) -> None:
+async def test_redrive_rate_option_limits_the_jobs_per_second(
+    insert: Insert, connection: Connection, database: str
+) -> None:
     """Six jobs at 20 per second make three batches of two. The third starts after 4/20 s by the database clock."""
     for _ in range(6):
         await insert(**SKIPPED)
@@ -255,7 +257,7 @@ async def test_locked_job_is_skipped_and_the_remaining_jobs_are_changed(
 
 
 @pytest.mark.parametrize("lock", ["the holder", "none"])
-async def test_settle_during_a_discard_does_not_strand_a_blocked_job(
+async def test_job_finishing_during_a_discard_does_not_leave_a_later_job_blocked_forever(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, lock: str
 ) -> None:
     """A job with a lower id was committed late and is running, and another job is blocked behind the dead letter.
@@ -292,7 +294,7 @@ async def test_settle_during_a_discard_does_not_strand_a_blocked_job(
     assert await job_statuses(connection, blocked) == ["pending" if correct else "blocked"]
 
 
-async def test_discard_skips_a_lane_whose_holder_keeps_changing(
+async def test_discard_skips_an_entity_whose_first_job_keeps_changing(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "lock_lanes", CHANGING_HOLDER)

@@ -41,7 +41,7 @@ def rows(*values, columns="name, dbname"):
     return f"SELECT * FROM (VALUES {', '.join(values)}) AS list ({columns})"  # noqa: S608
 
 
-async def test_named_databases_come_first_and_listed_databases_keep_the_query_order(listing):
+async def test_databases_named_in_the_config_come_first_and_listed_ones_keep_the_query_order(listing):
     found = await listing(rows("('zeta', 'z', 5433)", "('alpha', NULL, 5434)", columns="name, dbname, port") + ";")
     assert (list(found.members), found.faults) == (["north", "zeta", "alpha"], [])
 
@@ -121,7 +121,7 @@ async def test_list_with_only_invalid_new_rows_is_treated_as_empty(listing):
         (rows("('ACME', 'acme')"), "the previous databases stay in use"),
     ],
 )
-async def test_named_databases_are_kept_until_the_replacing_list_returns_a_valid_database(
+async def test_named_databases_removed_from_the_config_are_kept_until_the_list_has_a_valid_row(
     configure, listing, database, query, fault
 ):
     configure(named={"north": {"dsn": database}})

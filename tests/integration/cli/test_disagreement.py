@@ -11,7 +11,7 @@ AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,s
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_check_and_status_group_replicas_by_their_destination_url(relay: Relay, connection: Connection):
+async def test_check_and_status_commands_group_replicas_by_their_destination_url(relay: Relay, connection: Connection):
     await relay("sync")
     await add_mismatched_replicas(connection, "billing")
     checked = await relay("check", "--json")

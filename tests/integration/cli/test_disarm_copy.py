@@ -115,7 +115,7 @@ async def test_disarm_copy_waits_for_a_copied_heartbeat_to_expire(disarm: Relay,
     assert await rows(connection, "SELECT name FROM outbox.replica") == []
 
 
-async def test_disarm_copy_rejects_a_sleeping_database_that_replicas_still_visit(
+async def test_disarm_copy_rejects_a_sleeping_database_that_replicas_still_check_periodically(
     disarm: Relay, connection: Connection
 ) -> None:
     await connection.execute(VISIT, (200,))
@@ -126,7 +126,9 @@ async def test_disarm_copy_rejects_a_sleeping_database_that_replicas_still_visit
     assert "replicas are running on it: r2-0ddba11" in await rejection_message(command.result(), connection)
 
 
-async def test_disarm_copy_waits_for_a_copied_visit_record_to_expire(disarm: Relay, connection: Connection) -> None:
+async def test_disarm_copy_waits_for_a_copied_record_of_a_periodic_check_to_expire(
+    disarm: Relay, connection: Connection
+) -> None:
     await connection.execute(VISIT, (628,))
     assert (await disarm()).code == 0
     assert await rows(connection, "SELECT seen_by FROM outbox.visit") == []

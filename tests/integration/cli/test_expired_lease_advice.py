@@ -24,7 +24,7 @@ async def record(connection: Connection, job: int, error_class: str) -> None:
     ("error_class", "advice"),
     [("lease_expired", LEASE_ADVICE), ("internal", "`attempt_crashed`"), ("path", "fix `path` or `query`")],
 )
-async def test_jobs_failing_remedy_does_not_blame_the_receiver_for_a_relay_side_error(
+async def test_advice_for_failing_jobs_does_not_blame_the_receiver_for_an_error_in_the_relay(
     relay: Relay, insert: Insert, connection: Connection, error_class: str, advice: str
 ) -> None:
     await relay("sync")
@@ -35,7 +35,7 @@ async def test_jobs_failing_remedy_does_not_blame_the_receiver_for_a_relay_side_
     assert "receiver" not in remedy
 
 
-async def test_status_job_show_and_dead_groups_show_the_advice_for_an_expired_lease(
+async def test_status_job_show_and_dead_groups_commands_print_advice_for_an_expired_lease(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await relay("sync")

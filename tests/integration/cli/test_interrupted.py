@@ -68,7 +68,7 @@ async def test_interrupted_bulk_command_reports_how_many_jobs_it_changed(
     assert err == "relay: interrupted; the remaining jobs are unchanged; run the same command again to continue\n"
 
 
-async def test_interrupted_route_finishes_its_current_transaction(
+async def test_interrupted_route_command_finishes_its_current_transaction(
     start: Start, connection: Connection, database: str
 ) -> None:
     await connection.execute(UNROUTED.encode(), (JOBS,))

@@ -74,7 +74,7 @@ async def test_cancel_rejects_an_unknown_job_id(relay: Relay) -> None:
 
 
 @pytest.mark.parametrize("head", [{}, {"run_at": "now() + interval '1 h'"}, {**DEAD, "holds_lane": "true"}])
-async def test_canceling_the_lane_holder_unblocks_the_next_job_of_the_entity(
+async def test_canceling_the_first_job_of_an_entity_unblocks_its_next_job(
     relay: Relay, insert: Insert, connection: Connection, head: dict[str, str]
 ) -> None:
     first = await insert(entity_key="order-1", **head)
@@ -85,7 +85,7 @@ async def test_canceling_the_lane_holder_unblocks_the_next_job_of_the_entity(
     assert await job_statuses(connection, first, second, third) == ["discarded", "pending", "discarded"]
 
 
-async def test_cancel_records_the_actor_and_reason_and_job_show_displays_them(
+async def test_cancel_records_the_actor_and_reason_and_the_job_show_command_displays_them(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(entity_key="order-1")
@@ -118,7 +118,7 @@ async def test_cancel_fails_if_another_session_has_locked_the_lane(
     assert await job_statuses(connection, job) == ["blocked"]
 
 
-async def test_cancel_during_a_settle_advances_the_lane_from_its_new_holder(
+async def test_canceling_a_job_while_its_predecessor_finishes_unblocks_the_following_job(
     relay: Relay, insert: Insert, connection: Connection, database: str
 ) -> None:
     """The cancel starts between the settle's two statements and waits, during which the lane's holder changes."""
@@ -133,7 +133,7 @@ async def test_cancel_during_a_settle_advances_the_lane_from_its_new_holder(
     assert await job_statuses(connection, head, second, third) == ["done", "discarded", "pending"]
 
 
-async def test_cancel_fails_if_the_lane_holder_keeps_changing(
+async def test_cancel_fails_if_the_first_job_of_the_entity_keeps_changing(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "lock_lanes", CHANGING_HOLDER)

@@ -110,7 +110,7 @@ async def test_remaining_jobs_of_an_entity_stay_in_order_after_a_cancel(
     assert transactions == (1,)
 
 
-async def test_bulk_cancel_rejects_and_counts_running_jobs(
+async def test_bulk_cancel_skips_running_jobs_and_counts_them_as_rejected(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     running = [await insert(**RUNNING), await insert(entity_key="order-1", **RUNNING)]

@@ -92,7 +92,7 @@ async def test_concurrently_routed_job_is_not_canceled_as_unrouted(
 
 @pytest.mark.parametrize("cancel", CANCELS)
 @pytest.mark.parametrize("lock", ["the holder", "none"])
-async def test_settle_during_a_cancel_does_not_strand_a_blocked_job(
+async def test_job_finishing_during_a_cancel_does_not_leave_a_later_job_blocked_forever(
     insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, cancel: str, lock: str
 ) -> None:
     """The cancel pauses after its update, and continues once the lane holder's settle is waiting for a lock.

@@ -81,7 +81,7 @@ async def test_erased_job_cannot_be_redriven(relay: Relay, insert: Insert, conne
     assert await job_statuses(connection, done) == ["discarded"]
 
 
-async def test_erasing_the_lane_holder_unblocks_the_next_job_of_the_entity(
+async def test_erasing_the_first_job_of_an_entity_unblocks_its_next_job(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     first = await insert(entity_key="order-1", key="a")
@@ -141,7 +141,7 @@ async def test_responses_of_a_deleted_job_are_erased(
     assert await mentions(connection) == 0
 
 
-async def test_responses_of_a_deleted_job_are_erased_when_there_is_nothing_to_confirm(
+async def test_responses_of_a_deleted_job_are_erased_even_if_no_existing_job_matches(
     insert: Insert, connection: Connection, database: str, configured: Path
 ) -> None:
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
@@ -270,7 +270,7 @@ async def test_erase_reports_a_locked_response_of_a_deleted_job(
     assert await mentions(connection) == 0
 
 
-async def test_erase_reports_a_locked_response_when_there_is_nothing_to_confirm(
+async def test_erase_reports_a_locked_response_even_if_no_existing_job_matches(
     connection: Connection, database: str, configured: Path
 ) -> None:
     await record_failure(connection, 100, "422", response=ECHO)

@@ -98,7 +98,7 @@ async def test_retry_with_small_batches_retries_each_job_once(database: str, con
 
 
 @pytest.mark.parametrize("by", ["id", "destination", "entity"])
-async def test_job_with_a_due_early_try_is_eligible_for_retry(relay, insert, connection, by):
+async def test_job_that_is_already_due_for_an_early_retry_can_be_retried_manually(relay, insert, connection, by):
     job = await insert(entity_key="order-1", **BACKOFF)
     await connection.execute("UPDATE outbox.job SET planned_at = run_at, run_at = now() - interval '1 min'")
     selected = {"id": [str(job)], "destination": ["--destination", "billing"], "entity": ["--entity", "order-1"]}[by]

@@ -7,7 +7,7 @@ from tests.integration.cli.running import Relay
 from tests.support.queries import Connection
 
 
-async def test_job_show_counts_leases_that_expired_without_an_outcome(
+async def test_job_show_command_counts_leases_that_expired_without_an_outcome(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DONE)
@@ -21,7 +21,7 @@ async def test_job_show_counts_leases_that_expired_without_an_outcome(
     )
 
 
-async def test_job_show_prints_the_waiting_reason_then_the_job_fields_and_attempts(
+async def test_job_show_command_prints_the_waiting_reason_then_the_job_fields_and_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", attempts="3", claims="3", run_at="now() + interval '90 s'")
@@ -41,7 +41,7 @@ async def test_job_show_prints_the_waiting_reason_then_the_job_fields_and_attemp
     assert forgotten == "  up to 2 other requests are no longer stored"
 
 
-async def test_job_show_prints_the_latest_response_first_and_only_once(
+async def test_job_show_command_prints_the_latest_response_first_and_only_once(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(attempts="2", claims="2", run_at="now() + interval '1 h'")
@@ -108,7 +108,7 @@ async def test_job_timeline_is_in_chronological_order(relay: Relay, insert: Inse
     ]
 
 
-async def test_job_show_includes_the_replica_that_is_running_the_job(relay: Relay, insert: Insert) -> None:
+async def test_job_show_command_includes_the_replica_that_is_running_the_job(relay: Relay, insert: Insert) -> None:
     head = await insert(entity_key="order-1", **RUNNING)
     behind = await insert(entity_key="order-1", status="'blocked'")
     shown = await relay("job", "show", str(head))
@@ -117,7 +117,7 @@ async def test_job_show_includes_the_replica_that_is_running_the_job(relay: Rela
     assert (await relay("job", "show", str(behind), "--json")).json["job"]["holder"]["locked_by"] == "r1-0badcafe"
 
 
-async def test_job_show_prints_stored_responses_as_text_or_base64(
+async def test_job_show_command_prints_stored_responses_as_text_or_base64(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     job = await insert(**DEAD, holds_lane="false")
@@ -136,7 +136,7 @@ async def test_job_show_prints_stored_responses_as_text_or_base64(
         assert lines[lines.index("  response to request 4:") + 1] == "  x" + "é" * 2047
 
 
-async def test_job_show_json_includes_the_reason_job_holder_and_failed_attempts(
+async def test_job_show_json_includes_the_waiting_reason_the_blocking_job_and_failed_attempts(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     head = await insert(entity_key="order-1", **DEAD, holds_lane="true")
@@ -153,7 +153,9 @@ async def test_job_show_json_includes_the_reason_job_holder_and_failed_attempts(
     assert (failure["error_class"], failure["status"], failure["duration_s"]) == ("status", 503, 0.25)
 
 
-async def test_job_show_by_idempotency_key_prints_the_job_for_every_destination(relay: Relay, insert: Insert) -> None:
+async def test_job_show_command_by_idempotency_key_prints_the_job_for_every_destination(
+    relay: Relay, insert: Insert
+) -> None:
     done = await insert("billing", key="event-7", **DONE)
     waiting = await insert("search", key="event-7")
     await insert("search", key="event-8")

@@ -84,7 +84,7 @@ async def test_replay_selects_jobs_from_long_transactions_by_delivery_time(datab
         assert (await Replays(pool, configured=["billing"]).plan(selection)).jobs == 3
 
 
-async def test_backfill_since_copies_jobs_whose_ids_surround_a_long_transaction(
+async def test_backfill_with_since_option_copies_jobs_whose_ids_surround_a_long_transaction(
     relay: Relay, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")

@@ -33,7 +33,9 @@ async def test_migrate_continues_after_an_unreachable_database_and_can_be_rerun(
     assert (await shards("migrate", "--check")).code == 0
 
 
-async def test_sync_registers_in_each_named_and_listed_database(shards: Shards, dsns: dict[str, str]) -> None:
+async def test_sync_registers_destinations_in_each_named_and_listed_database(
+    shards: Shards, dsns: dict[str, str]
+) -> None:
     listed = f"SELECT 'south' AS name, '{dbname(dsns['south'])}' AS dbname"
     shards.configure({"north": dsns["north"]}, listed=(dsns["north"], listed))
     result = await shards("sync", "--json")
@@ -98,7 +100,7 @@ async def test_command_that_changes_all_databases_fails_if_the_list_is_empty(
     assert "running replicas may still be using the previous list" in result.err
 
 
-async def test_pause_with_an_empty_list_changes_the_named_databases_and_exits_with_7(
+async def test_pause_changes_the_named_databases_and_exits_with_7_if_the_database_list_is_empty(
     shards: Shards, database: str
 ) -> None:
     shards.configure({"north": database}, listed=(database, NO_ROWS))

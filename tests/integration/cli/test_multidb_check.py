@@ -33,7 +33,7 @@ async def test_check_validates_the_configuration_once_and_each_database_separate
     ]
 
 
-async def test_listen_advice_mentions_the_setting_of_the_affected_database(
+async def test_advice_for_a_bad_listen_dsn_names_the_setting_of_the_affected_database(
     shards: Shards, dsns: dict[str, str]
 ) -> None:
     named = {"north": {"dsn": dsns["north"], "listen_dsn": dsns["south"]}}

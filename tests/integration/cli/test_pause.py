@@ -87,7 +87,9 @@ async def test_resume_without_a_pause_changes_nothing(relay: Relay, connection: 
     assert await rows(connection, OPERATIONS) == []
 
 
-async def test_resume_now_is_recorded_even_without_a_pause(relay: Relay, connection: Connection) -> None:
+async def test_resume_with_now_option_is_recorded_even_if_the_destination_was_not_paused(
+    relay: Relay, connection: Connection
+) -> None:
     resumed = await relay("resume", "--now", "billing", "--by", "ada")
     assert resumed.out == "billing was not paused; a replica will send a request within 5 s\n"
     assert await rows(connection, OPERATIONS) == [("ada", "resume", "billing", {"now": True})]

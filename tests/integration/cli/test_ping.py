@@ -199,7 +199,7 @@ async def test_second_ping_request_shows_whether_the_receiver_verifies_signature
     assert (list(second.headers), second.headers["Authorization"]) == (list(first.headers), SECRETS["BEARER"])
 
 
-async def test_second_ping_request_also_alters_provider_style_signatures(
+async def test_second_ping_request_also_has_a_wrong_signature_with_the_github_preset(
     relay: Relay, configured: Path, receiver: Receiver
 ) -> None:
     signatures = "[{preset: github, secret: {env: SIGNING}}]"
@@ -264,7 +264,7 @@ async def test_firewall_challenge_does_not_prove_that_signatures_are_verified(re
         ),
     ],
 )
-async def test_ping_applies_success_when_unless_it_sends_an_options_request(
+async def test_ping_applies_the_success_when_setting_unless_it_sends_an_options_request(
     relay: Relay, configured: Path, settings: str, code: int, sentence: str
 ) -> None:
     async def answer(_arrival: Arrival) -> web.Response:

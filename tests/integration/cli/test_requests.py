@@ -19,7 +19,7 @@ def configured(tmp_path, receiver):
 
 
 @pytest.mark.parametrize(("answer", "code"), [(204, 0), (405, 0), (404, 1), (401, 1)])
-async def test_ping_sends_options_if_requests_has_no_relay_ping_entry(relay, receiver, answer, code):
+async def test_ping_uses_http_options_if_the_requests_setting_has_no_relay_ping_entry(relay, receiver, answer, code):
     receiver.answer = status(answer)
     pinged = await relay("ping", "search")
     assert [(each.method, each.target, each.body) for each in receiver.arrivals] == [
@@ -30,7 +30,7 @@ async def test_ping_sends_options_if_requests_has_no_relay_ping_entry(relay, rec
 
 
 @pytest.mark.parametrize("answer", [400, 403], ids=["as S3", "as API Gateway"])
-async def test_rejected_options_ping_is_explained_and_no_other_request_is_sent(relay, receiver, answer):
+async def test_ping_explains_a_rejected_http_options_request_and_sends_no_other_request(relay, receiver, answer):
     receiver.answer = status(answer)
     pinged = (await relay("ping", "search", "--json")).json
     assert (pinged["delivered"], [each.method for each in receiver.arrivals]) == (False, ["OPTIONS"])
@@ -47,7 +47,7 @@ async def test_ping_uses_the_method_and_path_of_the_relay_ping_entry(relay, rece
     assert "does not allow PUT at this path" in pinged["advice"]
 
 
-async def test_job_show_includes_the_request_method_and_path(relay, insert):
+async def test_job_show_command_includes_the_request_method_and_path(relay, insert):
     waiting, dead = await insert("search", "order:a/b"), await insert("search", "order:..", **DEAD)
     shown = await relay("job", "show", str(waiting))
     assert ["request", "DELETE", "/a%2Fb"] in [line.split() for line in shown.out.splitlines()]
@@ -57,7 +57,7 @@ async def test_job_show_includes_the_request_method_and_path(relay, insert):
     assert (await relay("job", "show", str(await insert("other")), "--json")).json["request"] is None
 
 
-async def test_destination_status_lists_the_requests_entries(relay):
+async def test_destination_status_lists_the_entries_of_the_requests_setting(relay):
     await relay("sync")
     shown = " ".join((await relay("status", "search")).out.split())
     assert "request for * DELETE /{entity_id}; also delivered: 404" in shown
@@ -80,7 +80,7 @@ async def test_sync_rejects_the_requests_setting_while_an_earlier_release_runs(r
     assert (await relay("sync")).code == 0
 
 
-async def test_sync_rejects_the_requests_setting_while_an_earlier_release_visits_the_database(relay, connection):
+async def test_sync_rejects_the_requests_setting_while_an_earlier_release_connects_periodically(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
         " VALUES (now(), 'visitor', '1.1.0', 600, '{}', false)"
@@ -89,7 +89,7 @@ async def test_sync_rejects_the_requests_setting_while_an_earlier_release_visits
 
 
 @pytest.mark.parametrize("answer", [204, 405])
-async def test_options_ping_is_not_reported_as_a_delivery(relay, receiver, answer):
+async def test_ping_sent_with_http_options_is_not_reported_as_a_delivery(relay, receiver, answer):
     receiver.answer = status(answer)
     pinged = await relay("ping", "search")
     assert "delivered" not in pinged.out

@@ -17,7 +17,7 @@ SUPERSEDED = {**ENDED, "discard_reason": "'superseded'", "superseded_by": "7"}
 BILLING = "topics: [order.paid]"
 
 
-async def test_job_show_and_job_list_include_the_discard_reason_and_superseding_job(
+async def test_job_show_and_job_list_commands_include_the_discard_reason_and_superseding_job(
     relay: Relay, insert: Insert
 ) -> None:
     for columns in (EXPIRED, SUPERSEDED, FILTERED, {**EXPIRED, "expires_at": "NULL"}):
@@ -34,7 +34,7 @@ async def test_job_show_and_job_list_include_the_discard_reason_and_superseding_
     assert line.startswith("2   discarded: superseded by job 7  billing")
 
 
-async def test_command_suggested_by_job_show_requeues_a_discarded_job(
+async def test_discarded_job_can_be_requeued_with_the_command_that_its_explanation_suggests(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     for job_id in (await insert(**FILTERED), await insert(entity_key="e", **SUPERSEDED)):
@@ -111,7 +111,7 @@ async def test_backfill_warns_about_jobs_that_a_rule_discarded_at_the_source(rel
     )
 
 
-async def test_try_filter_evaluates_recent_jobs_and_changes_nothing(
+async def test_try_filter_command_evaluates_recent_jobs_and_changes_nothing(
     relay: Relay, insert: Insert, connection: Connection, configured: Path
 ) -> None:
     for total in (500, 5, 100, 7):

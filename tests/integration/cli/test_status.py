@@ -91,7 +91,7 @@ async def test_status_json_reports_the_counts_per_destination(relay: Relay, repl
 
 
 @pytest.mark.usefixtures("table", "replica")
-async def test_status_text_shows_findings_destinations_and_replicas(relay: Relay) -> None:
+async def test_status_text_shows_diagnosed_problems_destinations_and_replicas(relay: Relay) -> None:
     result = await relay("status")
     assert (result.code, result.err) == (0, "")
     lines = result.out.splitlines()
@@ -108,7 +108,7 @@ async def test_status_text_shows_findings_destinations_and_replicas(relay: Relay
 
 
 @pytest.mark.usefixtures("_beats")
-async def test_status_and_job_show_both_explain_a_retry_after_hold(
+async def test_status_and_job_show_commands_explain_a_delay_caused_by_a_retry_after_header(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
@@ -130,7 +130,7 @@ async def test_status_and_job_show_both_explain_a_retry_after_hold(
 
 @pytest.mark.usefixtures("replica")
 @pytest.mark.parametrize(("ago", "code"), [("1 s", "jobs_failing"), ("2 min", "destination_failing")])
-async def test_old_poison_jobs_do_not_make_a_new_failure_count_as_destination_failing(
+async def test_failure_just_after_a_delivery_is_not_an_outage_despite_old_poison_jobs(
     relay, insert, connection, ago, code
 ):
     await relay("sync")
@@ -263,7 +263,7 @@ async def test_status_of_an_empty_outbox_suggests_sync(relay: Relay) -> None:
     }  # fmt: skip
 
 
-async def test_status_counts_beyond_the_per_destination_cap(relay: Relay, connection: Connection) -> None:
+async def test_status_counts_jobs_beyond_the_per_destination_scan_limit(relay: Relay, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(1, 2001)"
     )
@@ -275,7 +275,7 @@ async def test_status_counts_beyond_the_per_destination_cap(relay: Relay, connec
         assert cells((await relay("status")).out, "billing")["WAITING"] == "2,001"
 
 
-async def test_status_finds_the_oldest_job_and_blocked_lanes_beyond_the_cap(
+async def test_status_finds_the_oldest_job_and_blocked_entities_beyond_the_scan_limit(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:
     """The oldest job and the blocking dead letter lie beyond the first 2,000 rows of their index ranges."""
@@ -293,7 +293,9 @@ async def test_status_finds_the_oldest_job_and_blocked_lanes_beyond_the_cap(
     assert billing["oldest_due_age_s"] >= 3_600
 
 
-async def test_blocked_jobs_beyond_the_cap_are_counted(relay: Relay, insert: Insert, connection: Connection) -> None:
+async def test_blocked_jobs_beyond_the_scan_limit_are_counted(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, entity_key, payload) "
         "SELECT 'billing', 'a', 'e' || n, '{}' FROM generate_series(1, 1999) AS n"

@@ -98,7 +98,7 @@ async def test_long_entity_key_does_not_widen_the_table(relay: Relay, insert: In
 
 
 @pytest.mark.parametrize("reported", [True, False], ids=["as the replica reports", "as the rate shows"])
-async def test_remedy_for_a_rate_limited_backlog_quotes_rate_per_s(
+async def test_advice_for_a_rate_limited_backlog_quotes_rate_per_s(
     relay: Relay, insert: Insert, connection: Connection, configured: Path, *, reported: bool
 ) -> None:
     configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false, rate_per_s: 0.02}\n")
@@ -114,7 +114,7 @@ async def test_remedy_for_a_rate_limited_backlog_quotes_rate_per_s(
 @pytest.mark.parametrize(
     ("replica_section", "value"), [("", ""), ("replica: {payload_budget_bytes: 268435456}\n", ": 268435456")]
 )
-async def test_remedy_quotes_the_payload_budget_only_if_it_is_set(
+async def test_advice_quotes_the_payload_budget_only_if_it_is_set(
     relay: Relay, insert: Insert, connection: Connection, configured: Path, *, replica_section: str, value: str
 ) -> None:
     configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false}\n" + replica_section)
@@ -126,7 +126,7 @@ async def test_remedy_quotes_the_payload_budget_only_if_it_is_set(
     assert remedy in " ".join((await relay("status")).out.split())
 
 
-async def test_color_highlights_findings_and_states_without_shifting_columns(
+async def test_color_highlights_problems_and_states_without_shifting_columns(
     relay: Relay, insert: Insert, database: str
 ) -> None:
     await relay("sync")

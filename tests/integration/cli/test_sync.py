@@ -128,7 +128,7 @@ async def test_retired_destination_can_be_registered_again(
     assert not (await rows(connection, REGISTRY))[-1][4]
 
 
-async def test_sync_reports_inherited_jobs_and_suggests_commands_that_affect_only_those_jobs(
+async def test_sync_reports_preexisting_jobs_and_suggests_commands_that_affect_only_those_jobs(
     relay: Relay, connection: Connection, insert: Insert
 ) -> None:
     await connection.execute(
@@ -145,7 +145,7 @@ async def test_sync_reports_inherited_jobs_and_suggests_commands_that_affect_onl
     assert await rows(connection, "SELECT id FROM outbox.job WHERE status <> 'discarded'") == [(new,)]
 
 
-async def test_inherited_jobs_are_reported_only_by_the_sync_that_registers_the_destination(
+async def test_preexisting_jobs_are_reported_only_by_the_sync_that_registers_the_destination(
     relay: Relay, insert: Insert
 ) -> None:
     await insert("billing")

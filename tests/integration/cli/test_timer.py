@@ -30,7 +30,7 @@ async def _timers(connection):
 pytestmark = pytest.mark.usefixtures("_timers")
 
 
-async def test_timer_list_shows_set_aside_timers_first_and_the_rest_by_due_time(relay):
+async def test_timer_list_shows_timers_that_failed_to_fire_first_and_the_rest_by_due_time(relay):
     result = await relay("timer", "list", "--limit", "3")
     assert [line.split()[2:] for line in result.out.splitlines()[1:]] == [
         ["trial.ended", "d", "acme", "-", "set", "aside:", r"no\x1b[2J"],
@@ -106,7 +106,7 @@ async def test_timer_list_covers_every_database(dsns, shards, connection):
     assert "the next timer is due at" in (await shards("status")).out
 
 
-async def test_erase_without_discard_does_not_delete_a_timer(relay, connection):
+async def test_erase_without_the_discard_option_does_not_delete_a_timer(relay, connection):
     refused = await relay(*ERASE, "--yes")
     assert (refused.code, refused.out) == (5, "1 matched: 0 erased, 1 refused\n")
     assert "1 timer not fired: pass --discard to delete timers too" in refused.err

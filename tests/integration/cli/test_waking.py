@@ -45,7 +45,7 @@ async def replicas() -> AsyncIterator[Receiver]:
 
 
 @pytest.mark.parametrize("command", long_except(CHANGES, "dead redrive --all --yes", "resume billing --now"))
-async def test_changing_command_sends_a_wake_request_but_its_dry_run_does_not(
+async def test_command_that_changes_data_sends_a_wake_request_but_its_dry_run_does_not(
     relay: Relay, insert: Insert, replicas: Receiver, command: str
 ):
     await relay("sync")
@@ -71,7 +71,7 @@ async def test_each_changed_database_gets_its_own_wake_request(
     assert {each.path for each in replicas.arrivals} == {f"/wake/{name}" for name in dsns}
 
 
-async def test_endpoint_pause_sends_a_wake_request_but_endpoint_show_does_not(
+async def test_endpoint_pause_command_sends_a_wake_request_but_endpoint_show_command_does_not(
     shards: Shards, dsns: dict[str, str], replicas: Receiver
 ):
     shards.configure_endpoints({"north": dsns["north"]})

@@ -97,7 +97,7 @@ async def test_dead_rows_are_not_reported_between_two_autovacuum_runs(dsn):
     assert await findings(dsn) == {}
 
 
-async def test_old_changes_counts_hours_that_began_after_the_last_vacuum_and_ended_an_hour_ago(dsn):
+async def test_old_changes_column_counts_traffic_since_the_last_vacuum_except_recent_hours(dsn):
     for began in ("-25 h", "-3 h", "-90 min"):
         await run(dsn, DELIVERED, began)
     [(yesterday,)] = await run(dsn, "SELECT now() - interval '1 d'")

@@ -15,7 +15,7 @@ from tests.support.clock import jump_wall_clock
 from tests.support.log_records import relay_records
 
 
-async def test_slow_round_trip_does_not_change_an_existing_clock_offset(
+async def test_clock_reading_with_a_slow_round_trip_does_not_replace_an_existing_offset(
     open_database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)
@@ -28,7 +28,7 @@ async def test_slow_round_trip_does_not_change_an_existing_clock_offset(
     assert clock.offset_s == first_s
 
 
-async def test_slow_round_trip_is_accepted_after_the_wall_clock_jumps(
+async def test_clock_reading_with_a_slow_round_trip_is_accepted_after_the_wall_clock_jumps(
     open_database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)

@@ -100,7 +100,7 @@ def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> in
 @every_case
 @modes
 @every_statistics_state
-def test_statement_avoids_seq_scans_and_uses_only_the_indexes_listed_in_its_header(
+def test_statement_avoids_seq_scans_and_uses_only_the_indexes_listed_in_its_sql_file(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
@@ -151,7 +151,7 @@ def test_claim_reads_at_most_20_pages_per_unordered_job_and_40_per_ordered_job(l
 @pytest.mark.parametrize("name", SEARCHES)
 @modes
 @every_statistics_state
-def test_search_of_unfinished_jobs_uses_only_the_indexes_listed_in_its_header(
+def test_search_of_unfinished_jobs_uses_only_the_indexes_listed_in_its_sql_file(
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     with large.use_statistics(statistics):

@@ -39,7 +39,7 @@ async def test_read_only_default_in_the_connection_string_is_ignored_and_overrid
         await pool.fetch("leave", {"name": "nobody"})
 
 
-async def test_recycle_replaces_idle_and_busy_connections_without_aborting_transactions(database):
+async def test_recycling_the_pool_replaces_idle_and_busy_connections_but_aborts_no_transaction(database):
     async with Database(database, name="test", pool_size=2) as pool:
         async with pool.transaction() as busy:
             before = await pool.fetch("session", {})

@@ -6,7 +6,7 @@ from relay.database.connection.pool import settings_statement
 from tests.support.queries import rows
 
 
-async def test_relays_transaction_timeout_overrides_a_timeout_that_is_already_running(connection):
+async def test_transaction_timeout_set_by_the_relay_overrides_one_that_is_already_running(connection):
     if connection.info.server_version < 170_000:
         pytest.skip("transaction_timeout needs PostgreSQL 17")
     await connection.execute("SET transaction_timeout = '1s'")

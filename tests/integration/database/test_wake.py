@@ -77,7 +77,7 @@ async def test_resuming_a_destination_wakes_the_replicas(wakes: Wakes, operator:
     assert await wakes(Destinations(operator).resume("a"))
 
 
-async def test_resume_now_sends_the_resume_notification(wakes: Wakes, operator: Database) -> None:
+async def test_resume_with_now_option_sends_the_resume_notification(wakes: Wakes, operator: Database) -> None:
     assert await wakes(Destinations(operator).resume("a", now=True), NotifyCommand.RESUME)
 
 

@@ -134,7 +134,9 @@ async def test_claimed_job_is_released_if_its_superseding_job_was_canceled(
     assert await claim_ids(store) == [first]
 
 
-async def test_fast_claim_batch_claim_and_chaining_all_return_the_job_expiry(store: Store, jobs: Jobs) -> None:
+async def test_job_includes_its_expiry_whether_started_by_a_fast_claim_batch_claim_or_chaining(
+    store: Store, jobs: Jobs
+) -> None:
     for expires_at in (PAST, "-infinity", LATER, "infinity", None):
         await jobs.add("e", expires_at=expires_at)
     started, _ = await store.claim_fast("a", batch_size=4)
@@ -198,7 +200,7 @@ async def test_max_age_discards_waiting_jobs_of_its_destination_that_are_too_old
 
 
 @pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
-async def test_look_ahead_supersedes_outdated_jobs_across_several_batches(
+async def test_latest_only_check_of_a_claimed_job_discards_outdated_jobs_in_several_batches(
     store: Store, jobs: Jobs, rules: Rules
 ) -> None:
     *outdated, newest = await jobs.add_many(20, "e")
@@ -221,7 +223,7 @@ async def test_job_that_fails_the_filter_does_not_supersede_earlier_jobs(
 
 
 @pytest.mark.parametrize("successor", [{"run_at": LATER}, {"expires_at": LATER}, {"topic": "note"}], ids=list)
-async def test_claimed_job_is_not_superseded_by_a_scheduled_expiring_or_other_topic_job(
+async def test_job_is_not_superseded_by_one_that_is_scheduled_can_expire_or_has_another_topic(
     store: Store, jobs: Jobs, rules: Rules, successor: dict[str, object]
 ) -> None:
     await jobs.add("e")
@@ -230,7 +232,7 @@ async def test_claimed_job_is_not_superseded_by_a_scheduled_expiring_or_other_to
     assert await rules.look(job) is None
 
 
-async def test_scan_supersedes_waiting_jobs_but_not_running_or_unordered_jobs(
+async def test_background_scan_supersedes_waiting_jobs_but_not_running_or_unordered_jobs(
     store: Store, jobs: Jobs, rules: Rules
 ) -> None:
     in_backoff, newer = await jobs.add_many(2, "backoff")
@@ -242,7 +244,9 @@ async def test_scan_supersedes_waiting_jobs_but_not_running_or_unordered_jobs(
     assert await claim_ids(store) == [newer]
 
 
-async def test_scan_supersedes_a_due_lane_holder_only_while_the_destination_is_paused(jobs: Jobs, rules: Rules) -> None:
+async def test_scan_supersedes_an_entitys_due_first_job_only_while_the_destination_is_paused(
+    jobs: Jobs, rules: Rules
+) -> None:
     first, second, third = await jobs.add_many(3, "e")
     await rules.scan(LATEST, width=100)
     assert await rules.ended() == {second: third}
@@ -347,7 +351,9 @@ async def test_settle_rejects_discards_mixed_with_other_outcomes_and_writes_noth
     assert await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'") == 2
 
 
-async def test_look_ahead_does_not_wait_for_locked_jobs(store: Store, jobs: Jobs, rules: Rules, database: str) -> None:
+async def test_latest_only_check_does_not_wait_for_locked_jobs(
+    store: Store, jobs: Jobs, rules: Rules, database: str
+) -> None:
     first, *later = await jobs.add_many(6, "e")
     [job] = await claim(store)
     async with await psycopg.AsyncConnection.connect(database) as locker:
@@ -357,7 +363,7 @@ async def test_look_ahead_does_not_wait_for_locked_jobs(store: Store, jobs: Jobs
     assert (discard.id, discard.reason) == (first, "superseded")
 
 
-async def test_lanes_beyond_the_look_ahead_batch_limit_are_checked_in_the_next_batch(
+async def test_latest_only_check_handles_entities_beyond_its_batch_limit_in_the_next_batch(
     store: Store, jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.discards.supersede._LANES_PER_BATCH", 2)

@@ -34,7 +34,7 @@ async def why(scope, job_id):
     return shown.why
 
 
-async def test_auto_disabled_endpoint_queues_jobs_until_collects_until_and_misses_later_jobs(acme, name, connection):
+async def test_auto_disabled_endpoint_keeps_queuing_new_jobs_only_for_a_limited_time(acme, name, connection):
     await connection.execute(GONE)
     assert await is_collected(connection)
     assert "it queues new jobs until 20" in (await viewing.show(acme, name, with_url=False)).why

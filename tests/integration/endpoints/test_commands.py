@@ -22,7 +22,7 @@ async def test_credentials_are_read_from_env_references_and_printed_only_on_requ
         assert "hunter2" not in await run_text(installation, f"endpoint {line}")
 
 
-async def test_endpoint_show_escapes_terminal_control_characters_in_the_description(
+async def test_endpoint_show_command_escapes_terminal_control_characters_in_the_description(
     installation: Installation, acme: TenantScope
 ) -> None:
     name = await create_endpoint(acme, description="\x1b[2J")
@@ -49,7 +49,7 @@ async def test_endpoint_commands_list_and_resend_dead_jobs(
     assert await run_text(installation, f"endpoint resend {name} --since 1h") == "1 job will be sent again\n"
 
 
-async def test_endpoint_jobs_warns_when_the_limit_truncates_the_list(
+async def test_endpoint_jobs_command_warns_when_the_limit_truncates_the_list(
     installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)
@@ -98,7 +98,7 @@ async def test_endpoint_add_and_change_print_warnings_and_differing_fields(
     assert "relay: warning: the headers were removed" in moved
 
 
-async def test_endpoint_test_prints_the_request_headers_with_custom_values_redacted(
+async def test_endpoint_test_command_prints_the_request_headers_with_custom_values_redacted(
     installation: Installation, acme: TenantScope, receiver: Receiver
 ) -> None:
     printed = await run_text(

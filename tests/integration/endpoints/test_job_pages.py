@@ -42,7 +42,7 @@ async def test_job_list_filters_by_discard_reasons_that_cannot_be_redriven(
 
 
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
-async def test_dead_tab_offers_only_actions_that_work_for_the_listed_jobs(
+async def test_dead_letter_tab_offers_only_actions_that_work_for_the_listed_jobs(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
 ) -> None:
     await create_endpoint(acme)
@@ -57,7 +57,7 @@ async def test_dead_tab_offers_only_actions_that_work_for_the_listed_jobs(
     assert re.findall(r"(\w+) all<", page) == ["Erase"]
 
 
-async def test_find_box_opens_an_endpoint_by_name_or_lists_its_jobs_after_deletion(
+async def test_search_box_opens_an_endpoint_by_name_or_lists_its_jobs_if_it_was_deleted(
     acme: TenantScope, admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     name = await create_endpoint(acme)

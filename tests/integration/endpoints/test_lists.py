@@ -285,7 +285,7 @@ async def test_job_list_for_all_endpoints_opens_on_the_waiting_tab(admin: httpx.
     assert ("Warehouse" in attempts, "tenant globex" in attempts) == (True, True)
 
 
-async def test_find_box_accepts_a_tenant_or_entity_key_and_offers_a_choice_if_ambiguous(
+async def test_search_box_accepts_a_tenant_or_entity_key_and_offers_a_choice_if_ambiguous(
     database: str, world: World, connection: Connection
 ) -> None:
     number = str(world.ids["a"])

@@ -31,7 +31,7 @@ async def why(scope: TenantScope, job_id: int) -> str:
     return shown.why
 
 
-async def test_check_and_status_accept_a_config_with_only_endpoints(installation: Installation) -> None:
+async def test_check_and_status_commands_accept_a_config_with_only_endpoints(installation: Installation) -> None:
     assert "the catalog of 3 topics matches" in await run_text(installation, "check")
     assert "0 endpoints: 0 failing" in await run_text(installation, "status")
 
@@ -65,7 +65,9 @@ async def test_commands_for_configured_destinations_reject_an_endpoint_name(
     assert "0 dead letters" in await run_text(installation, "dead list --destination", name)
 
 
-async def test_job_show_explains_why_an_endpoint_job_is_waiting(acme: TenantScope, connection: Connection) -> None:
+async def test_job_show_command_explains_why_an_endpoint_job_is_waiting(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     job_id = await job(connection, "acme")
     assert "no replica" in await why(acme, job_id)
@@ -84,7 +86,9 @@ async def test_job_discarded_for_lack_of_a_subscriber_cannot_be_redriven(
     assert (report.changed, report.refused, "had no subscriber" in report.reasons[0]) == (0, 1, True)
 
 
-async def test_route_sends_an_unrouted_job_to_its_tenants_endpoints(acme: TenantScope, connection: Connection) -> None:
+async def test_route_command_sends_an_unrouted_job_to_its_tenants_endpoints(
+    acme: TenantScope, connection: Connection
+) -> None:
     name = await create_endpoint(acme)
     await connection.execute("UPDATE outbox.topic SET routed = false")
     for tenant in ("acme", "globex"):

@@ -19,7 +19,7 @@ PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER B
 
 @pytest.mark.parametrize("state", [BACKING_OFF, EARLY_TRY_DUE, {}], ids=["backing off", "early try due", "due"])
 @pytest.mark.parametrize("by", ["ids", "tenant", "destination", "topic"])
-async def test_operator_retry_makes_the_probe_due_only_for_the_selected_jobs_endpoints(
+async def test_operator_retry_schedules_a_recovery_probe_only_for_endpoints_of_selected_jobs(
     acme: TenantScope, globex: TenantScope, connection: Connection, state: dict[str, str], by: str
 ) -> None:
     name, _ = await create_endpoint(acme), await create_endpoint(globex)

@@ -126,7 +126,7 @@ async def test_idle_replica_takes_no_new_sample_when_only_endpoint_jobs_are_wait
 
 
 @pytest.mark.usefixtures("names")
-async def test_endpoint_counts_stop_at_their_limit_and_exclude_a_destination_named_epay(
+async def test_endpoint_counts_are_capped_and_exclude_a_destination_whose_name_starts_with_ep(
     acme: TenantScope, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('epay')")

@@ -53,7 +53,7 @@ async def test_endpoint_changes_trigger_no_more_probes_than_the_tests_per_hour_q
         await trial.send_test(scope, name)
 
 
-async def test_change_over_the_quota_is_saved_but_keeps_the_scheduled_probe_time(
+async def test_endpoint_change_over_the_quota_is_saved_but_does_not_move_the_next_probe_earlier(
     acme: TenantScope, connection: Connection
 ) -> None:
     scope, name = with_policy(acme, tests_per_hour=0), await create_endpoint(acme)

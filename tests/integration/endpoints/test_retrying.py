@@ -58,7 +58,7 @@ async def test_endpoint_retry_makes_only_that_endpoints_failed_jobs_due(
     ]
 
 
-async def test_retrying_a_blocked_job_makes_only_the_head_of_its_lane_due(
+async def test_retrying_a_blocked_job_makes_only_the_first_job_of_its_entity_due(
     acme: TenantScope, connection: Connection
 ) -> None:
     await create_endpoint(acme)
@@ -205,7 +205,7 @@ async def test_background_retry_returns_to_a_locked_job_without_delaying_other_e
 
 
 @pytest.mark.parametrize("how", ["endpoint", "job"])
-async def test_retry_makes_the_planned_attempt_due_even_if_an_early_try_is_already_due(acme, connection, how):
+async def test_manual_retry_ends_the_backoff_even_if_an_early_retry_is_already_due(acme, connection, how):
     name = await create_endpoint(acme)
     job_id = await job(connection, "acme", EARLY_TRY_DUE)
     await job(connection, "acme", {**BACKING_OFF, "run_at": "now()"})

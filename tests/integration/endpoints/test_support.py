@@ -93,7 +93,7 @@ async def test_check_as_a_reader_summarizes_endpoints_without_suggesting_outbox_
     assert (SUMMARY_LINE in output, "cannot run a replica" in output, "outbox_relay" in output) == (True, True, False)
 
 
-async def test_endpoint_show_reports_a_change_that_is_not_encrypted_yet(
+async def test_endpoint_show_command_reports_a_change_that_is_not_encrypted_yet(
     installation: Installation, name: str, connection: Connection
 ) -> None:
     await connection.execute("SELECT outbox.change_endpoint('acme', %s, url => 'http://127.0.0.1:9/new')", (name,))

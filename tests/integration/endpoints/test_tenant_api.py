@@ -218,7 +218,7 @@ async def test_adding_an_endpoint_over_the_tenant_limit_returns_400(
     assert "too many endpoints" in answers[1].json()["error"]
 
 
-async def test_exhausted_quota_returns_429_with_retry_after(database: str, owned: Owned) -> None:
+async def test_exhausted_quota_returns_429_with_a_retry_after_header(database: str, owned: Owned) -> None:
     async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.api_client(ENDPOINTS_TOKEN) as client:
         answer = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
     assert (answer.status_code, answer.headers["Retry-After"]) == (429, "3600")

@@ -62,7 +62,7 @@ async def test_lock_timeout_raises_an_error_that_says_to_try_again(acme, connect
 
 
 @pytest.mark.usefixtures("patient")
-async def test_add_that_waited_for_the_lock_returns_the_endpoint_with_the_same_idempotency_key(acme, connection):
+async def test_concurrent_add_with_the_same_idempotency_key_waits_and_returns_the_first_endpoint(acme, connection):
     async with connection.transaction():
         first = await value(connection, ADD)
         waiting = asyncio.create_task(changes.add(acme, changes.EndpointFields(URL), idempotency_key="first"))

@@ -31,7 +31,7 @@ async def test_claim_sets_the_lease_by_the_database_clock(store: Store, jobs: Jo
     assert LEASE_S / 2 < left_s <= LEASE_S
 
 
-async def test_claim_increments_attempts_and_claims(store: Store, jobs: Jobs) -> None:
+async def test_claim_increments_the_attempts_and_claims_counters(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
     assert (job.attempts, job.claims) == (1, 1)

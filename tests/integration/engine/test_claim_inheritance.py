@@ -33,7 +33,7 @@ async def deliver_one_by_one(store: Store, number: int) -> list[int]:
     return ids
 
 
-async def test_holder_inherits_priority_even_if_a_low_priority_job_takes_the_free_slot(
+async def test_lane_head_inherits_priority_even_if_a_low_priority_job_takes_the_free_slot(
     store: Store, jobs: Jobs
 ) -> None:
     holder, urgent = await insert_bulk_import(jobs), await jobs.add("e")
@@ -42,12 +42,14 @@ async def test_holder_inherits_priority_even_if_a_low_priority_job_takes_the_fre
     assert await deliver_one_by_one(store, 2) == [holder, urgent]
 
 
-async def test_holder_inherits_priority_even_if_a_more_urgent_job_takes_the_free_slot(store: Store, jobs: Jobs) -> None:
+async def test_lane_head_inherits_priority_even_if_a_more_urgent_job_takes_the_free_slot(
+    store: Store, jobs: Jobs
+) -> None:
     holder, urgent, first = await insert_bulk_import(jobs), await jobs.add("e"), await jobs.add(priority=0)
     assert await deliver_one_by_one(store, 3) == [first, holder, urgent]
 
 
-async def test_retrying_holder_inherits_priority_even_without_a_free_retry_slot(store: Store, jobs: Jobs) -> None:
+async def test_retrying_lane_head_inherits_priority_even_without_a_free_retry_slot(store: Store, jobs: Jobs) -> None:
     holder, urgent = await insert_bulk_import(jobs), await jobs.add("e")
     await jobs.change(holder, "attempts = 1, claims = 1")
     assert (await store.claim([ClaimRange("a", 1, 1, 1, retries_free=0)], payload_bytes=PAYLOAD_BUDGET)).jobs == []
@@ -56,7 +58,7 @@ async def test_retrying_holder_inherits_priority_even_without_a_free_retry_slot(
 
 @pytest.mark.parametrize("outcome", [release, lambda job: retry(job, 0.0)], ids=["released", "failed"])
 @pytest.mark.parametrize("ran_before", [False, True], ids=["started for the urgent job", "running already"])
-async def test_holder_keeps_its_inherited_priority_after_a_release_or_failure(
+async def test_lane_head_keeps_its_inherited_priority_after_a_release_or_failure(
     store: Store, jobs: Jobs, outcome, ran_before
 ) -> None:
     holder = await jobs.add("e", priority=3)
@@ -71,7 +73,7 @@ async def test_holder_keeps_its_inherited_priority_after_a_release_or_failure(
 @pytest.mark.parametrize(
     "state", ["run_at = now() + interval '1 hour'", "status = 'dead', finished_at = now()"], ids=["later", "dead"]
 )
-async def test_scheduled_or_dead_holder_inherits_priority_with_no_other_change(
+async def test_scheduled_or_dead_lane_head_inherits_priority_with_no_other_change(
     store: Store, jobs: Jobs, state: str
 ) -> None:
     holder, _ = await jobs.add("e", priority=3), await jobs.add("e")
@@ -81,21 +83,23 @@ async def test_scheduled_or_dead_holder_inherits_priority_with_no_other_change(
     assert await jobs.row(holder) == before | {"priority": 1}
 
 
-async def test_priority_inheritance_moves_run_at_forward_past_existing_watermarks(store: Store, jobs: Jobs) -> None:
+async def test_priority_inheritance_moves_run_at_forward_so_resumed_index_scans_find_the_job(
+    store: Store, jobs: Jobs
+) -> None:
     holder, _ = await insert_bulk_import(jobs), await jobs.add("e")
     mark = await jobs.value("SELECT now()")
     await claim(store, free=1, width=1, priorities=LEAST_URGENT_FIRST)
     assert (await jobs.row(holder))["run_at"] >= mark
 
 
-async def test_each_holder_inherits_the_most_urgent_priority_of_its_own_lane(store: Store, jobs: Jobs) -> None:
+async def test_each_lane_head_inherits_the_most_urgent_priority_of_its_own_lane(store: Store, jobs: Jobs) -> None:
     lanes = {"a": (3, 2, 0), "b": (3, 2), "c": (1, 3), "d": (3, 3)}
     ids = [await jobs.add(key, priority=priority) for key, lane in lanes.items() for priority in lane]
     await claim(store, free=2)
     assert await priorities(jobs, *ids) == [0, 2, 0, 2, 2, 1, 3, 3, 3]
 
 
-async def test_holder_row_is_unchanged_if_its_lane_has_no_more_urgent_job(store: Store, jobs: Jobs) -> None:
+async def test_lane_head_is_unchanged_if_its_lane_has_no_more_urgent_job(store: Store, jobs: Jobs) -> None:
     holder, _ = await insert_bulk_import(jobs), await jobs.add("e", priority=3)
     before = await jobs.row(holder)
     await store.claim(ranges(free=1), payload_bytes=PAYLOAD_BUDGET)

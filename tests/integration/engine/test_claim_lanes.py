@@ -69,7 +69,9 @@ async def test_higher_priority_job_does_not_overtake_an_earlier_job_of_its_lane(
     assert await claim_ids(store) == [head]
 
 
-async def test_claim_starts_the_lane_holder_even_if_only_a_later_job_was_scanned(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_the_first_job_of_a_lane_even_if_only_a_later_job_was_scanned(
+    store: Store, jobs: Jobs
+) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(second, "run_at = now() - interval '1 hour'")
     assert [job.id for job in (await store.claim([ClaimRange("a", 1, 1, 1)], payload_bytes=PAYLOAD_BUDGET)).jobs] == [
@@ -91,14 +93,14 @@ async def test_dead_job_without_holds_lane_does_not_block_its_lane(store: Store,
     assert await claim_ids(store) == [second]
 
 
-async def test_claim_starts_a_lane_holder_whose_status_is_blocked(store: Store, jobs: Jobs) -> None:
+async def test_claim_starts_the_first_job_of_a_lane_even_if_its_status_is_blocked(store: Store, jobs: Jobs) -> None:
     head, *_ = ids = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'blocked'")
     assert await claim_ids(store) == [head]
     assert await jobs.statuses(*ids) == ["running", "blocked"]
 
 
-async def test_blocked_holder_becomes_pending_if_no_slot_is_free(store: Store, jobs: Jobs) -> None:
+async def test_blocked_first_job_of_a_lane_becomes_pending_if_no_slot_is_free(store: Store, jobs: Jobs) -> None:
     quiet = await jobs.add()
     head, second = await jobs.add_many(2, "e")
     await jobs.change(head, "status = 'blocked', run_at = now()")
@@ -107,14 +109,18 @@ async def test_blocked_holder_becomes_pending_if_no_slot_is_free(store: Store, j
     assert await claim_ids(store) == [head]
 
 
-async def test_blocked_holder_becomes_pending_if_it_exceeds_the_byte_limit(store: Store, jobs: Jobs) -> None:
+async def test_blocked_first_job_of_a_lane_becomes_pending_if_it_exceeds_the_byte_limit(
+    store: Store, jobs: Jobs
+) -> None:
     head, second = await jobs.add_many(2, "e", payload=f'"{"x" * 1000}"')
     await jobs.change(head, "status = 'blocked'")
     assert (await store.claim(ranges(), payload_bytes=100)).jobs == []
     assert await jobs.statuses(head, second) == ["pending", "blocked"]
 
 
-async def test_lower_id_committed_while_its_lane_has_a_running_job_starts_next(store: Store, jobs: Jobs) -> None:
+async def test_late_committed_job_with_a_lower_id_starts_right_after_its_lanes_running_job(
+    store: Store, jobs: Jobs
+) -> None:
     late = await jobs.skip_id()
     first, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
@@ -125,7 +131,9 @@ async def test_lower_id_committed_while_its_lane_has_a_running_job_starts_next(s
     assert [job.id for job in settled.started] == [late]
 
 
-async def test_lower_id_committed_after_a_higher_id_was_delivered_is_still_claimed(store: Store, jobs: Jobs) -> None:
+async def test_late_committed_job_is_claimed_even_if_a_higher_id_was_already_delivered(
+    store: Store, jobs: Jobs
+) -> None:
     late = await jobs.skip_id()
     await jobs.add("e")
     await store.settle([done((await claim(store))[0])])
@@ -139,7 +147,9 @@ async def test_id_gap_from_a_rollback_does_not_block_the_lane(store: Store, jobs
     assert await claim_ids(store) == [id_]
 
 
-async def test_claim_leaves_a_lane_unchanged_if_its_holder_is_locked(store: Store, jobs: Jobs, database: str) -> None:
+async def test_claim_leaves_a_lane_unchanged_if_its_first_job_is_locked(
+    store: Store, jobs: Jobs, database: str
+) -> None:
     ids = await jobs.add_many(3, "e")
     quiet = await jobs.add("quiet")
     async with await psycopg.AsyncConnection.connect(database) as blocker:

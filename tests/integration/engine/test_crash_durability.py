@@ -75,7 +75,9 @@ async def test_claims_survive_a_database_crash(store: Store, crash: Crash, short
     assert await crash(work) == ["running", "running"]
 
 
-async def test_database_crash_changes_the_watermark_epoch(database: str, crash: Crash) -> None:
+async def test_database_crash_changes_the_epoch_that_validates_saved_index_positions(
+    database: str, crash: Crash
+) -> None:
     async def era() -> str | None:
         async with Database(database, name="marks") as connections, connections.transaction() as transaction:
             return (await read_sessions(transaction)).era
@@ -98,7 +100,7 @@ async def test_claim_that_starts_no_job_commits_asynchronously(store: Store, cra
     assert await crash(work) == ["pending", "pending"]
 
 
-async def test_chained_starts_and_renewals_survive_a_crash(store: Store, crash: Crash) -> None:
+async def test_jobs_started_by_a_settle_and_lease_renewals_survive_a_crash(store: Store, crash: Crash) -> None:
     async def work(jobs: Jobs) -> None:
         head, _ = await jobs.add_many(2, "e")
         free = await jobs.add(destination="b")

@@ -139,7 +139,7 @@ async def test_two_replicas_emit_only_one_failing_and_one_recovered_event(
     assert await events(watched, "relay.destination.recovered") == [("ops", "a", {})]
 
 
-async def test_delivery_clears_failing_since_later_if_the_destination_row_was_locked(
+async def test_failing_since_is_cleared_by_the_next_report_if_its_row_was_locked_at_delivery(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     """Otherwise the next failure, however late, would look like the end of a long outage."""

@@ -68,7 +68,7 @@ async def test_mismatch_is_not_reported_during_the_rollout_period(connections, c
     assert await found(connections) == {}
 
 
-async def test_overlapping_secrets_are_no_mismatch_and_the_rollout_period_starts_afterward(connections, fleets):
+async def test_rollout_period_for_a_secret_mismatch_starts_only_when_the_secrets_stop_overlapping(connections, fleets):
     a, b = fleets([SHOP], [replace(SHOP, secrets=(b"new", *SHOP.secrets))])
     await publish_fingerprints(a, b)
     assert await found(connections) == {}

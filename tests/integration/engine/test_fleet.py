@@ -65,7 +65,7 @@ async def test_joining_replica_inserts_its_row_with_its_breaker_state(join: Join
     assert await value(connection, "SELECT state FROM outbox.replica") == {"shop": {"breaker": "open", "until": 1.0}}
 
 
-async def test_has_seen_us_is_true_once_a_peer_sends_a_heartbeat_after_the_join(join: Join) -> None:
+async def test_replica_counts_as_seen_by_a_peer_once_that_peer_sends_a_later_heartbeat(join: Join) -> None:
     one, two = await join("one"), await join("two")
     # A replica's own first heartbeat does not count, because another replica may be joining concurrently.
     assert await known(one) == {"one": False}
@@ -137,7 +137,7 @@ async def test_heartbeat_does_not_wait_for_a_locked_peer_row_after_the_clock_is_
         assert (await known(one)).keys() == {"one", "two"}
 
 
-async def test_resumed_at_in_the_future_does_not_cancel_a_retry_after_hold(join: Join, connection: Connection) -> None:
+async def test_resumed_at_in_the_future_does_not_cancel_a_retry_after_delay(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await connection.execute(
         "INSERT INTO outbox.destination (name, resumed_at) VALUES ('shop', now() + interval '1 h')"
@@ -154,7 +154,7 @@ async def test_joining_replica_deletes_stale_replica_rows(join: Join, connection
     assert await rows(connection, "SELECT name FROM outbox.replica") == [("new",)]
 
 
-async def test_last_replica_to_leave_clears_the_idle_flag(join: Join, connection: Connection) -> None:
+async def test_last_replica_to_leave_turns_off_notify_on_insert(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await one.heartbeat({}, idle=False)
     assert not await value(connection, IDLE)
@@ -166,7 +166,7 @@ async def test_last_replica_to_leave_clears_the_idle_flag(join: Join, connection
     assert not await value(connection, IDLE)
 
 
-async def test_replicas_that_leave_concurrently_clear_the_idle_flag(join: Join, connection: Connection) -> None:
+async def test_replicas_that_leave_concurrently_turn_off_notify_on_insert(join: Join, connection: Connection) -> None:
     fleets = [await join("one"), await join("two")]
     for fleet in fleets:
         await fleet.heartbeat({}, idle=True)
@@ -179,7 +179,7 @@ async def test_replicas_that_leave_concurrently_clear_the_idle_flag(join: Join, 
     assert not await value(connection, IDLE)
 
 
-async def test_heartbeat_returns_only_the_unexpired_retry_after_holds_of_other_replicas(join: Join) -> None:
+async def test_heartbeat_returns_only_the_unexpired_retry_after_delays_of_other_replicas(join: Join) -> None:
     one, two = await join("one"), await join("two")
     state = {
         "shop": DestinationState("held", 4e9, since=1.7e9, server="a"),

@@ -105,7 +105,7 @@ async def test_poison_jobs_alone_do_not_mark_an_otherwise_idle_destination_as_fa
     assert (await it.state(), it.log()) == ("ok", [])
 
 
-async def test_400_for_a_new_job_counts_as_an_outage_even_if_poison_jobs_also_get_400(it):
+async def test_http_400_for_a_new_job_counts_as_an_outage_even_if_poison_jobs_also_get_400(it):
     bad = await it.bad_jobs(400, 6)
     await it.wait(60)
     new = await it.fail(400)
@@ -142,7 +142,7 @@ async def test_recurring_outage_without_new_jobs_is_detected_after_failing_after
 
 
 @pytest.mark.parametrize("rejected_earlier", [0, 1])
-async def test_one_new_job_that_keeps_failing_success_when_pauses_the_destination(it, rejected_earlier):
+async def test_destination_is_paused_if_one_new_job_keeps_failing_the_success_when_check(it, rejected_earlier):
     await it.bad_jobs(failed_check(), rejected_earlier)
     await it.wait(60)
     new = await it.fail(failed_check())
@@ -248,7 +248,7 @@ async def wait_until_peer_delivery_is_seen(it):
     await eventually(has_seen_delivery)
 
 
-async def test_peer_delivery_stops_reporting_an_open_breaker_until_the_next_local_failure(it):
+async def test_open_breaker_is_not_reported_after_a_peer_delivers_until_the_next_local_failure(it):
     await it.fail(502, *[await it.fail(502)] * FAILURES_TO_OPEN)
     assert it.breaker() == (True, True)
     await wait_until_peer_delivery_is_seen(it)
@@ -258,7 +258,7 @@ async def test_peer_delivery_stops_reporting_an_open_breaker_until_the_next_loca
     assert it.breaker() == (True, True)
 
 
-async def test_replica_whose_jobs_all_fail_while_a_peer_delivers_logs_failing_once(it):
+async def test_replica_logs_the_destination_as_failing_once_if_only_its_peer_can_deliver(it):
     for _ in range(6):
         it.one.end(retry(job(1, destination="a")))
         it.one.queue.failure_detector.record_fleet_delivery(time.monotonic())

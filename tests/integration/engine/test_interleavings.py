@@ -125,7 +125,7 @@ async def test_claim_leaves_the_next_job_pending_while_its_lane_is_being_settled
     assert await claim_ids(other) == [follower] * (not chain)
 
 
-async def test_claim_does_not_start_a_job_that_a_concurrent_settle_is_chaining(
+async def test_claim_does_not_start_a_job_that_a_concurrent_settle_is_starting(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     await jobs.add("e")
@@ -142,7 +142,7 @@ async def test_claim_does_not_start_a_job_that_a_concurrent_settle_is_chaining(
 
 
 @every_role
-async def test_chained_settle_waits_for_a_concurrent_claim_and_does_not_start_its_job(
+async def test_settle_waits_for_a_concurrent_claim_and_does_not_start_the_same_job_again(
     store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -163,7 +163,7 @@ async def test_chained_settle_waits_for_a_concurrent_claim_and_does_not_start_it
     assert late < head
 
 
-async def test_skipping_a_dead_job_during_the_settle_of_a_lower_id_does_not_strand_the_lane(
+async def test_skipping_a_dead_job_while_an_earlier_job_is_settled_still_unblocks_the_next_job(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     """The dead job is not the lane's holder, so its row lock alone does not protect the lane."""
@@ -198,7 +198,7 @@ async def settle_in_one_snapshot(dsn: str, settlement: Settlement) -> None:
         await connection.execute(statement("settle_lanes"), lanes(settlement))
 
 
-async def test_settle_that_uses_a_single_snapshot_strands_the_lane(
+async def test_settle_that_uses_a_single_snapshot_leaves_the_next_job_blocked_until_repaired(
     store: Store, other: Store, jobs: Jobs, gate: Gate, database: str
 ) -> None:
     head, follower, claiming = await pause_claim_while_blocking_follower(store, other, jobs, gate)

@@ -147,7 +147,9 @@ async def test_reclaim_skips_a_job_changed_after_its_expired_lease_was_found(
     assert await jobs.row(id_) == before
 
 
-async def test_expired_leases_query_returns_a_delay_only_while_no_job_is_running(store: Store, jobs: Jobs) -> None:
+async def test_expired_leases_query_postpones_the_next_check_only_while_no_job_is_running(
+    store: Store, jobs: Jobs
+) -> None:
     await jobs.add()
     assert await store.expired_leases([webhook()], limit=10) == ([], LEASE_S / 3)
     [job] = await claim(store)

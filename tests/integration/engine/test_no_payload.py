@@ -18,7 +18,7 @@ async def test_claim_skips_a_job_with_a_null_payload_and_starts_the_other_jobs(
     assert await claim_ids(store) == [before, after]
 
 
-async def test_chained_settle_makes_a_job_with_a_null_payload_pending_without_starting_it(
+async def test_settle_makes_a_next_job_with_a_null_payload_pending_instead_of_starting_it(
     store: Store, jobs: Jobs
 ) -> None:
     _, empty = await jobs.add_many(2, "k")

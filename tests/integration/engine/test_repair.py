@@ -40,7 +40,7 @@ async def test_lanes_that_are_not_stranded_are_left_unchanged(store: Store, jobs
     assert await jobs.value("SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job") == before
 
 
-async def test_lower_id_blocked_by_a_running_job_is_not_treated_as_stranded(store: Store, jobs: Jobs) -> None:
+async def test_job_blocked_by_a_running_job_with_a_higher_id_needs_no_repair(store: Store, jobs: Jobs) -> None:
     late = await jobs.skip_id()
     await jobs.add("e")
     await claim(store)

@@ -88,7 +88,7 @@ async def test_failed_early_try_changes_neither_attempts_nor_planned_at(relay, c
     assert await rows(connection, PLAN) == before
 
 
-async def test_uncounted_429_does_not_advance_the_planned_attempt(relay, connection):
+async def test_http_429_that_does_not_count_as_an_attempt_leaves_planned_at_unchanged(relay, connection):
     [job] = await insert_planned(connection)
     before = await rows(connection, PLAN)
 
@@ -141,7 +141,7 @@ async def test_early_try_with_an_expired_lease_is_repeated_once_and_never_makes_
     ],
     ids=str,
 )
-async def test_early_try_delay_respects_retry_after_and_the_request_deadline(
+async def test_early_try_delay_respects_the_retry_after_header_and_the_request_deadline(
     relay, connection, failing_s, reply, due_in_s
 ):
     relay.destination = replace(SHOP, deadline_s=200)
@@ -171,7 +171,7 @@ async def test_redrive_resets_the_failure_duration_used_for_retry_delays(relay, 
     assert await value(connection, "SELECT planned_at - failure_since = interval '600 s' FROM outbox.job")
 
 
-async def test_full_attempt_history_drops_early_tries_before_counted_attempts(relay, connection):
+async def test_attempt_history_at_its_limit_drops_early_tries_before_counted_attempts(relay, connection):
     relay.destination = replace(SHOP, retry=RetryPolicy(max_attempts=50))
     [job] = await insert_waiting(connection, attempts=1)
     await connection.execute("UPDATE outbox.job SET planned_at = run_at")
@@ -189,7 +189,7 @@ async def test_full_attempt_history_drops_early_tries_before_counted_attempts(re
 # Expediting waiting retries after a failing job is delivered
 
 
-async def test_delivery_expedites_retries_with_the_same_failure_kind_up_to_4_times_as_old(relay, connection):
+async def test_delivery_expedites_retries_that_failed_the_same_way_for_up_to_4_times_as_long(relay, connection):
     [arrives] = await insert_planned(connection, failing_s=1_000)
     alike = await insert_planned(connection, failing_s=3_900) + await insert_planned(connection, failing_s=40)
     await insert_planned(connection, failing_s=5_000)
@@ -212,7 +212,7 @@ async def test_delivery_of_an_expedited_job_expedites_even_older_retries(relay, 
     assert await relay.recover() == [third]
 
 
-async def test_delivery_after_a_brief_failure_starts_no_recovery_scan(relay, connection):
+async def test_delivery_after_a_brief_failure_starts_no_scan_for_retries_to_expedite(relay, connection):
     [arrives, _] = await insert_planned(connection, jobs=2, failing_s=0)
     await relay.send(arrives, 204)
     assert (relay.retries.is_busy, await relay.retries.step()) == (False, math.inf)
@@ -334,7 +334,7 @@ async def test_delivery_after_an_outage_expedites_retries_of_other_failure_kinds
     ("until_idle", "failing_s", "due_in_s"),
     [(False, 300, 55), (False, 3_600, 1_200), (True, 300, 55), (True, 3_600, 300)],
 )
-async def test_sleeping_database_gets_early_tries_whose_delay_is_capped_only_with_until_idle(
+async def test_early_try_delay_in_a_database_that_can_sleep_is_capped_only_with_until_idle(
     store, connection, until_idle, failing_s, due_in_s
 ):
     [job] = await insert_planned(connection, failing_s=failing_s)

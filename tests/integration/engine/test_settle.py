@@ -61,7 +61,9 @@ async def test_settling_a_retry_keeps_the_attempt_counted(store: Store, jobs: Jo
     assert (row["attempts"], row["claims"]) == (1, 1)
 
 
-async def test_release_decrements_attempts_but_not_claims(store: Store, jobs: Jobs) -> None:
+async def test_releasing_a_job_decrements_its_attempts_counter_but_not_its_claims_counter(
+    store: Store, jobs: Jobs
+) -> None:
     id_ = await jobs.add()
     for claims in (1, 2, 3):
         [job] = await claim(store)
@@ -165,7 +167,7 @@ async def test_outcome_of_a_claim_lost_in_a_crash_does_not_settle_the_newer_clai
     assert await jobs.statuses(id_) == ["done"]
 
 
-async def test_outcome_of_a_chained_start_lost_in_a_crash_does_not_settle_the_newer_claim(
+async def test_outcome_from_before_a_crash_does_not_settle_a_job_that_its_lane_started_again(
     store: Store, jobs: Jobs
 ) -> None:
     head, second = await jobs.add_many(2, "e")

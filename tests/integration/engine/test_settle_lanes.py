@@ -124,7 +124,7 @@ async def test_stale_outcome_does_not_start_a_second_job_in_its_lane(store: Stor
     assert await claim(other) == []
 
 
-async def test_stale_outcome_does_not_start_a_lower_id_while_its_lane_has_a_running_job(
+async def test_stale_outcome_does_not_start_an_earlier_job_while_its_lane_has_a_running_job(
     store: Store, jobs: Jobs
 ) -> None:
     lower = await jobs.skip_id()

@@ -48,7 +48,7 @@ async def gate(connection: Connection) -> AsyncIterator[Gate]:
     await connection.execute(REMOVE.encode())
 
 
-async def test_job_that_failed_after_the_claims_snapshot_does_not_overtake_a_lower_id(
+async def test_job_that_failed_after_the_claim_took_its_snapshot_does_not_overtake_an_earlier_job(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     late = await jobs.skip_id()
@@ -70,7 +70,7 @@ async def test_job_that_failed_after_the_claims_snapshot_does_not_overtake_a_low
     assert await jobs.statuses(late, higher) == ["running", "blocked"]
 
 
-async def test_job_redriven_after_the_claims_snapshot_is_claimed(
+async def test_job_redriven_after_the_claim_took_its_snapshot_is_claimed(
     open_database: Callable[..., Awaitable[Database]], store: Store, other: Store, jobs: Jobs, gate: Gate
 ) -> None:
     """PostgreSQL first checks constraints against the update of the old row version, so that check must pass too."""

@@ -160,7 +160,9 @@ async def test_periodic_full_scan_finds_a_manually_redriven_job(
     assert (await first_ids(marked_poll), await move()) == ([id_], [id_])
 
 
-async def test_watermark_lists_a_lower_id_that_commits_late(producer: Connection, jobs: Jobs, move: Move) -> None:
+async def test_watermark_includes_a_job_with_a_lower_id_that_commits_late(
+    producer: Connection, jobs: Jobs, move: Move
+) -> None:
     await move()
     late, early = await Jobs(producer).add(), await jobs.add()
     assert [await move() for _ in range(2)] == [[early], [early]]

@@ -86,7 +86,7 @@ def test_every_route_and_filter_has_a_growth_case(kind, declared):
     assert not missing, f"add cases to routes.py, or values to cases.py: {sorted(missing)}"
 
 
-def test_no_statement_selects_first_attempts_in_a_form_that_job_due_cannot_serve():
+def test_no_statement_selects_first_attempts_in_a_form_that_the_job_due_index_cannot_serve():
     assert statements.find_unindexed_ranges() == []
 
 

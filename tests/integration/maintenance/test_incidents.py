@@ -79,7 +79,7 @@ async def sample(pool, times=3):
 
 
 @pytest.mark.parametrize("code", sorted(INCIDENT_CODES - {"capture_broken"}))
-async def test_sampler_emits_one_delayed_event_for_a_persistent_finding(connection, pool, code):
+async def test_sampler_emits_one_job_delayed_event_for_a_persistent_problem(connection, pool, code):
     subject, *statements = CAUSES[code]
     await prepare(connection, healthy=True)
     await connection.execute(";".join(statements))
@@ -101,7 +101,7 @@ async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connec
     assert await events(connection) == expected
 
 
-async def test_delayed_event_includes_the_topic_and_database_but_no_response_text(connection, pool):
+async def test_job_delayed_event_includes_the_topic_and_database_but_no_response_text(connection, pool):
     await prepare(connection)
     await connection.execute("UPDATE outbox.attempt SET detail = '500 payments_2027'")
     await check_twice(pool, "north")
@@ -130,7 +130,7 @@ ESCALATIONS = {
 
 
 @pytest.mark.parametrize("code", ESCALATIONS)
-async def test_escalation_to_a_more_severe_finding_emits_no_recovered_event(connection, pool, code):
+async def test_escalation_to_a_more_severe_problem_emits_no_job_recovered_event(connection, pool, code):
     await prepare(connection)
     await check_twice(pool)
     await connection.execute(ESCALATIONS[code])
@@ -144,7 +144,7 @@ async def test_escalation_to_a_more_severe_finding_emits_no_recovered_event(conn
 
 
 @pytest.mark.parametrize("code", ESCALATIONS)
-async def test_finding_that_has_its_own_event_type_opens_no_incident(connection, pool, code):
+async def test_problem_that_has_its_own_event_type_opens_no_incident(connection, pool, code):
     await prepare(connection)
     await connection.execute(ESCALATIONS[code])
     await check_twice(pool)
@@ -221,7 +221,7 @@ async def test_sampler_runs_no_incident_queries_on_a_healthy_database(connection
     assert not {"incident_read", "finding_outbox"} & set(executed)
 
 
-async def test_failing_topic_gauge_and_incident_check_share_one_findings_query(connection, pool, executed):
+async def test_failing_topic_gauge_and_incident_check_share_one_diagnosis_query(connection, pool, executed):
     await prepare(connection)
     one = sampler(pool, every_s=3_600)
     await one.force_sample()

@@ -108,7 +108,7 @@ async def test_maintenance_reads_at_most_twice_as_much_with_ten_times_the_schedu
     assert 0 < many <= 2 * few < 2_000
 
 
-async def test_scheduled_jobs_stay_exempt_from_scans_while_the_count_is_reread(maintained):
+async def test_scheduled_jobs_stay_exempt_from_scans_while_the_backlog_count_is_reread(maintained):
     it = await maintained(1_000, "7 d")
     shared = it.sampler.shared_count
     await it.sample_until(lambda: shared.has_only_scheduled("large"))
@@ -129,7 +129,7 @@ async def test_sampler_reads_little_of_a_large_backlog_that_is_already_counted(m
     assert ("relay.backlog.due", "large", "", 12_000) in it.sampler.gauges
 
 
-async def test_lane_repair_skips_its_scan_until_the_full_count_finds_a_stranded_lane(maintained, monkeypatch):
+async def test_lane_repair_skips_its_scan_until_the_backlog_count_finds_a_stuck_lane(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 0)
     first = await maintained(2_000, "7 d")
     await first.sample_until(lambda: first.sampler.shared_count.is_unchanged)

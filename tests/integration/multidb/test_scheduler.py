@@ -157,14 +157,14 @@ async def test_stopping_database_gets_no_claim_capacity():
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
 
 
-async def test_stored_outage_of_a_removed_destination_does_not_affect_restoring_the_rest():
+async def test_saved_outages_are_restored_even_if_one_belongs_to_a_removed_destination():
     async with scheduling() as it:
         it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
         it.scheduler.apply_holds([StoredHold(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
         assert it.scheduler.blocked_destinations("a", retry=False) == ["shop"]
 
 
-def test_each_database_alternates_probes_between_its_newest_and_oldest_job():
+def test_breaker_probes_alternate_between_the_newest_and_oldest_job_of_each_database():
     queue, now_s, newest = SharedQueue(SHOP), 0.0, []
     for number, database in enumerate("ab" * 7):
         now_s += queue.flow.wait_s(now_s)
@@ -174,7 +174,7 @@ def test_each_database_alternates_probes_between_its_newest_and_oldest_job():
     assert newest[FAILURES_TO_OPEN:] == [True, True, False, False]
 
 
-def test_breaker_appears_open_to_a_database_while_another_database_is_probing():
+def test_breaker_appears_open_to_a_database_while_another_one_sends_the_trial_request():
     queue = SharedQueue(SHOP)
     for each in jobs("a", *range(FAILURES_TO_OPEN)):
         queue.finish(queue.start(each, 0.0), AttemptResult(Settlement(each, "pending"), "timeout"), 0.0, 0.0)

@@ -31,7 +31,7 @@ async def read_change_token(connection, **other):
     return text
 
 
-async def test_visit_itself_does_not_alter_the_change_token(connection):
+async def test_periodic_check_of_a_sleeping_database_does_not_alter_the_change_token(connection):
     first = await read_change_token(connection)
 
     assert first is not None
@@ -69,7 +69,7 @@ async def test_outdated_gauge_sample_alters_the_change_token(connection):
     )
 
 
-def test_change_token_reads_the_same_immediate_work_tables_as_the_full_work_check():
+def test_change_token_and_full_check_look_for_immediate_work_in_the_same_tables():
     def tables(text):
         return set(re.findall(r"FROM outbox\.(\w+)", text))
 
@@ -90,7 +90,7 @@ def test_change_token_reads_the_same_immediate_work_tables_as_the_full_work_chec
     ],
     ids=["a due retry", "due soon", "due later", "paused", "finished"],
 )
-async def test_visit_records_a_breaker_only_if_its_destination_has_jobs_due_soon(connection, change, recorded):
+async def test_periodic_check_records_a_breaker_only_if_its_destination_has_jobs_due_soon(connection, change, recorded):
     await connection.execute(JOB)
     await connection.execute(change)
     await read_change_token(connection)

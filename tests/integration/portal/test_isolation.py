@@ -56,7 +56,7 @@ async def everything(connection):
     return [await rows(connection, f"SELECT t::text FROM outbox.{table} t ORDER BY 1") for table in TABLES]  # noqa: S608
 
 
-def test_every_route_is_in_the_page_table_or_is_public(portal):
+def test_every_route_is_either_public_or_a_page_under_the_session_path(portal):
     routes = {route.path for route in portal.portal.application._app.routes}
     assert routes == OPEN | {"/s/{session}" + page.path for page in portal.portal.pages}
 

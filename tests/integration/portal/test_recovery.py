@@ -14,7 +14,7 @@ async def offers_retry(customer, *paths):
     return ["Retry now" in await customer.read(path) for path in paths]
 
 
-async def test_retry_now_is_offered_only_when_it_would_send_an_event_sooner(acme, customer, connection):
+async def test_retry_now_button_is_offered_only_when_it_would_send_an_event_sooner(acme, customer, connection):
     name = await create_endpoint(acme)
     pages = (f"/endpoints/{name}", f"/endpoints/{name}/resend")
     first = event(await job(connection, "acme", BACKING_OFF, entity_key="a"))

@@ -128,7 +128,7 @@ async def test_merge_handles_a_very_large_gap_in_job_ids(merging: Merging) -> No
     assert await merging.jobs.value("SELECT last_value FROM outbox.job_id_seq") < 1e15 + 2e7
 
 
-async def test_merge_is_allowed_if_only_entities_without_older_events_were_delivered(merging: Merging) -> None:
+async def test_merge_is_allowed_if_the_jobs_already_delivered_have_no_earlier_events_to_copy(merging: Merging) -> None:
     await merging.insert("e1")
     await merging.sync()
     await merging.insert("f1")

@@ -108,7 +108,7 @@ def test_missing_captured_column_is_omitted_from_events_and_listed_as_missing(sh
 
 
 @pytest.mark.parametrize("columns", [None, ["status"]])
-def test_any_row_change_emits_an_event_while_a_column_in_the_changed_option_is_missing(
+def test_any_row_change_emits_an_event_if_the_changed_option_names_a_missing_column(
     shop: Shop, columns: list | None
 ) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => %s, changed => '{total}')", [columns])
@@ -117,7 +117,7 @@ def test_any_row_change_emits_an_event_while_a_column_in_the_changed_option_is_m
     assert [each["op"] for each in shop.payloads()] == ["created", "updated"]
 
 
-def test_any_row_change_emits_an_event_while_a_column_in_the_columns_option_is_missing(shop: Shop) -> None:
+def test_any_row_change_emits_an_event_if_the_columns_option_names_a_missing_column(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', columns => '{status,total}')")
     shop.owner.execute("ALTER TABLE orders RENAME total TO amount; INSERT INTO orders VALUES (1, 'new', 5)")
     shop.writer.execute("UPDATE orders SET amount = 6; UPDATE orders SET amount = 6")

@@ -56,7 +56,7 @@ def test_invalid_capture_definition_is_rejected_with_the_reason(
     assert refused.value.diag.message_hint or refused.value.diag.message_detail
 
 
-def test_topic_relays_is_not_mistaken_for_the_reserved_topic_relay(shop: Shop) -> None:
+def test_topic_that_only_starts_with_the_letters_relay_is_not_treated_as_reserved(shop: Shop) -> None:
     shop.owner.execute("SELECT outbox.capture('orders', 'relays')")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert shop.lanes() == [("relays.created", "relays:1")]

@@ -80,7 +80,7 @@ async def test_renamed_table_keeps_emitting_events_and_is_reported_until_recaptu
     assert await problems(shop.dsn) == {}
 
 
-def test_table_captured_as_a_shadow_keeps_emitting_events_when_the_shadow_name_is_reused(shop: Shop) -> None:
+def test_renamed_table_keeps_emitting_events_when_a_new_table_reuses_its_old_name(shop: Shop) -> None:
     shop.owner.execute("""
         ALTER TABLE orders RENAME TO shadow; SELECT outbox.capture('shadow', topic => 'orders');
         ALTER TABLE shadow RENAME TO orders; CREATE TABLE shadow (LIKE orders INCLUDING ALL)""")
@@ -104,7 +104,7 @@ def test_snapshot_step_fails_after_the_table_is_swapped(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(("parent", "child"), [("orders", "early"), ("all_orders", "early")])
-async def test_table_renamed_and_attached_as_a_partition_emits_events_and_is_reported(
+async def test_table_renamed_and_attached_as_a_partition_emits_events_but_is_reported_as_replaced(
     shop: Shop, parent, child
 ) -> None:
     shop.owner.execute(f"{CAPTURE} ALTER TABLE orders RENAME TO {child}")

@@ -12,19 +12,19 @@ from tests.support.queries import value
 from tests.support.schema.rows import connected
 
 
-async def test_compare_reports_a_missing_schema(new_database: str) -> None:
+async def test_version_comparison_reports_a_missing_schema(new_database: str) -> None:
     found = await compare_schema_version(new_database)
     assert (found.status, found.usable) == ("missing", False)
     assert "relay migrate" in found.message
 
 
-async def test_compare_does_not_create_the_schema(new_database: str) -> None:
+async def test_version_comparison_does_not_create_the_schema(new_database: str) -> None:
     await compare_schema_version(new_database)
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
 
 
-async def test_compare_lists_the_missing_migrations(new_database: str) -> None:
+async def test_version_comparison_lists_the_missing_migrations(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:2])
     found = await compare_schema_version(new_database)
     assert (found.status, found.usable) == ("behind", False)

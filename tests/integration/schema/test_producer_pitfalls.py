@@ -97,7 +97,7 @@ async def test_new_job_column_shadows_a_function_parameter_only_if_it_is_unquali
         assert await value(connection, COUNT) == count
 
 
-async def test_plpgsql_rejects_a_shadowed_parameter_except_in_values(connection: Connection) -> None:
+async def test_plpgsql_rejects_a_parameter_named_like_a_column_except_in_a_values_list(connection: Connection) -> None:
     function = "CREATE FUNCTION pg_temp.{}(not_before timestamptz) RETURNS void LANGUAGE plpgsql AS $$ BEGIN {}; END $$"
     insert = "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', not_before)"
     await connection.execute(function.format("enqueue", insert).encode())

@@ -113,7 +113,7 @@ async def test_upgrade_script_works_when_the_migration_table_is_empty(new_databa
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
 
 
-def test_negative_after_value_generates_all_migrations(everything: str) -> None:
+def test_negative_value_for_the_after_option_generates_all_migrations(everything: str) -> None:
     assert script("--after", "-1").stdout == everything
 
 
@@ -146,7 +146,7 @@ def test_script_header_says_that_endpoints_also_require_relay_migrate(after: str
     assert "section endpoints, also run `relay migrate`" in header
 
 
-def test_after_the_latest_migration_exits_4_without_printing_a_script() -> None:
+def test_after_option_set_to_the_latest_migration_exits_4_without_printing_a_script() -> None:
     done = script("--after", str(len(NAMES)))
     assert (done.returncode, done.stdout) == (4, "")
     assert done.stderr == f"relay: no migration after {len(NAMES)}: the latest in this version is {NAMES[-1]}\n"

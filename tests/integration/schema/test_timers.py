@@ -97,7 +97,7 @@ async def test_rescheduling_replaces_the_content_and_keeps_run_at_only_with_keep
     assert await rows(connection, "SELECT run_at, payload, entity_key FROM outbox.timer") == [(second, 2, None)]
 
 
-async def test_overdue_timer_replaced_with_keep_time_uses_the_replacement_time_as_scheduled_at(
+async def test_rescheduling_an_overdue_timer_with_keep_time_sets_scheduled_at_to_that_moment(
     connection, producer, replica
 ):
     await schedule(producer)

@@ -58,7 +58,7 @@ async def test_limited_retry_or_cancel_for_a_tenant_entity_selects_the_lowest_id
     assert await column(connection, "SELECT id FROM outbox.job WHERE status = 'discarded' ORDER BY id") == [1, 2]
 
 
-async def test_job_show_prints_json_in_id_order_across_batches(installation, connection):
+async def test_job_show_command_prints_json_in_id_order_across_batches(installation, connection):
     await connection.execute("UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()")
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, idempotency_key, payload)"

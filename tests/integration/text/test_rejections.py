@@ -109,7 +109,7 @@ async def test_cli_error_identifies_the_invalid_field(
     assert (done.code, done.error) == (5, f"relay: {error}\n")
 
 
-async def test_job_show_reports_a_5000_digit_number_as_not_found(installation: Installation) -> None:
+async def test_job_show_command_reports_a_5000_digit_number_as_not_found(installation: Installation) -> None:
     done = await installation.command("job", "show", "9" * 5_000)
     assert done.code == 5
     assert "Traceback" not in done.error

@@ -139,7 +139,7 @@ async def test_invalid_request_is_rejected_with_an_error_message(program: httpx.
         assert answer.json()["error"]
 
 
-async def test_numeric_strings_and_fields_of_other_operations_are_accepted(
+async def test_request_body_may_contain_numeric_strings_and_fields_of_other_operations(
     program: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     body = {"ids": [f"0{seeded.loose[0]}"], "destination": "", "dry_run": True, "rate": None, "topic": "", "now": 1}
@@ -255,7 +255,7 @@ async def test_delivered_job_is_redriven_only_if_delivered_is_true(
         assert await one(connection, "SELECT status FROM outbox.job WHERE id = %s", seeded.done) == (status,)
 
 
-async def test_bulk_report_sets_more_when_matches_exceed_the_limit(
+async def test_bulk_report_sets_the_more_flag_when_matches_exceed_the_limit(
     program: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(

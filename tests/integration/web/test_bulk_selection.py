@@ -216,7 +216,7 @@ async def test_unsupported_filter_is_rejected_instead_of_ignored(admin: httpx.As
     assert (await admin.post("/admin/api/v1/route?tenant=a", json={"ids": []}, headers=bearer)).status_code == 400
 
 
-async def test_audit_log_api_sets_more_when_the_list_is_truncated(
+async def test_audit_log_api_sets_the_more_flag_when_the_list_is_truncated(
     dashboard: ServedDashboard, connection: Connection
 ) -> None:
     record = "INSERT INTO outbox.operation (actor, verb) SELECT 'Ada', 'pause' FROM generate_series(1, 60)"

@@ -88,7 +88,9 @@ async def test_cancel_all_link_keeps_the_due_filter(admin: httpx.AsyncClient, se
     assert f'name="ids" value="{seeded.backoff}"' in (await admin.get(html.unescape(link))).text
 
 
-async def test_tab_counts_and_lists_the_jobs_that_match_the_filters(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_count_and_list_of_each_tab_cover_the_jobs_that_match_the_filters(
+    viewer: httpx.AsyncClient, seeded: Seeded
+) -> None:
     assert seeded
     expected = {
         "": [13, 1, 0, 0, 20, 6, 1, 90, 0],

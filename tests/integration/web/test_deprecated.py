@@ -59,7 +59,9 @@ def test_openapi_document_marks_the_deprecated_keys():
 
 
 @pytest.mark.usefixtures("seeded")
-async def test_minutes_and_success_ratio_count_only_the_responding_replica(program, dashboard, connection):
+async def test_minutes_and_success_ratio_keys_cover_only_the_replica_that_serves_the_request(
+    program, dashboard, connection
+):
     await record_traffic(connection)
     count(dashboard.counters, "billing", delivered=3, failed=1)
     destinations = (await program.get("/status")).json()["destinations"]

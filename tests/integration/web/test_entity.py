@@ -66,7 +66,7 @@ async def test_entity_page_explains_failures_and_the_delays_they_caused(viewer, 
     assert len(re.findall(r'class="mark failed[^>]*><title>request', page)) == 14
 
 
-async def test_timeline_draws_the_next_request_and_the_timer_after_now(viewer, connection):
+async def test_timeline_draws_the_next_request_and_the_timer_to_the_right_of_the_current_time(viewer, connection):
     await record_incident(connection, repaired=False)
     page = await read(viewer, PAGE)
     now, following, timer = (
@@ -110,14 +110,16 @@ async def test_partial_timer_search_shows_its_progress_and_keeps_results_when_co
     assert (last.count('class="mark timer"'), link(last, "next")) == (2, None)
 
 
-async def test_full_entity_page_links_to_earlier_jobs(viewer, connection, monkeypatch):
+async def test_entity_page_at_its_job_limit_links_to_earlier_jobs(viewer, connection, monkeypatch):
     monkeypatch.setattr(entity_page, "MAX_JOBS", 3)
     await connection.execute(_OTHERS, ("order-42", 5))
     first = await read(viewer, PAGE)
     assert (rows(first), rows(await read(viewer, link(first, "prev")))) == ([3, 4, 5], [1, 2])
 
 
-async def test_continuing_a_timer_search_keeps_older_waiting_jobs_on_a_full_page(viewer, connection, monkeypatch):
+async def test_continuing_a_timer_search_keeps_older_waiting_jobs_on_a_page_at_its_job_limit(
+    viewer, connection, monkeypatch
+):
     monkeypatch.setattr(entity_page, "MAX_JOBS", 2)
     monkeypatch.setattr(entity, "TIMERS_CAP", 1)
     await connection.execute(_SCHEDULED)
@@ -180,7 +182,7 @@ async def test_job_list_shows_the_last_error_delivery_time_and_blocking_job(view
     assert "6 Blocked ticket.issued order-42 billing Waiting for job 3" in listed
 
 
-async def test_failing_topic_finding_shows_job_counts_and_a_button_to_retry_the_topic(admin, connection):
+async def test_failing_topic_problem_shows_job_counts_and_a_button_to_retry_the_topic(admin, connection):
     await record_incident(connection, repaired=False, others=7)
     assert ">order.paid is failing: 16 jobs waiting across 8 entities</a></h3>" in await read(admin, "/admin/")
     [button] = buttons(await remedies(admin))
@@ -195,7 +197,7 @@ async def test_failing_topic_finding_shows_job_counts_and_a_button_to_retry_the_
     assert await column(connection, "SELECT name FROM outbox.destination WHERE resumed_at IS NOT NULL") == ["billing"]
 
 
-async def test_retry_now_for_a_topic_without_jobs_does_not_retry_other_topics(admin, connection):
+async def test_retry_now_button_for_a_topic_without_jobs_does_not_retry_other_topics(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 min' WHERE status = 'pending'")
     path = "/admin/destinations/billing/send"
@@ -219,7 +221,7 @@ async def test_entity_page_shows_that_a_scheduled_job_also_waits_for_earlier_job
     assert "next: after its entity's earlier jobs, and not before" in words(await read(viewer, PAGE))
 
 
-async def test_retry_now_returns_409_and_does_not_resume_a_paused_destination(admin, connection):
+async def test_retry_now_button_returns_409_for_a_paused_destination_and_does_not_resume_it(admin, connection):
     await record_incident(connection, repaired=False)
     token = form_token(await admin.get("/admin/destinations/billing/send"))
     await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'audit'")
@@ -230,7 +232,7 @@ async def test_retry_now_returns_409_and_does_not_resume_a_paused_destination(ad
 _EARLY_TRY_DUE = "UPDATE outbox.job SET run_at = now(), planned_at = now() + interval '1 h' WHERE id = 3"
 
 
-async def test_retry_now_can_reset_the_attempts_of_a_job_whose_early_try_is_due(admin, connection):
+async def test_retry_now_button_can_reset_the_attempts_of_a_job_already_due_for_an_early_retry(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_EARLY_TRY_DUE)
     path = "/admin/destinations/billing/send"
@@ -238,7 +240,7 @@ async def test_retry_now_can_reset_the_attempts_of_a_job_whose_early_try_is_due(
     assert await column(connection, "SELECT attempts FROM outbox.job WHERE id = 3") == [0]
 
 
-async def test_job_page_has_a_retry_link_while_an_early_try_is_due(admin, connection):
+async def test_job_page_has_a_retry_link_even_if_an_early_retry_is_already_due(admin, connection):
     await record_incident(connection, repaired=False)
     await connection.execute(_EARLY_TRY_DUE)
     assert "/admin/jobs/retry?id=3" in await read(admin, "/admin/jobs/3")

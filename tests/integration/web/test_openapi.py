@@ -19,7 +19,7 @@ def test_no_response_schema_forbids_additional_properties() -> None:
     ("schema", "key"),
     [("Finding", "code"), ("EndpointWarning", "code"), ("CaptureProblem", "kind"), ("VacuumHolder", "kind")],
 )
-def test_code_schemas_accept_unknown_values_and_list_known_ones_as_examples(schema: str, key: str) -> None:
+def test_enum_like_fields_accept_unknown_values_and_list_known_ones_as_examples(schema: str, key: str) -> None:
     described = DOCUMENT["components"]["schemas"][schema]["properties"][key]
     assert Draft202012Validator(described).is_valid("of_a_later_release")
     assert described["examples"]

@@ -283,13 +283,13 @@ async def test_unreachable_database_returns_503_without_a_crash(
     assert "page_crashed" not in caplog.text
 
 
-async def test_overview_shows_findings_for_an_outbox_without_replicas_or_destinations(admin: httpx.AsyncClient) -> None:
+async def test_overview_shows_problems_for_an_outbox_without_replicas_or_destinations(admin: httpx.AsyncClient) -> None:
     page = (await admin.get("/admin/")).text
     assert re.findall(r'data-finding="(\w+)"', page) == ["no_replica", *["destination_unregistered"] * 2]
     assert "No destination is registered" in page
 
 
-async def test_overview_collapses_only_findings_about_failing_destinations(
+async def test_overview_collapses_only_the_problems_about_failing_destinations(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute(

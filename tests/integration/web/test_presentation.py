@@ -105,7 +105,7 @@ async def test_less_common_filters_are_collapsed_unless_in_use(viewer):
         assert "<details open><summary>More filters" in await read(viewer, f"{path}?error=503")
 
 
-async def test_finding_does_not_repeat_its_headline(viewer, connection):
+async def test_problem_description_does_not_repeat_its_headline(viewer, connection):
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('ordr.paid', '{}'), ('ordr.paid', '{}')")
     page = await read(viewer, "/")
     assert "2 jobs have no destination" in page

@@ -88,7 +88,7 @@ async def test_admin_path_may_start_with_the_default_path(database):
         assert (await browser.get("/admin/relay/dead")).status_code == 200
 
 
-async def test_form_with_mismatched_origin_needs_same_origin_fetch_site_and_form_token(admin):
+async def test_form_with_a_mismatched_origin_needs_its_token_and_a_same_origin_sec_fetch_site(admin):
     ours = form_token(await admin.get(f"{BASE}/"))
     for fetch_site, token, status in (
         ("", ours, 403),

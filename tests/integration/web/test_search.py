@@ -31,7 +31,7 @@ async def history(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> No
         await connection.execute(HISTORY.encode())
 
 
-async def test_first_page_of_an_entity_search_lists_older_unfinished_jobs_in_open_jobs(
+async def test_first_page_of_an_entity_search_returns_older_unfinished_jobs_in_the_open_jobs_key(
     viewer: httpx.AsyncClient,
 ) -> None:
     bearer = {"Authorization": f"Bearer {TOKENS['viewer']}"}

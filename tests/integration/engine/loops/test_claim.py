@@ -80,7 +80,9 @@ async def test_new_jobs_are_claimed_despite_a_large_backlog_of_due_retries(
     assert [each.is_retry for each in await claim_loop.claim()] == [False]
 
 
-async def test_every_third_single_slot_claim_prefers_a_retry(claim_loop: ClaimLoop, connection: Connection) -> None:
+async def test_every_third_claim_prefers_a_retry_when_only_one_slot_is_free(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
     await insert_retries(connection, 50)
     await insert(connection, 50)
     kinds = []
@@ -100,7 +102,7 @@ async def test_claim_can_fill_all_slots_with_only_retries_or_only_first_attempts
     assert [each.is_retry for each in await claim_loop.claim()] == [False] * 8
 
 
-async def test_lane_holder_that_is_a_retry_counts_toward_the_retry_limit(
+async def test_retry_at_the_head_of_its_lane_counts_toward_the_retry_limit(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
     """The limit applies even if the claim reached the retry through a later first attempt in the same lane."""
@@ -236,7 +238,7 @@ async def test_claim_is_retried_soon_while_another_replica_uses_up_max_in_flight
     assert claim_loop.policy.next_claim_in_s() == claim_loop.poll_s
 
 
-async def test_one_step_claims_for_destinations_with_and_without_max_in_flight_total(
+async def test_one_claimer_step_serves_destinations_with_and_without_max_in_flight_total(
     store: Store, connection: Connection
 ) -> None:
     await insert(connection, 3)

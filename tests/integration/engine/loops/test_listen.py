@@ -129,7 +129,7 @@ async def test_latin1_notify_payload_does_not_block_the_next_notification(postgr
                 pass
 
 
-async def test_listener_reconnects_and_reports_it_after_its_backend_is_terminated(
+async def test_listener_reconnects_and_reports_the_gap_after_its_backend_is_terminated(
     listener: Listener, reports: Reports, connection: Connection
 ) -> None:
     await connection.execute(

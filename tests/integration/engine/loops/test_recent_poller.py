@@ -28,7 +28,7 @@ async def test_recent_poll_finds_only_the_newest_due_jobs_of_unpaused_destinatio
 @pytest.mark.parametrize(
     ("crowded", "hears", "next_claim_s"), [(True, False, 0.0), (True, True, math.inf), (False, False, math.inf)]
 )
-async def test_recent_poller_triggers_a_claim_only_in_a_mass_failure_without_listen(
+async def test_recent_poller_triggers_a_claim_only_if_many_destinations_fail_and_listen_is_off(
     store: Store, connection: Connection, *, crowded: bool, hears: bool, next_claim_s: float
 ) -> None:
     replica = PolicyHarness()

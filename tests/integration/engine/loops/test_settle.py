@@ -76,7 +76,7 @@ async def test_one_batch_writes_all_queued_outcomes(settle_loop: SettleLoop, con
     assert settle_loop.batches == 1
 
 
-async def test_lingering_outcomes_are_batched_with_the_next_immediate_outcome(settle_loop, connection) -> None:
+async def test_deferred_outcomes_are_batched_with_the_next_immediate_outcome(settle_loop, connection) -> None:
     await insert(connection, 3)
     *early, last = await claim(settle_loop.store, 3)
     assert [settle_loop.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
@@ -87,7 +87,7 @@ async def test_lingering_outcomes_are_batched_with_the_next_immediate_outcome(se
     assert (settle_loop.batches, list(settle_loop.written)) == (1, [each.id for each in (*early, last)])
 
 
-async def test_lingering_outcome_is_written_alone_when_its_linger_time_ends(
+async def test_deferred_outcome_is_written_alone_when_its_maximum_delay_ends(
     settle_loop: SettleLoop, connection: Connection
 ) -> None:
     await insert(connection, 1)

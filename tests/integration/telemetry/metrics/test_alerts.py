@@ -103,7 +103,7 @@ def test_every_rule_groups_by_namespace_and_job() -> None:
         assert len(kept) == len(groupings), f"{name}: {rule['expr']}"
 
 
-async def test_only_replica_absent_alert_fires_without_any_replica(tmp_path: Path) -> None:
+async def test_replica_absent_is_the_only_alert_that_fires_when_no_replica_is_running(tmp_path: Path) -> None:
     assert await check_firing(tmp_path, [], {"RelayReplicaAbsent"}) == ""
 
 
@@ -305,7 +305,7 @@ async def trouble(
     ("dead_rows", "held_s", "transactions", "fires"),
     [(40_000, 60, 9, False), (60_000, 60, 9, True), (2, 7200, 5e6, False), (60_000, 1000, 9, True), (2, 0, 2e9, True)],
 )
-async def test_vacuum_alert_fires_above_its_thresholds_with_the_holder_label(
+async def test_vacuum_alert_fires_above_its_thresholds_and_names_what_blocks_vacuum(
     tmp_path: Path, dead_rows: int, held_s: int, transactions: float, *, fires: bool
 ) -> None:
     series = [
@@ -415,7 +415,9 @@ async def test_dashboard_variables_filter_the_panels(tmp_path: Path, troubled: S
 
 
 @pytest.mark.parametrize(("due_s", "alert"), [(0, "RelayBacklogLate"), (3_600, "RelayBacklogOld")])
-async def test_late_backlog_fires_either_backlog_late_or_backlog_old(tmp_path: Path, due_s: int, alert: str) -> None:
+async def test_late_backlog_fires_exactly_one_of_the_backlog_late_and_backlog_old_alerts(
+    tmp_path: Path, due_s: int, alert: str
+) -> None:
     ages_s = {"relay_backlog_lateness_seconds": 3_600, "relay_backlog_age_seconds": due_s}
     series = [
         input_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()
@@ -436,7 +438,7 @@ async def test_destination_failing_alert_ignores_a_named_destination_that_still_
     [("0", "RelayBacklogLate"), ("0 3600 3600", "RelayBacklogLate"), ("3600", "RelayBacklogOld")],
     ids=["drains", "drains now and then", "stands still"],
 )
-async def test_draining_bulk_import_fires_backlog_late_instead_of_backlog_old(
+async def test_draining_bulk_import_fires_the_backlog_late_alert_instead_of_backlog_old(
     tmp_path: Path, urgent_s: str, alert: str
 ) -> None:
     series = [

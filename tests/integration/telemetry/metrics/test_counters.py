@@ -74,7 +74,7 @@ async def test_latency_is_measured_from_the_insert(
     assert scrape.value("relay_attempt_duration_seconds_sum", destination="shop") < 60
 
 
-async def test_reclaimed_job_and_fenced_outcome_are_counted(
+async def test_reclaimed_job_and_outcome_rejected_for_a_lost_lease_are_counted(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()
@@ -150,7 +150,7 @@ async def test_connection_pool_gauges_report_size_idle_and_waiting(
         )
 
 
-async def test_slot_and_breaker_gauges_report_requests_in_flight_and_retry_after(
+async def test_slot_and_breaker_gauges_report_requests_in_flight_and_a_retry_after_delay(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
     answering = asyncio.Event()

@@ -65,7 +65,7 @@ async def test_database_removed_with_unfinished_jobs_fires_an_alert(tmp_path: Pa
     assert await check_firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
 
 
-async def test_pause_suppresses_the_backlog_alert_except_for_the_others_label(tmp_path: Path) -> None:
+async def test_pause_suppresses_the_backlog_alert_except_for_databases_grouped_as_others(tmp_path: Path) -> None:
     series = [
         database_series(name, database, f"{value}x{MINUTES}", destination="shop")
         for database in ("north", "(others)")

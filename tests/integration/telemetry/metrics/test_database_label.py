@@ -52,7 +52,7 @@ def test_databases_beyond_the_label_limit_are_summed_as_others() -> None:
     assert render_scrape(series).value("relay_backlog_due", database="(others)", destination="shop") == 50
 
 
-def test_others_label_reports_the_worst_age_and_state_of_its_databases() -> None:
+def test_databases_grouped_as_others_report_their_worst_age_and_state() -> None:
     good = outbox_with_deliveries(
         0, Gauge("relay.backlog.age", "shop", "", 5), Gauge("relay.vacuum.horizon", "", "", 7)
     )
@@ -72,7 +72,7 @@ def test_others_label_reports_the_worst_age_and_state_of_its_databases() -> None
     assert [page.value(f"relay_{name}", database="(others)") for name in names] == [-90, 30, 0, 9]
 
 
-def test_backlog_age_of_the_others_label_excludes_paused_destinations() -> None:
+def test_backlog_age_of_databases_grouped_as_others_excludes_paused_destinations() -> None:
     paused = Gauge("relay.backlog.age", "shop", "", 9_000), Gauge("relay.destination.paused", "shop", "", 1)
     outboxes = {
         "a": outbox_with_deliveries(0, *paused),
@@ -84,7 +84,7 @@ def test_backlog_age_of_the_others_label_excludes_paused_destinations() -> None:
     assert ages_s == [9_000, 5]
 
 
-def test_bulk_import_does_not_mask_an_urgent_backlog_in_the_others_label() -> None:
+def test_bulk_import_does_not_mask_an_urgent_backlog_among_databases_grouped_as_others() -> None:
     drains = Gauge("relay.backlog.age", "shop", "", 9_000), Gauge("relay.backlog.urgent_age", "shop", "", 0)
     stands = Gauge("relay.backlog.age", "shop", "", 400)
     page = render_scrape(
@@ -131,7 +131,7 @@ def test_removing_a_database_frees_a_label_for_the_next_added_database() -> None
     assert delivered(series) == {"c": 4, "(others)": 2}
 
 
-def test_others_label_counts_deliveries_made_just_before_a_database_is_removed() -> None:
+def test_database_grouped_as_others_has_its_last_deliveries_counted_after_removal() -> None:
     outboxes: Outboxes = {"a": (leaving := outbox_with_deliveries(1))}
     series = SeriesCollector(multidb_sources(outboxes), 500, 0)
     assert delivered(series) == {"(others)": 1}

@@ -3,7 +3,7 @@
 from tests.support.databases import dbname, run
 
 
-async def test_replacing_the_only_database_with_an_empty_one_fails_readiness_and_polling(
+async def test_replacing_the_only_database_with_an_empty_one_fails_readiness_and_shows_poll_lag(
     installation, web, receiver, several, postgres
 ):
     [dsn] = several("only").values()

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.usefixtures("_beats")
 RETRYING = [Gauge("relay.backlog.retrying", "billing", "", 8)]
 
 
-async def test_failing_topic_gauge_has_at_most_five_topics_and_clears_without_retries(connection, database):
+async def test_failing_topic_gauge_has_at_most_five_topics_and_clears_when_no_job_is_retrying(connection, database):
     await record_incident(connection, repaired=False, others=7)
     async with Database(database, name="test") as pool:
         topics = TopicGauges(FindingsReader(pool, None).read)

@@ -53,7 +53,7 @@ def test_destinations_beyond_the_label_limit_are_summed_as_others() -> None:
     assert {dict(labels).get("destination") for _, labels in scrape.series} == {None, "a", "(others)"}
 
 
-def test_others_label_reports_the_maximum_of_states_and_ages() -> None:
+def test_destinations_grouped_as_others_report_the_maximum_of_their_states_and_ages() -> None:
     scrape = scraped(1)
     assert scrape.value("relay_breaker_state", destination="(others)", reason="open") == 1
     assert scrape.value("relay_backlog_age_seconds", destination="(others)") == 60.5

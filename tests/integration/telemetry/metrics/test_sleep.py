@@ -67,14 +67,14 @@ def test_sleep_gauges_of_a_single_database_have_no_database_label() -> None:
     assert (by_database(scrape, ASLEEP), by_database(scrape, SEEN_AGE)) == ({None: 1}, {None: 200})
 
 
-def test_others_label_reports_the_number_asleep_and_the_maximum_seen_age() -> None:
+def test_databases_grouped_as_others_report_how_many_sleep_and_the_maximum_seen_age() -> None:
     rests = {"a": AWAKE_STATE, "b": ASLEEP_STATE, "c": AWAKE_STATE, "d": replace(ASLEEP_STATE, seen_age_s=250)}
     scrape = scrape_with_sleep({name: idle_outbox_sources() for name in rests}, rests, most=1)
     assert by_database(scrape, ASLEEP) == {"a": 0, "(others)": 2}
     assert by_database(scrape, SEEN_AGE) == {"a": 1, "(others)": 250}
 
 
-def test_never_served_database_has_an_infinite_seen_age() -> None:
+def test_seen_age_gauge_is_infinite_for_a_database_that_was_never_served() -> None:
     assert by_database(scrape_with_sleep({"a": None}, {"a": replace(AWAKE_STATE, seen_age_s=math.inf)}), SEEN_AGE) == {
         "a": math.inf
     }
@@ -114,7 +114,7 @@ async def test_sleeping_database_fires_alerts_only_for_persistent_conditions(
 
 
 @pytest.mark.needs("promtool")
-async def test_unread_alert_fires_for_a_sleeping_database_only_if_all_replicas_are_overdue(tmp_path: Path) -> None:
+async def test_database_unread_alert_fires_during_sleep_only_if_every_replica_is_overdue(tmp_path: Path) -> None:
     # Each replica has two series: the seconds since it last saw the database, and the seconds by which a visit or
     # sample is overdue.
     visited_daily = (f"0+60x{MINUTES}", ZERO)
@@ -154,7 +154,7 @@ async def test_unread_alert_fires_for_a_sleeping_database_only_if_all_replicas_a
 
 
 @pytest.mark.needs("promtool")
-async def test_polling_only_alert_ignores_just_woken_databases_in_the_others_label(tmp_path: Path) -> None:
+async def test_polling_only_alert_ignores_just_woken_databases_that_are_grouped_as_others(tmp_path: Path) -> None:
     cases = {"waking": ("(others)", ZERO), "failing": ("(others)", f"0+1x{MINUTES}"), "deaf": ("north", ZERO)}
     series = [
         input_series(name, {"job": case, "database": database}, values)

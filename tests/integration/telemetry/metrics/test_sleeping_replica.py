@@ -75,7 +75,7 @@ async def test_resume_updates_the_paused_gauge_of_both_sleeping_replicas(
 
 
 @pytest.mark.needs("promtool")
-async def test_failing_visits_to_the_only_database_fire_the_unread_alert(
+async def test_failed_checks_of_the_only_sleeping_database_fire_the_database_unread_alert(
     tmp_path: Path, installation: Installation, web: ReplicaClient, receiver: Receiver
 ) -> None:
     await prepare(installation, receiver, database=SLEEP | {"visit_s": 1})

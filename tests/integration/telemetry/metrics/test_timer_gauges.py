@@ -19,7 +19,9 @@ def _sleeping(installation, receiver):
     installation.configure({"shop": {"url": receiver.url()}}, database=sleep, retention={"sweep_s": 0.25})
 
 
-async def test_set_aside_timer_is_counted_during_sleep_until_canceled(installation, web, connection):
+async def test_timer_that_failed_to_fire_is_counted_until_canceled_while_the_database_sleeps(
+    installation, web, connection
+):
     await connection.execute("ALTER TABLE outbox.job ADD CONSTRAINT mine CHECK (topic <> 't')")
     try:
         await connection.execute(SCHEDULE)

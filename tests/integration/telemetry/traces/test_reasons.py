@@ -57,7 +57,9 @@ async def test_span_of_a_discarded_job_has_the_entity_and_idempotency_keys(mode:
 
 @pytest.mark.long
 @modes("single", without=["endpoint", "run"])
-async def test_span_of_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
+async def test_span_of_a_failed_early_retry_has_the_delay_until_the_next_regular_attempt(
+    mode: Mode, collector, connection
+):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(422)
     await mode.insert("shop", priority=3)
@@ -73,7 +75,7 @@ async def test_span_of_a_failed_early_try_has_the_delay_until_the_planned_attemp
 
 @pytest.mark.long
 @modes("single", without=["run"])
-async def test_attempt_kinds_at_a_failing_destination_are_first_probe_and_extra(mode: Mode, collector):
+async def test_spans_for_a_failing_destination_have_the_attempt_kinds_first_probe_and_extra(mode: Mode, collector):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
     mode.receiver.answer = status(500)
     await mode.insert("shop", 500)
@@ -98,7 +100,7 @@ async def test_final_attempt_span_has_no_retry_delay_and_a_redrive_has_kind_redr
 
 
 @modes("several", without=["endpoint", "sleeping", "run"])
-async def test_job_show_prints_span_attributes_that_identify_the_delivery(mode: Mode, collector):
+async def test_job_show_command_prints_span_attributes_that_identify_the_delivery(mode: Mode, collector):
     await mode.configure("shop")
     for each in mode.connections[1:]:
         await mode.insert("shop", into=each)

@@ -88,7 +88,7 @@ async def test_duplicate_entry_for_a_database_is_reported_and_has_no_backlog(twi
     assert second["remarks"][0]["sentence"].startswith("the same database as ")
 
 
-async def test_database_that_stops_responding_keeps_its_counts_in_state_awaited(database: str) -> None:
+async def test_database_that_stops_responding_is_listed_as_awaited_with_its_last_counts(database: str) -> None:
     answers = asyncio.Queue[DatabaseSummary]()
     answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
     survey = SummaryCache(await load_directory({"north": database}), lambda _: answers.get(), wait_s=0.05)

@@ -68,7 +68,7 @@ async def test_suggested_commands_include_the_database_option(admin: httpx.Async
         assert command in (await admin.get(f"/admin/databases/north{path}")).text, path
 
 
-async def test_remedy_buttons_and_commands_include_the_database(admin: httpx.AsyncClient) -> None:
+async def test_buttons_and_commands_for_suggested_fixes_include_the_database(admin: httpx.AsyncClient) -> None:
     text = await remedies(admin, "/admin/databases/north/")
     assert "/admin/databases/north/dead/redrive?destination=billing" in buttons(text)
     assert "<code>relay sync --database north</code>" in text

@@ -59,7 +59,7 @@ async def test_database_list_shows_1000_sleeping_databases_without_connecting_to
     assert "last seen 2 min ago, next visit in 3 min" in page
 
 
-async def test_state_of_a_sleeping_database_depends_on_cached_findings_and_missed_visits() -> None:
+async def test_state_of_a_sleeping_database_depends_on_cached_problems_and_missed_checks() -> None:
     samples = {
         "dead": [Gauge("relay.dead.letters", "billing", "", 5_000), Gauge("relay.backlog.blocked", "billing", "", 7)],
         "later": [Gauge("relay.backlog.scheduled", "billing", "", 3)],
